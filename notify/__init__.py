@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     )
     from notify.intake.attachments import attach
     from notify.operations.people.directory import People
+    from notify.operations.people.endpoints import Endpoint, Endpoints
     from notify.operations.people.inbox import Inbox
     from notify.operations.people.tenants import Tenants
     from notify.operations.people.topics import Topics
@@ -45,6 +46,8 @@ __all__ = [
     "BrokerUnavailable",
     "Client",
     "ConfigError",
+    "Endpoint",
+    "Endpoints",
     "Inbox",
     "InboxItem",
     "InboxPage",
@@ -76,6 +79,8 @@ _HOMES: Final = {
     "Attachment": "notify.core.attachments",
     "attach": "notify.intake.attachments",
     "Client": "notify.client",
+    "Endpoint": "notify.operations.people.endpoints",
+    "Endpoints": "notify.operations.people.endpoints",
     "Inbox": "notify.operations.people.inbox",
     "InboxItem": "notify.core.inbox",
     "InboxPage": "notify.core.inbox",

@@ -19,6 +19,7 @@ from notify.core.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification, NotifyError
 from notify.intake import SendRequest, build, prepare
 from notify.intake.broadcasts import addressed_to
+from notify.intake.events import as_event
 from notify.intake.request import TIMING
 from notify.recipients import load_numbering_plans
 from notify.templates import Templates
@@ -114,6 +115,15 @@ class Client:
         return self.send_template(
             workflow, given, **addressed_to(topics, people, exclude), **fields
         )
+
+    def send_event(
+        self, tenant: str | int, type: str, data: Mapping[str, Any] | None = None, **fields: Any
+    ) -> str:
+        """Sends an event to each of the tenant's endpoints that wants its type; returns its id.
+
+        ``fields`` are ``id``, ``priority``, ``labels``, ``callback`` and ``expires_at``.
+        """
+        return self.send(build(SendRequest(**as_event(tenant, type, data), **fields)))
 
     def render(self, name: str, variables: Mapping[str, Any], **fields: Any) -> Notification:
         """Renders a template into a notification for ``send`` or ``send_many``.

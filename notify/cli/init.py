@@ -3,12 +3,14 @@
 import os
 import secrets
 import shlex
+from functools import partial
 from pathlib import Path
 
 import click
 from click.core import ParameterSource
 
 from notify.cli.context import Context, echo, pass_context
+from notify.config.encryption import ENCRYPTION_KEY
 from notify.config.folders import private_file
 from notify.config.links import LINKS_SECRET
 from notify.config.shipped import DEFAULT_DIRECTORY, copy_shipped_config
@@ -23,22 +25,27 @@ def init(command: click.Context, context: Context, directory: Path | None) -> No
 
     Existing files are never overwritten; missing ones are added. The default providers send SMS and
     email to the sandbox of "notify up". A random secret for [links] is written to
-    secrets/links-secret; keep that folder out of version control.
+    secrets/links-secret and secrets/encryption-key;
+    keep that folder out of version control.
     """
     context.caller.refuse_if_restricted("init")
     # NOTIFY_CONFIG does not count: in a terminal set up for "notify up", it is that command's copy.
     if command.find_root().get_parameter_source("directory") is ParameterSource.COMMANDLINE:
         directory = directory or context.directory
     directory = directory or DEFAULT_DIRECTORY
-    for path, written in [*copy_shipped_config(directory), _write_links_secret(directory)]:
+    write = partial(_write_secret, directory)
+    for path, written in [
+        *copy_shipped_config(directory),
+        *map(write, (LINKS_SECRET, ENCRYPTION_KEY)),
+    ]:
         echo(f"created {path}" if written else f"kept    {path} (already exists)")
     option = "" if directory == DEFAULT_DIRECTORY else f" --config {shlex.quote(str(directory))}"
     echo(f'\nEdit the files, then run "notify{option} config check" and "notify{option} up".')
 
 
-def _write_links_secret(directory: Path) -> tuple[Path, bool]:
+def _write_secret(directory: Path, name: str) -> tuple[Path, bool]:
     """Returns the secret's path, and whether it is new."""
-    path = directory / "secrets" / LINKS_SECRET
+    path = directory / "secrets" / name
     if os.path.lexists(path):
         return path, False
     path.parent.mkdir(mode=0o750, exist_ok=True)

@@ -48,6 +48,7 @@ _SECTIONS: Final = {
         "person": ("person", "Manage stored people, their preferences and devices."),
         "topic": ("topic", "Manage the subscribers of topics."),
         "tenant": ("tenant", "Manage tenants: their branding, sender and defaults."),
+        "endpoints": ("endpoints", "Manage tenants' webhook endpoints, and send events to them."),
         "suppression": ("suppression", "Manage the recipients to whom nothing is sent."),
         "consent": ("consent", "Restore people and suppressions after Redis has lost them."),
         "privacy": ("privacy", "Show or erase what is stored about one person."),

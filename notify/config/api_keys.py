@@ -25,7 +25,17 @@ from notify.core.channels import ChannelName
 KEYS_FILE: Final = "api-keys.toml"
 KEY_ID: Final = re.compile(r"[0-9A-Za-z]{8}")
 Scope = Literal[
-    "send", "read", "reveal", "suppress", "suppressions", "people", "tenants", "topics", "broadcast"
+    "send",
+    "read",
+    "reveal",
+    "suppress",
+    "suppressions",
+    "people",
+    "tenants",
+    "topics",
+    "broadcast",
+    "endpoints",
+    "secrets",
 ]
 
 _BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase

@@ -30,7 +30,7 @@ from notify.config.inbox import InboxChannel
 from notify.config.person import PersonSettings
 from notify.config.platform import sqlite_file
 from notify.config.profiles import MailProfile, Profile, shipped_names
-from notify.config.providers import ProfileProvider, SmtpProvider
+from notify.config.providers import EndpointProvider, ProfileProvider, SmtpProvider
 from notify.config.push import PushSettings
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import LogSettings, Settings
@@ -38,6 +38,7 @@ from notify.config.shipped import MAIN_FILE, require_config
 from notify.config.toml_files import misnamed_files, read_toml
 from notify.config.types import Strict, describe_error, root_causes
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
+from notify.core.endpoints import ENDPOINTS_PROVIDER
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
 from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
 from notify.errors import ConfigError
@@ -154,6 +155,11 @@ class _Loader:
         callbacks = dict(self._read_callbacks(channels.get("webhook")))
         if callbacks and (webhook := channels.get("webhook")):
             providers = (*webhook.providers, *(v.provider(k) for k, v in callbacks.items()))
+            channels["webhook"] = webhook.model_copy(update={"providers": providers})
+        if settings and settings.encryption.key_file and (webhook := channels.get("webhook")):
+            if any(each.name == ENDPOINTS_PROVIDER for each in webhook.providers):
+                self._add_problem(main, "encryption: channel webhook has a provider endpoints")
+            providers = (*webhook.providers, EndpointProvider.beside(webhook.providers))
             channels["webhook"] = webhook.model_copy(update={"providers": providers})
         categories = dict(self.read_categories())
         api_keys = self.read_api_keys() or {}

@@ -61,6 +61,7 @@ from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.channels import NULL_RECIPIENTS
 from notify.core.devices import Device
 from notify.core.email_features import FEATURES, features_of
+from notify.core.endpoints import ENDPOINT_HOST, ENDPOINTS_PROVIDER, SIGNED, endpoint_of, new_secret
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend, no_provider_can_send
 
@@ -77,6 +78,7 @@ IgnorableFeature = Literal["recipient_name", "reply_to", "headers", "unsubscribe
 GROUP = "notify.providers"
 # A raw Ed25519 key, and a P-256 key in DER.
 _PUBLIC_KEY_BYTES = {"telnyx": 32, "sendgrid": 91}
+_NETWORK_KEYS = ("allow", "ports", "schemes", "sandbox", "proxy", "ca_file", "limits")
 _TEXT_PLACEHOLDERS = {"body": ("body", "text", "message"), "html": ("html",)}
 
 
@@ -449,6 +451,28 @@ class CallbackProvider(ProfileProvider):
         return True
 
 
+class EndpointProvider(ProfileProvider):
+    """The provider that ``encryption.key_file`` adds to channel webhook, for tenants' endpoints."""
+
+    @classmethod
+    def beside(cls, providers: Sequence[AnyProvider]) -> Self:
+        """It reaches the networks that the first provider for any recipient's URL reaches."""
+        like = (e for e in providers if isinstance(e, ProfileProvider) and e.to_recipient)
+        first = next((each for each in like if not each.matches), None)
+        return cls._like(first, "plain", match=[{"host": ENDPOINT_HOST}])
+
+    def with_profile(self, name: str) -> Self:
+        """The settings for the requests to one kind of endpoint. Each brings its own secret."""
+        unused = {"secret_file": SecretStr(new_secret())} if name == SIGNED else {}
+        return self._like(self, name, secrets=unused)
+
+    @classmethod
+    def _like(cls, other: ProfileProvider | None, profile: str, **values: Any) -> Self:
+        own = {"name": ENDPOINTS_PROVIDER, "type": "profile", "profile": profile, **values}
+        shared = {name: getattr(other, name) for name in _NETWORK_KEYS} if other else {}
+        return cls.model_validate(own).model_copy(update=shared)
+
+
 def _require(key: str, given: Mapping[str, Any], known: Mapping[str, bool]) -> None:
     """Refuses unknown and missing names. ``known`` maps each name to whether it is optional."""
     for name in sorted(given.keys() - known.keys()):
@@ -683,6 +707,8 @@ def accepts(settings: AnyProvider, notification: Notification) -> bool:
     """Whether a provider can be given this notification at all."""
     # Or any publisher could have events of its own making signed.
     if type(settings) is CallbackProvider and not notification.id.startswith(CALLBACK_PREFIX):
+        return False
+    if type(settings) is EndpointProvider and endpoint_of(notification) is None:
         return False
     matches = settings.matches
     return not matches or any(match.holds(notification.recipient) for match in matches)

@@ -24,6 +24,7 @@ from notify.config.channels import (
     TextSettings,
     WebhookSettings,
 )
+from notify.config.encryption import EncryptionSettings
 from notify.config.inbox import InboxChannel, InboxSettings
 from notify.config.links import LinkSettings
 from notify.config.receipts import ReceiptSettings
@@ -339,6 +340,7 @@ class Settings(OldSettings):
     receipts: ReceiptSettings = ReceiptSettings()
     suppressions: SuppressionSettings = SuppressionSettings()
     links: LinkSettings = LinkSettings()
+    encryption: EncryptionSettings = EncryptionSettings()
     alertmanager: dict[ReceiverName, AlertReceiver] = Field(default_factory=dict)
     """A table [alertmanager.NAME] for each receiver of Prometheus's Alertmanager."""
     application: ApplicationSettings = ApplicationSettings()

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Any, Final, Literal
 
 from notify.core.consent import OPTED_OUT
+from notify.core.endpoints import endpoint_of
 from notify.core.notification import CALLBACK_NAME, Notification
 from notify.core.record import NotificationRecord, State
 
@@ -102,8 +103,30 @@ def opt_out_callback_for(
     return _webhook(record, event, f"recipient.{OPTED_OUT}", at, data)
 
 
+def endpoint_disabled_callback(delivery: Notification, reason: str, at: datetime) -> Notification:
+    """The webhook that reports that a failure of this delivery has disabled its endpoint."""
+    data = {
+        "id": delivery.id,
+        "state": "endpoint_disabled",
+        "sequence": 0,
+        "at": at.isoformat(),
+        "channel": delivery.channel,
+        "reason": reason,
+        "tenant": delivery.tenant,
+        "endpoint": endpoint_of(delivery),
+    }
+    event = f"{delivery.recipient} {at.timestamp()}"
+    # Several deliveries may notice it at once, and each names itself.
+    request_hash = hashlib.sha256(event.encode()).hexdigest()[:16]
+    return _webhook(delivery, event, "endpoint.disabled", at, data).for_request(request_hash)
+
+
 def _webhook(
-    record: NotificationRecord, event: str, kind: str, at: datetime, data: dict[str, Any]
+    record: NotificationRecord | Notification,
+    event: str,
+    kind: str,
+    at: datetime,
+    data: dict[str, Any],
 ) -> Notification:
     name = record.callback or ""
     return Notification(

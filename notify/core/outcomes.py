@@ -64,6 +64,9 @@ class Reason(StrEnum):
     ERASED = "erased"
     TENANT_DELETED = "tenant_deleted"
     LEFT_TOPIC = "left_topic"
+    # Why a tenant's event, or its delivery, was skipped.
+    NO_ENDPOINT = "no_endpoint"
+    ENDPOINT_DELETED = "endpoint_deleted"
 
 
 # After these failures another provider may succeed, and many of them open the breaker. All other

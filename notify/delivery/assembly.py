@@ -14,6 +14,7 @@ from notify.core.notification import Notification
 from notify.core.runs import PERSON
 from notify.delivery.claiming import BasePipeline
 from notify.delivery.consent import start_watching
+from notify.delivery.endpoints import WebhookPipeline
 from notify.delivery.health import ProviderHealth
 from notify.delivery.inbox import InboxProvider
 from notify.delivery.pipeline import Pipeline
@@ -107,6 +108,8 @@ class PipelineFactory:
         return {each.name: build_provider(each, attachments) for each in providers}
 
     def _pipeline_type(self, name: str) -> Callable[..., BasePipeline]:
+        if name == "webhook":
+            return partial(WebhookPipeline, stores=self._stores)
         if name != PERSON:
             return Pipeline
         # Imported late: only a worker that evaluates runs needs the templates.

@@ -231,8 +231,9 @@ class BasePipeline(ABC):
         with self.metrics.turn_seconds.labels(*envelope.queue).time():
             while True:
                 try:
+                    receiver = self.receiver_of(notification)
                     return self.providers.reserve(
-                        notification, pinned=envelope.provider, on_trial=on_trial
+                        notification, pinned=envelope.provider, on_trial=on_trial, receiver=receiver
                     )
                 except (CannotSend, Capped) as failure:
                     return failure
@@ -253,6 +254,10 @@ class BasePipeline(ABC):
                     if error.everywhere:
                         raise PauseQueue(str(error)) from error
                     return Postponed(_NO_PROVIDER_DELAY, "no provider")
+
+    def receiver_of(self, notification: Notification) -> str | None:
+        """Returns the URL by which the limits know the receiver, if that is not the recipient."""
+        return None
 
     def release(self, reserved: Reservation | PermanentFailure) -> None:
         if isinstance(reserved, Reservation):

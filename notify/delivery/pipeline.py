@@ -88,8 +88,11 @@ class Pipeline(BasePipeline):
             turn = self._check_person(turn, turn.person, tenant.reply if tenant else None, topics)
             if not isinstance(turn, Turn):  # it waits for the end of quiet hours
                 return turn
-        envelope, claim, reserved, _ = turn
+        return self.send_turn(turn, copies)
 
+    def send_turn(self, turn: Turn, copies: Copies | None) -> str:
+        """Sends, decides and records. Returns the kind of outcome."""
+        envelope, claim, reserved, _ = turn
         attempts = [self._send(envelope, reserved, copies)]
         while another := self._another_provider(envelope, attempts):
             self._fail_over(envelope, claim, attempts[-1], another)  # renews the lease

@@ -175,7 +175,12 @@ class Providers:
         )
 
     def reserve(
-        self, notification: Notification, *, pinned: str = "", on_trial: bool = False
+        self,
+        notification: Notification,
+        *,
+        pinned: str = "",
+        on_trial: bool = False,
+        receiver: str | None = None,
     ) -> Reservation:
         """Waits until the best provider may have the notification.
 
@@ -184,24 +189,26 @@ class Providers:
         first, unless a provider for other recipients is available. Raises ``ReceiverBusy`` if the
         recipient's own server gets nothing now, ``Suppressed`` if a limit finds the recipient
         suppressed, ``CannotSend`` if no provider can send it, ``Capped``, and
-        ``LedgerUnavailable``.
+        ``LedgerUnavailable``. ``receiver`` stands for the recipient's URL in holds and slots.
         """
         # An attempt that may have arrived was counted already, and must not end as capped.
         if not self._caps or pinned:
-            return self._reserve(notification, pinned, on_trial)
+            return self._reserve(notification, pinned, on_trial, receiver)
         counted = self._caps.take(notification, self._suppression_key(notification))
         try:
-            return replace(self._reserve(notification, pinned, on_trial), counted=counted)
+            return replace(self._reserve(notification, pinned, on_trial, receiver), counted=counted)
         except BaseException:
             self._caps.give_back(counted)
             raise
 
-    def _reserve(self, notification: Notification, pinned: str, on_trial: bool) -> Reservation:
+    def _reserve(
+        self, notification: Notification, pinned: str, on_trial: bool, receiver: str | None
+    ) -> Reservation:
         eligible = self._candidates(notification, pinned)
         if self._to_recipient.isdisjoint(eligible):
             return self._wait_for_provider(notification, eligible, pinned, on_trial)
         channel = notification.channel
-        url = destination(channel, canonical(channel, notification.recipient))
+        url = receiver or destination(channel, canonical(channel, notification.recipient))
         permit = self._receivers.take_permit(url, self._suppression_key(notification))
         try:
             reservation = self._wait_for_provider(notification, eligible, pinned, on_trial)

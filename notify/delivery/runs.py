@@ -6,7 +6,6 @@ A run that has to wait goes to a delay queue, as a retry does, but uses up no re
 
 import time
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Any
@@ -21,21 +20,20 @@ from notify.core.outcomes import (
     Routed,
     Skipped,
     Waiting,
-    delay_within,
 )
 from notify.core.preferences import ERASED_TEXT
-from notify.core.record import State
 from notify.core.runs import ROUTER, EventKind, message_ids
-from notify.delivery.claiming import EXPIRED, BasePipeline, PauseQueue, Requeue, Turn
+from notify.delivery.claiming import EXPIRED, PauseQueue, Turn
+from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.tracing import begin_attempt, end_attempt
 from notify.errors import LedgerUnavailable
-from notify.ledger import AttemptRecord, Claimed, NextStep
+from notify.ledger import AttemptRecord
 from notify.workflows.fan_out import Continuing
 from notify.workflows.router import Router, RunOutcome
 
 
-class RunPipeline(BasePipeline):
+class RunPipeline(EvaluatingPipeline):
     """Evaluates the runs from one queue. Thread-safe."""
 
     def __init__(
@@ -43,10 +41,6 @@ class RunPipeline(BasePipeline):
     ) -> None:
         super().__init__(name, settings, **parts)
         self.router = router
-
-    def adopt(self, settings: ChannelSettings) -> None:
-        super().adopt(settings)
-        self.terms = replace(self.terms, resend_unknown=True)  # an evaluation is safe to repeat
 
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
@@ -94,8 +88,8 @@ class RunPipeline(BasePipeline):
             messages = message_ids(reads.history)
             messages += [each.code for each in events if each.reason == EventKind.MESSAGE]
             history = [*events, failed] if failed else events
-            return self._close(envelope, claim, outcome, history, messages)
-        return self.record_step(envelope, claim, self._next(envelope, outcome), events, failed)
+            return self.close(envelope, claim, outcome, history, messages)
+        return self.record_step(envelope, claim, self.next_step(envelope, outcome), events, failed)
 
     def _keep_template(self, envelope: Envelope) -> Envelope:
         """Stores the workflow's files, which other runs may need even if this one is a copy."""
@@ -118,43 +112,3 @@ class RunPipeline(BasePipeline):
         if envelope.notification.local_time:
             horizon += ALL_ZONES.total_seconds()
         return (now - envelope.first_queued).total_seconds() > horizon
-
-    def _next(
-        self, envelope: Envelope, outcome: Continuing | Waiting | PermanentFailure
-    ) -> NextStep:
-        if isinstance(outcome, PermanentFailure):
-            return NextStep(do="dead", reason=outcome.reason, detail=outcome.detail)
-        if isinstance(outcome, Continuing):
-            delay = self.retry_delays[0] if outcome.slowly else 0
-        else:
-            seconds = min((outcome.until - self.now()).total_seconds(), outcome.check_after)
-            delay = delay_within(seconds, self.retry_delays)
-        return NextStep(do="delay", seconds=delay, rate_limited=envelope.rate_limited + 1)
-
-    def _close(
-        self,
-        envelope: Envelope,
-        claim: Claimed,
-        outcome: Routed | Skipped,
-        history: Sequence[AttemptRecord],
-        messages: Sequence[str],
-    ) -> str:
-        """Records that the run has ended, and deletes its steps."""
-        id = envelope.notification.id
-        state = State.SKIPPED if isinstance(outcome, Skipped) else State.ROUTED
-        write = partial(self.ledger.record_closed, id, claim, state=state, history=history)
-        if not self.until_durable(
-            lambda: write(
-                retention=self.terms.retention,
-                envelope=envelope,
-                messages=messages,
-                commands=[self.ledger.runs.delete_command(id)],
-            )
-        ):
-            raise Requeue("the lease ended before the outcome was written")
-        if isinstance(outcome, Skipped):
-            self.log_step("closed", envelope, outcome=state, reason=outcome.reason)
-        else:
-            # Alerts compare a channel's dead letters and heartbeats with what it has "delivered".
-            self.log_step("delivered", envelope, outcome=state)
-        return state

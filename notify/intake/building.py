@@ -10,12 +10,14 @@ from notify.config import EmailSettings, Settings
 from notify.config.channels import MAX_MESSAGE_BYTES
 from notify.config.senders import SenderList
 from notify.config.zonenames import zone
+from notify.core.endpoints import endpoint_of, is_event
 from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.notification import Notification, check_size
 from notify.core.runs import PERSON, RUN_LABEL
 from notify.errors import InvalidNotification
 from notify.intake.attachments import check_attached
 from notify.intake.broadcasts import broadcast_fields
+from notify.intake.events import build_event, is_event_request
 from notify.intake.push import check_device
 from notify.intake.request import FIELDS, RENDERED, SendRequest
 from notify.intake.runs import check_run, run_content, run_fields
@@ -46,6 +48,8 @@ def build(
         values |= run_fields(request, language, settings)
         if request.broadcast:
             values |= broadcast_fields(request)
+    elif request.tenant is not None and is_event_request(request):
+        return build_event(request, values)
     elif request.local_time is not None:
         raise InvalidNotification("zone", f"{PERSONS_ZONE} needs the channel person")
     elif request.tenant is not None:
@@ -126,9 +130,13 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
         check_device(notification.recipient, settings)
     if notification.channel == PERSON:
         check_run(notification)
-    elif notification.tenant is not None and RUN_LABEL not in notification.labels:
+    elif notification.tenant is not None and not _may_have_tenant(notification):
         raise InvalidNotification("tenant", f"is not used by channel {notification.channel}")
     return prepare_sms(notification, settings)
+
+
+def _may_have_tenant(message: Notification) -> bool:
+    return RUN_LABEL in message.labels or is_event(message) or endpoint_of(message) is not None
 
 
 def check_sender(sender: str | None, settings: Settings) -> None:

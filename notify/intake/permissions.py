@@ -10,6 +10,7 @@ from notify.config.senders import allows_sender
 from notify.core.callbacks import callback_host
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.email_fields import COPY_FIELDS, read_mailbox
+from notify.core.endpoints import ENDPOINT_HOST
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, ID_REMEDY, MAX_ID, Notification, check_encodable
 from notify.core.runs import (
@@ -17,10 +18,12 @@ from notify.core.runs import (
     BROADCAST_LABEL,
     CATEGORY_LABEL,
     MESSAGE_LABELS,
+    PERSON,
     TENANT_LABEL,
 )
 from notify.core.tenant import Tenant, unknown_tenant_text
 from notify.errors import InvalidNotification, NotAllowed
+from notify.intake.events import is_event_request
 from notify.intake.request import SendRequest
 from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE
 from notify.recipients import canonical, read_recipient
@@ -55,10 +58,13 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
     if key.templates is not None:
         request = _with_harmless_name(request)
+    recipient = request.recipient
+    if not (request.tenant and is_event_request(request) and "endpoints" in key.scopes):
+        recipient = checked_recipient(request.channel, recipient, settings)
     return replace(
         request,
         id=_checked_id(key, request.id),
-        recipient=checked_recipient(request.channel, request.recipient, settings),
+        recipient=recipient,
         priority=priority,
         callback=request.callback or key.callback,
     )
@@ -86,7 +92,7 @@ def authorize_tenant(run: Notification, tenant: Tenant, key: ApiKey) -> None:
     """Raises ``InvalidNotification`` for an unknown tenant, and ``NotAllowed`` for its sender."""
     if not tenant.stored:
         raise InvalidNotification("tenant", unknown_tenant_text(tenant.id))
-    if run.sender is None:
+    if run.channel == PERSON and run.sender is None:
         authorize_sender(tenant.sender, key, "the tenant's sender")
 
 
@@ -144,4 +150,6 @@ def checked_recipient(channel: str, text: str, settings: Settings) -> str:
     # Otherwise one application could get the callbacks of another suppressed.
     if channel == "webhook" and callback_host("") in canonical(channel, recipient):
         raise InvalidNotification("recipient", "is reserved for callbacks")
+    if channel == "webhook" and ENDPOINT_HOST in canonical(channel, recipient):
+        raise InvalidNotification("recipient", "is reserved for tenants' endpoints")
     return recipient

@@ -434,6 +434,8 @@ class Ledger:
         if notification.has_copies:
             left_out = receipt.left_out if receipt else ()
             extras["copies"] = encode_copies(copy_records(notification, left_out))
+        if receipt and notification.tenant and notification.channel == "webhook":
+            extras["code"] = receipt.code
         if notification.callback and notification.trace:
             extras["trace"] = notification.trace
         entry = (

@@ -108,7 +108,7 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
             provider=provider or None,
             provider_id=provider_id or None,
             reason=Reason.CANCELLED.value if state == State.CANCELLED else failure.get("reason"),
-            code=failure.get("code") or None,
+            code=failure.get("code") or extras.get("code") or None,
             attempts=attempts,
             parts=extras.get("parts"),
             copies=decode_copies(extras.get("copies", ())),

@@ -62,8 +62,11 @@ def describe_broadcast(story: Story, stores: Stores) -> BroadcastStatus:
         state, explanation = State.SENDING, "sending: its runs are being published"
     messages = count_labelled(stores.database, BROADCAST_LABEL, id)
     runs = messages.pop(PERSON, {})
-    if story.records and (own := story.records[-1].state) in runs:  # it has the label too
-        runs[own] -= 1
+    # It has the label too. An event is counted among its webhooks.
+    own = messages.get(story.details.channel or "", runs)
+    if story.records and (recorded := story.records[-1].state) in own:
+        own[recorded] -= 1
+    messages = {k: kept for k, v in messages.items() if (kept := {s: n for s, n in v.items() if n})}
     return BroadcastStatus(
         id=id,
         state=state,

@@ -7,7 +7,7 @@ that request and turns the response into an outcome.
 import re
 import time
 from base64 import b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -146,9 +146,10 @@ class HttpProvider:
         *,
         deadline: float,
         receipts_to: ReceiptAddress | None = None,
+        keys: Mapping[str, str] | None = None,
     ) -> Receipt:
-        """Make one attempt. Raises ``DeliveryFailure``."""
-        result = self.attempt(notification, deadline=deadline, receipts_to=receipts_to)
+        """Make one attempt. ``keys`` sign instead of the provider's. Raises ``DeliveryFailure``."""
+        result = self.attempt(notification, deadline=deadline, receipts_to=receipts_to, keys=keys)
         if isinstance(result.outcome, Receipt):
             return result.outcome
         result.outcome.answer = result.excerpt
@@ -160,6 +161,7 @@ class HttpProvider:
         *,
         deadline: float,
         receipts_to: ReceiptAddress | None = None,
+        keys: Mapping[str, str] | None = None,
     ) -> HttpAttempt:
         """Make one attempt, and return the response together with the outcome.
 
@@ -170,13 +172,14 @@ class HttpProvider:
         emails = self._composer.emails
         email = emails.prepare(notification, receipts_to) if emails else None
         compose = partial(
-            self._composer.compose, notification, receipts_to=receipts_to, email=email
+            self._composer.compose, notification, receipts_to=receipts_to, email=email, keys=keys
         )
         exchange = partial(self._exchange, notification, receipts_to, email)
         # Compose first, so that no token is fetched for a notification that cannot be sent.
         request = compose()
         if self._tokens is None:
-            return exchange(request, ends)
+            secrets = (each.removeprefix("whsec_") for each in (keys or {}).values())
+            return exchange(request, ends, *secrets)
         token = self._tokens.get(ends)
         result = exchange(compose(token.text), ends, token.text)
         if isinstance(result.outcome, TokenRefused):
@@ -343,6 +346,7 @@ class RequestComposer:
         receipts_to: ReceiptAddress | None = None,
         email: "Email | None" = None,
         readable: bool = False,
+        keys: Mapping[str, str] | None = None,
     ) -> Request:
         """Build and sign the request for a notification. Raises ``DeliveryFailure``.
 
@@ -392,7 +396,10 @@ class RequestComposer:
         )
         if request.signer is not None:
             signing = SigningContext(
-                id=notification.id, recipient=notification.recipient, now=now, keys=self._keys
+                id=notification.id,
+                recipient=notification.recipient,
+                now=now,
+                keys=keys or self._keys,
             )
             signed = SIGNERS[request.signer](composed, signing)
             encrypts = request.signer == "web-push"

@@ -10,6 +10,7 @@ from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.admissions import Admissions
 from notify.ledger.consent.changes import ChangeLog
+from notify.ledger.consent.endpoints import EndpointStore
 from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore
 from notify.ledger.consent.suppressions import SuppressionList
@@ -146,6 +147,11 @@ class Stores:
     def tenants(self) -> TenantStore:
         redis = self.settings.redis
         return TenantStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def endpoints(self) -> EndpointStore:
+        redis = self.settings.redis
+        return EndpointStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def topics(self) -> TopicStore:

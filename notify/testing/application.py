@@ -63,6 +63,7 @@ class SampleApplication:
         if links:
             self.environ["NOTIFY_LINKS_URL"] = self.url + LINKS_PATH
             self.environ["NOTIFY_LINKS_SECRET_FILE"] = _secret_file(config / ".links-secret")
+        self.environ["NOTIFY_ENCRYPTION_KEY_FILE"] = _secret_file(config / ".encryption-key")
         contents = [name.removesuffix("_FILE") for name in self.environ if name.endswith("_FILE")]
         self.environ |= switched_off("NOTIFY_API_KEYS_FILE", *contents)
         if callbacks_to is not None:

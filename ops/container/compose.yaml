@@ -33,6 +33,7 @@ x-notify: &notify
     NOTIFY_RECEIPTS_SECRET_FILE: /secrets/receipts-secret
     NOTIFY_LINKS_URL: ${NOTIFY_LINKS_URL:-https://notify.example.com/p}
     NOTIFY_LINKS_SECRET_FILE: /secrets/links-secret
+    NOTIFY_ENCRYPTION_KEY_FILE: /secrets/encryption-key
     NOTIFY_API_KEYS_FILE: /var/lib/notify/api-keys.toml
     NOTIFY_CONSOLE_USERS_FILE: /var/lib/notify/console-users.toml
     NOTIFY_CONSOLE_LISTEN: 0.0.0.0:8461

@@ -28,6 +28,7 @@ from notify.core import (
     broadcasts,
     devices,
     email_fields,
+    endpoints,
     inbox,
     notification,
     person,
@@ -38,7 +39,7 @@ from notify.core import (
 )
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
-from notify.operations import cancel
+from notify.operations import cancel, deliveries
 from notify.operations.people.editor import DirectoryEditor
 from notify.providers import answers, http
 from notify.providers.explanations import explain
@@ -63,6 +64,8 @@ _PROCESSES: Final = {
 # These classes also have methods that only Notify's own processes call.
 _METHODS_FOR_APPLICATIONS: Final = {
     "Attachment": (),
+    "Endpoint": (),
+    "Endpoints": ("create", "get", "list", "update", "rotate", "secret", "delete", "close"),
     "Notification": ("evolve", "to_dict", "from_dict"),
     "People": (
         *("get", "put", "update", "preferences", "set_preferences"),
@@ -285,6 +288,13 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
                 for kind, most in variables._MAX_LENGTHS.items()
             ),
             ("Rendered content", environment._MAX_CHARACTERS, "characters"),
+        ],
+        "Customers' webhooks": [
+            ("Endpoints of a tenant", endpoints.MAX_ENDPOINTS, ""),
+            ("Event types of an endpoint", endpoints.MAX_PATTERNS, ""),
+            ("Event", endpoints.MAX_EVENT_BYTES, "bytes"),
+            ("Id of an event", broadcasts.MAX_BROADCAST_ID, "characters"),
+            ("Deliveries in one resend", deliveries.MAX_RESENT, ""),
         ],
         "People": [
             ("Id of a run", runs.MAX_RUN_ID, "characters"),

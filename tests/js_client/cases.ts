@@ -24,6 +24,7 @@ import {
   verifyCallback,
 } from "notify-client";
 import type { InboxItem as BrowserItem } from "notify-client/browser";
+import { Webhook } from "standardwebhooks";
 
 import { POST } from "./callbacks.js";
 
@@ -291,6 +292,35 @@ const cases: Record<string, () => Promise<void>> = {
     const later = await client.broadcast("shipped", { order: "8" }, { topics: [topic], send_at: tomorrow() });
     await client.cancelBroadcast(later.id);
     assert.equal((await client.broadcastStatus(later.id)).state, "cancelled");
+  },
+
+  async sendsEventsToEndpoints() {
+    const [{ endpoints }, tenant, path] = [client, unique(), `/hook/${unique()}`];
+    await client.tenants.put(tenant);
+    const lossy = observed(async (number, real) => {
+      const response = await real();
+      return number === 1 ? new Response("", { status: 502 }) : response;
+    });
+    const { id, secret } = await lossy.client.endpoints.create(tenant, process.env.SANDBOX + path, { events: ["invoice.*"] });
+    assert.deepEqual(await endpoints.list(tenant), [await endpoints.get(tenant, id)]);
+    assert.equal(await endpoints.secret(tenant, id), secret);
+
+    const rotated = await endpoints.rotate(tenant, id);
+    const event = await client.sendEvent(tenant, "invoice.paid", { to: "Zoë 🎉" });
+    const { body, headers } = await eventually(async () => (await received(path))[0]);
+    for (const each of [secret!, rotated.secret!]) {
+      assert.deepEqual((new Webhook(each).verify(body, headers) as { data: unknown }).data, { to: "Zoë 🎉" });
+    }
+    assert.throws(() => new Webhook(process.env.NOTIFY_CALLBACK_SECRET!).verify(body, headers));
+    const delivery = await eventually(async () => (await all(endpoints.deliveries(tenant, id)))[0]);
+    assert.deepEqual([delivery.id, delivery.event, delivery.code], [headers["webhook-id"], event.id, 200]);
+
+    assert.equal(await endpoints.resend(tenant, id, { since: new Date(0) }), 0);
+    const test = await endpoints.test(tenant, id);
+    await eventually(async () => (await received(path))[1]?.id === test.id);
+    assert.equal((await endpoints.update(tenant, id, { enabled: false })).disabled_reason, "disabled");
+    await endpoints.delete(tenant, id);
+    await failure(NotFound, endpoints.get(tenant, id));
   },
 
   async cancelsByLabel() {

@@ -92,6 +92,7 @@ def variables(servers, tmp_path_factory):
             for name, values in KEYS.items()
         }
         site.environ |= links_environ(directory, f"{site.api_url}/p")
+        site.environ["NOTIFY_ENCRYPTION_KEY"] = b64encode(os.urandom(32)).decode()
         site.start("worker", "normal")
         site.api()
         site.archiver()

@@ -12,6 +12,7 @@ import notify
 from notify.config import BreakerSettings, LimitSettings, RedisSettings, load_settings
 from notify.config.limits import ThrottleSettings, Window
 from notify.core.broadcasts import FanOutProgress
+from notify.core.endpoints import StoredEndpoint
 from notify.core.message import Envelope
 from notify.core.notification import ID_PATTERN, Notification
 from notify.core.outcomes import Reason, TemporaryFailure
@@ -22,6 +23,7 @@ from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
 from notify.ledger.archive_uses import ArchiveUses
+from notify.ledger.consent.endpoints import EndpointStore
 from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore, PersonUpdate
 from notify.ledger.consent.suppressions import SuppressionList
@@ -65,6 +67,7 @@ def stores(driver, redis_url):
             people=PersonStore(redis, prefix=prefix),
             erasures=ErasedAddresses(redis, prefix=prefix),
             tenants=TenantStore(redis, prefix=prefix),
+            endpoints=EndpointStore(redis, prefix=prefix),
             topics=TopicStore(redis, prefix=prefix),
             fan_outs=FanOuts(redis, prefix=prefix),
             runs=Runs(redis, prefix=prefix),
@@ -83,6 +86,11 @@ def admission(id, content_hash="d1"):
     return Admission(
         id=id, content_hash=content_hash, channel="sms", priority="normal", at=now, kept=600
     )
+
+
+def endpoint(tenant):
+    values = {"events": (), "profile": "slack", "url_key": "k", "sealed": "s"}
+    return StoredEndpoint(tenant=tenant, id="e", created_at=datetime.now(UTC), **values)
 
 
 def cancellation(id):
@@ -133,6 +141,7 @@ def fill_every_family(stores, driver):
     schedule(stores, OWNER)
     stores.erasures.mark([OWNER], people=[OWNER])
     stores.tenants.put(Tenant(id=OWNER), by="ada")
+    stores.endpoints.write(None, endpoint(OWNER), by="ada")
     stores.topics.change([(OWNER, OWNER, True)], by="ada")
     stores.fan_outs.advance(OWNER, FanOutProgress(), keep=600)
     stores.people.update(PersonUpdate(key=OWNER, fields={"sms": sms().recipient}), by="ada")
@@ -185,6 +194,7 @@ def use_everywhere(text, stores, driver):
     stores.runs.erase([text])
     stores.digests.mark_published(text)
     stores.digests.close(text, retention=600)
+    stores.endpoints.write(None, endpoint(text), by="ada")
     stores.tenants.delete(text, by="ada")
     stores.topics.change([(text, "u1", True), (text, "u1", False)], by="ada")
     stores.fan_outs.advance(text, FanOutProgress(), keep=600)

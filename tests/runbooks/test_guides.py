@@ -51,6 +51,8 @@ def shell(
     if page.stem in ("people", "everyday", "tenants", "topics"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
+    if page.stem == "customer-webhooks":
+        deployment.environ["NOTIFY_ENCRYPTION_KEY"] = "secret" * 8
     config = Path(deployment.environ["NOTIFY_CONFIG"])
     shutil.copytree(ROOT / "config" / "templates", config / "templates")
     shutil.copy(ROOT / "config" / "categories.toml", config)

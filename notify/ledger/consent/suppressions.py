@@ -19,6 +19,7 @@ from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.conditions import Conditions
 from notify.core.consent import ERASED, OPTED_OUT, Scope, is_opt_out
 from notify.core.copies import LeftOut
+from notify.core.endpoints import endpoint_of
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
@@ -263,7 +264,8 @@ class SuppressionList:
         failure.
         """
         channel, recipient, settings = notification.channel, notification.recipient, self._endpoints
-        unreported = channel == _WEBHOOK and settings.report_channel is not None
+        is_reported = settings.report_channel is not None or endpoint_of(notification) is not None
+        unreported = channel == _WEBHOOK and is_reported
         if failure.suppress:
             reason, source = str(failure.reason), provider[:32]
             by = "".join(filter(str.isprintable, failure.detail))[:64]

@@ -14,6 +14,7 @@ from typing import Any, Final
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.consent import (
     DEVICES,
+    ENDPOINTS,
     FOLLOWING,
     PEOPLE,
     SUPPRESSIONS,
@@ -139,7 +140,7 @@ class ConsentSync:
         """Yields pages of the subjects that are no suppressions. It scans the whole database."""
         client: Any = self._redis.client
         start = f"{self._prefix}:"
-        for family in (PEOPLE, DEVICES, *INDEXED):
+        for family in (PEOPLE, DEVICES, ENDPOINTS, *INDEXED):
             cursor = None
             while cursor != 0:
                 with translated(client):

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
 
-from notify.core.consent import TENANTS
+from notify.core.consent import ENDPOINTS, TENANTS
 from notify.core.tenant import TENANT_FIELDS, Tenant
 from notify.ledger.commands import Command, Script
 from notify.ledger.connection import Replication, SharedRedis
@@ -28,7 +28,8 @@ local function index_tenant(prefix, id)
 end
 """
 
-# KEYS: the log and the tenant. ARGV: the prefix, the id, the author, and the settings or "".
+# KEYS: the log, the tenant and its endpoints. ARGV: the prefix, the id, the author, and the
+# settings or "".
 _WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
@@ -42,6 +43,7 @@ if settings ~= '' then
 elseif existed == 1 or redis.call('HEXISTS', state, 'lost') == 1 then
   local t = redis.call('TIME')
   forget(log, key, by, {deleted = string.format('%.0f', t[1] * 1000000 + t[2])})
+  forget(log, KEYS[3], by)
 end
 index_tenant(prefix .. ':', id)
 return existed
@@ -86,11 +88,11 @@ class TenantStore:
         self._write(tenant.id, by, json.dumps(settings, sort_keys=True, ensure_ascii=False))
 
     def delete(self, id: str, *, by: str) -> bool:
-        """Deletes the settings with their history. Returns whether the tenant existed."""
+        """Deletes its settings and endpoints with their history. Returns whether it existed."""
         return self._write(id, by, "")
 
     def _write(self, id: str, by: str, settings: str) -> bool:
-        keys = log_key(self._prefix), self._key(id)
+        keys = log_key(self._prefix), self._key(id), f"{self._prefix}:{ENDPOINTS}{id}"
         written = _WRITE.command(keys, (self._prefix, id, by, settings), bool)
         self._replication.confirm(self._prefix, written)
         return written.reply

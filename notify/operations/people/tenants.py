@@ -72,12 +72,18 @@ class Tenants(DirectoryEditor):
         return tenant
 
     def delete(self, id: str | int) -> bool:
-        """Deletes a tenant, and returns whether it existed.
+        """Deletes a tenant with its endpoints, and returns whether it existed.
 
         Its runs and messages that still wait are skipped. People's choices for it stay.
         """
         id = read_tenant_id(id, "id")
-        return not self._dry_run and self._stores.tenants.delete(id, by=self._by)
+        if self._dry_run:
+            return False
+        endpoints = self._stores.endpoints.of_tenant(id)
+        existed = self._stores.tenants.delete(id, by=self._by)
+        for each in endpoints:
+            self._stores.suppressions.remove("webhook", each.address, by=self._by)
+        return existed
 
     def page(
         self, *, cursor: str | None = None, limit: int = _PAGE

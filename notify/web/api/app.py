@@ -12,6 +12,7 @@ from notify.web.api import (
     callback_schema,
     categories,
     docs,
+    endpoints,
     inbox,
     inbox_events,
     links,
@@ -69,6 +70,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(people.router)
     app.include_router(categories.router)
     app.include_router(tenants.router)
+    app.include_router(endpoints.router)
     app.include_router(topics.router)
     app.include_router(broadcasts.router)
     app.include_router(links.router)

@@ -8,6 +8,7 @@ from notify.config import Settings
 from notify.web.api.alert_texts import MAX_ALERTS, AlertGroup
 from notify.web.api.bodies import BodyLimits, RowLimits
 from notify.web.api.broadcast_models import NewBroadcast, SubscriberChanges
+from notify.web.api.endpoint_models import EndpointChanges, NewEndpoint, NewEvent
 from notify.web.api.inbox_models import ItemsToArchive, ItemsToDelete, ItemsToRead
 from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
 from notify.web.api.people_models import (
@@ -30,7 +31,7 @@ _MIN_BASE: Final = 1_048_576
 
 def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
     """Returns the limits of the route whose body is ``model``."""
-    if model in (NewNotification, NewBroadcast, PreviewRequest):
+    if model in (NewNotification, NewBroadcast, NewEvent, PreviewRequest):
         return _notification_limits(settings)
     if model is NewBatch:
         rows = RowLimits(
@@ -43,7 +44,7 @@ def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
     if model is SubscriberChanges:
         return _IDS
     with_lists = (PreferenceChanges, ItemsToRead, ItemsToArchive, ItemsToDelete)
-    with_maps = (PersonFields, PersonChanges, TenantFields)
+    with_maps = (PersonFields, PersonChanges, TenantFields, NewEndpoint, EndpointChanges)
     return _SMALL_LISTS if model in (*with_lists, *with_maps) else _SMALL
 
 

@@ -10,6 +10,11 @@ from notify.core.record import State
 
 router = APIRouter(tags=["callbacks"])
 
+_Id = Annotated[str, Header(description="The same for every retry of an event.")]
+_Timestamp = Annotated[int, Header(description="Seconds since 1970.")]
+_Signature = Annotated[str, Header(description="As defined by Standard Webhooks.")]
+_ACKNOWLEDGED = "Any 2xx status acknowledges the event, and 410 disables the callback."
+
 
 class NotificationChange(BaseModel):
     """The new state of a notification. It has no recipient and no content."""
@@ -43,13 +48,13 @@ class CallbackBody(BaseModel):
 @router.post(
     "notification-changed",
     response_class=Response,
-    response_description="Any 2xx status acknowledges the event, and 410 disables the callback.",
+    response_description=_ACKNOWLEDGED,
 )
 def notification_changed(
     body: CallbackBody,
-    webhook_id: Annotated[str, Header(description="The same for every retry of an event.")],
-    webhook_timestamp: Annotated[int, Header(description="Seconds since 1970.")],
-    webhook_signature: Annotated[str, Header(description="As defined by Standard Webhooks.")],
+    webhook_id: _Id,
+    webhook_timestamp: _Timestamp,
+    webhook_signature: _Signature,
 ) -> None:
     """Posted to the application's URL in `callbacks.toml`. Events may repeat, in any order."""
 
@@ -84,12 +89,46 @@ class OptOutBody(BaseModel):
 @router.post(
     "recipient-opted-out",
     response_class=Response,
-    response_description="Any 2xx status acknowledges the event, and 410 disables the callback.",
+    response_description=_ACKNOWLEDGED,
 )
 def recipient_opted_out(
     body: OptOutBody,
-    webhook_id: Annotated[str, Header(description="The same for every retry of an event.")],
-    webhook_timestamp: Annotated[int, Header(description="Seconds since 1970.")],
-    webhook_signature: Annotated[str, Header(description="As defined by Standard Webhooks.")],
+    webhook_id: _Id,
+    webhook_timestamp: _Timestamp,
+    webhook_signature: _Signature,
 ) -> None:
     """Posted to the application that sent the notification, if its `events` has `opted_out`."""
+
+
+class DisabledEndpoint(BaseModel):
+    """Notify has disabled a tenant's endpoint."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    id: str
+    """The delivery whose failure has led to it."""
+    state: Literal["endpoint_disabled"]
+    sequence: Literal[0]
+    at: datetime
+    channel: str
+    reason: Literal["endpoint_gone", "endpoint_failing"]
+    tenant: str
+    endpoint: str
+
+
+class DisabledEndpointBody(BaseModel):
+    """An event in the format of Standard Webhooks."""
+
+    type: Literal["endpoint.disabled"]
+    timestamp: datetime
+    data: DisabledEndpoint
+
+
+@router.post("endpoint-disabled", response_class=Response, response_description=_ACKNOWLEDGED)
+def endpoint_disabled(
+    body: DisabledEndpointBody,
+    webhook_id: _Id,
+    webhook_timestamp: _Timestamp,
+    webhook_signature: _Signature,
+) -> None:
+    """Posted to the application that sent the event, whatever its callback's `events` are."""

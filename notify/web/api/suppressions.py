@@ -13,6 +13,7 @@ from notify.archive.columns import micros
 from notify.config.api_keys import ApiKey
 from notify.core.callbacks import callback_host
 from notify.core.channels import CHANNELS
+from notify.core.endpoints import ENDPOINT_HOST
 from notify.errors import LedgerUnavailable
 from notify.intake.permissions import checked_recipient, require_listed
 from notify.ledger.consent.suppressions import Suppression, check_scope
@@ -82,7 +83,7 @@ def list_suppressions(
     ]
     page = sorted(found, key=lambda each: each.since, reverse=True)[: query.limit]
     return SuppressionPage(
-        suppressions=[_entry(each) for each in page if not _is_callback(each)],
+        suppressions=[_entry(each) for each in page if not _is_internal(each)],
         next=str(micros(page[-1].since)) if len(found) > len(page) else None,
     )
 
@@ -135,7 +136,7 @@ def _find(id: str, key: ApiKey, services: Services) -> Suppression:
     if valid and channel in _channels(key) and not key.test:
         _require_restored(services)
         for found in services.stores.suppressions.page(channel, limit=1, before=int(since) + 1):
-            if _entry(found).id == id and not _is_callback(found):
+            if _entry(found).id == id and not _is_internal(found):
                 return found
     raise ProblemError("not-found", _UNKNOWN)
 
@@ -150,9 +151,10 @@ def _require_restored(services: Services) -> None:
         raise LedgerUnavailable("Redis has lost suppressions, which are being restored")
 
 
-def _is_callback(suppression: Suppression) -> bool:
-    """A disabled callback belongs to one application, and is left to operators."""
-    return suppression.channel == "webhook" and callback_host("") in suppression.recipient
+def _is_internal(suppression: Suppression) -> bool:
+    """A disabled callback is left to operators, and a disabled endpoint to its own routes."""
+    hosts = callback_host(""), ENDPOINT_HOST
+    return suppression.channel == "webhook" and any(e in suppression.recipient for e in hosts)
 
 
 def _entry(suppression: Suppression) -> SuppressionEntry:

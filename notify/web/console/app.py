@@ -41,6 +41,7 @@ from notify.web.console import (
     runbooks,
     schedules,
     suppressions,
+    tenants,
 )
 from notify.web.console.pages import render
 from notify.web.console.times import ZONE
@@ -66,6 +67,7 @@ SCREENS: Final[tuple[APIRouter, ...]] = (
     schedules.router,
     previews.router,
     applications.router,
+    tenants.router,
 )
 
 # A handler may set its own value for one of these.

@@ -1,7 +1,8 @@
 // The client.
 
 import { type Notifications, type Result, sendAll } from "./batches.js";
-import { encode, personIds, personPath, recipientText, segment } from "./encoding.js";
+import { encode, idSegment, personIds, personPath, recipientText, segment } from "./encoding.js";
+import { Endpoints } from "./endpoints.js";
 import { NotFound } from "./errors.js";
 import { Inbox } from "./inbox.js";
 import { Tenants } from "./tenants.js";
@@ -14,6 +15,7 @@ import type {
   Category,
   CategoryPreferences,
   Channel,
+  EventFields,
   Fields,
   Id,
   Links,
@@ -44,6 +46,8 @@ export interface NotificationFilter extends Paging, OfTenant {
  */
 export class Client {
   readonly #transport: Transport;
+  /** Manages tenants' webhook endpoints, and lists their deliveries. */
+  readonly endpoints: Endpoints;
   /** Lists, marks and deletes the items in people's inboxes. */
   readonly inbox: Inbox;
   /** Stores, lists and deletes tenants. */
@@ -54,6 +58,7 @@ export class Client {
   constructor(options: ClientOptions = {}) {
     if (typeof options !== "object") throw new TypeError("The argument must be an object, such as { url, key }");
     this.#transport = new Transport(options);
+    this.endpoints = new Endpoints(this.#transport);
     this.inbox = new Inbox(this.#transport);
     this.tenants = new Tenants(this.#transport);
     this.topics = new Topics(this.#transport);
@@ -67,6 +72,12 @@ export class Client {
   /** Sends a workflow, with these values for its variables, to the person with this id. */
   async sendTo(person: Id, workflow: string, values?: Fields["variables"], fields: Fields = {}): Promise<Accepted> {
     return this.send("person", person, { ...fields, template: workflow, variables: values ?? fields.variables });
+  }
+
+  /** Sends an event to each of the tenant's enabled endpoints that wants its type. Needs the scope `endpoints`. */
+  async sendEvent(tenant: Id, type: string, data: Record<string, unknown> = {}, fields: EventFields = {}): Promise<Accepted> {
+    const event = { ...fields, type, data };
+    return this.#transport.submit(`/tenants/${idSegment(tenant, "tenant")}/events`, encode(event));
   }
 
   /** Sends a workflow to the subscribers of `topics` and to `people`, one run each. Needs the scope `broadcast`. */

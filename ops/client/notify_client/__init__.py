@@ -2,6 +2,7 @@
 
 from notify_client.callbacks import verify_callback
 from notify_client.client import Client
+from notify_client.endpoints import Delivery, Endpoint
 from notify_client.errors import (
     IdReused,
     InvalidCallback,
@@ -30,6 +31,8 @@ __all__ = [
     "CategoryPreferences",
     "ChannelPreference",
     "Client",
+    "Delivery",
+    "Endpoint",
     "Fields",
     "IdReused",
     "InboxItem",

@@ -7,9 +7,17 @@ from typing import Any, Self, Unpack
 from urllib.parse import quote
 
 from notify_client.batches import send_all
+from notify_client.endpoints import Endpoints, EventFields
 from notify_client.errors import InvalidRequest, NotFound, NotifyError
 from notify_client.inbox import Inbox
-from notify_client.people import Person, PersonFields, person_id, person_path, recipient_text
+from notify_client.people import (
+    Person,
+    PersonFields,
+    path_segment,
+    person_id,
+    person_path,
+    recipient_text,
+)
 from notify_client.preferences import Category, CategoryPreferences, Links
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, Status, Suppression
@@ -48,6 +56,11 @@ class Client:
     def tenants(self) -> Tenants:
         """Stores, lists and deletes tenants."""
         return Tenants(self._transport)
+
+    @property
+    def endpoints(self) -> Endpoints:
+        """Manages tenants' webhook endpoints, and lists their deliveries."""
+        return Endpoints(self._transport)
 
     @property
     def topics(self) -> Topics:
@@ -104,6 +117,21 @@ class Client:
     def cancel_broadcast(self, id: str) -> None:
         """Stops a broadcast, and whatever of it has not been sent. Raises ``NotFound``."""
         self._call("DELETE", _path(id, "broadcasts"))
+
+    def send_event(
+        self,
+        tenant: str | int,
+        type: str,
+        data: Mapping[str, Any] | None = None,
+        /,
+        **fields: Unpack[EventFields],
+    ) -> Accepted:
+        """Sends an event to each of the tenant's enabled endpoints that wants its type.
+
+        The key needs the scope ``endpoints``.
+        """
+        new = {**fields, "type": type, "data": data or {}}
+        return self._submit(f"/tenants/{path_segment(tenant)}/events", new)
 
     def send_many(self, notifications: Iterable[Notification]) -> list[Accepted | NotifyError]:
         """Sends any number of notifications; returns a result or an error for each, in order."""

@@ -85,10 +85,13 @@ class CallbackEvent(_Outcome):
 
     The ``state`` "opted_out" is about the recipient, has the ``sequence`` 0, and is posted only to
     an application that asks for it. Its ``reason`` is "unsubscribe", "complaint" or "stop".
+    The ``state`` "endpoint_disabled" is about the ``endpoint`` of a ``tenant``, and also has 0.
     """
 
     sequence: int
     at: datetime
+    tenant: str | None = None
+    endpoint: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True)

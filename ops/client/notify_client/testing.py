@@ -15,6 +15,7 @@ from uuid import uuid4
 from notify_client.callbacks import sign
 from notify_client.client import Client
 from notify_client.errors import InvalidRequest, NotifyError, from_problem
+from notify_client.fake_endpoints import FakeEndpoints
 from notify_client.fake_inbox import FakeInbox
 from notify_client.fake_people import FakePeople
 from notify_client.fake_tenants import FakeTenants
@@ -52,6 +53,11 @@ class FakeClient(Client):
     def broadcasts(self) -> list[dict[str, Any]]:
         """The JSON of each accepted broadcast."""
         return list(self._server.broadcasts.values())
+
+    @property
+    def events(self) -> list[dict[str, Any]]:
+        """The JSON of each accepted event, with its ``tenant``."""
+        return list(self._server.endpoints.events.values())
 
     @property
     def suppressed(self) -> list[tuple[str, str]]:
@@ -113,6 +119,7 @@ class _FakeServer(Transport):
         self.people = FakePeople(f"api:{application}")
         self._tenants = FakeTenants()
         self._topics = FakeTopics()
+        self.endpoints = FakeEndpoints(self._prefix)
         self.broadcasts: dict[str, dict[str, Any]] = {}
         self._summaries: dict[str, dict[str, Any]] = {}
         self._categories = [*categories]
@@ -178,7 +185,12 @@ class _FakeServer(Transport):
             case "GET", ["people", id, "preferences"]:
                 found = (self._effective(unquote(id), each, tenant) for each in self._categories)
                 result = {"categories": [*found]}
+            case _, ["tenants", id, *below] if below:
+                self._require_tenant(unquote(id), for_event=below == ["events"])
+                result = self.endpoints.respond(method, unquote(id), below, content)
             case _, ["tenants", *below]:
+                if method == "DELETE":
+                    self.endpoints.forget(unquote(below[0]))
                 result = self._tenants.respond(
                     method, unquote(below[0]) if below else None, content
                 )
@@ -201,6 +213,11 @@ class _FakeServer(Transport):
         status.update(values, sequence=self._sequence, changed_at=now)
         if status["state"] != "scheduled":
             status["send_at"] = None
+
+    def _require_tenant(self, id: str, *, for_event: bool) -> None:
+        if id not in self._tenants.stored:
+            status, kind = (422, "invalid") if for_event else (404, "not-found")
+            raise from_problem(_problem(status, kind, f"tenant: there is no tenant {id}"))
 
     def _full(self, id: str) -> str:
         return self._prefix + id.removeprefix(self._prefix)

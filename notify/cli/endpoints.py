@@ -1,0 +1,206 @@
+"""``notify endpoints``: tenants' webhook endpoints, and their events."""
+
+from dataclasses import asdict
+from typing import Any, Final
+from uuid import uuid4
+
+import click
+
+from notify.cli.context import (
+    Context,
+    PipedText,
+    by_option,
+    echo,
+    json_option,
+    limit_option,
+    options,
+    pass_context,
+    show,
+    yes_option,
+)
+from notify.cli.send import send_request
+from notify.cli.send_options import TimeOptions
+from notify.cli.tables import show_fields, show_rows
+from notify.client import InternalClient
+from notify.core.endpoints import CHAT_PROFILES
+from notify.core.times import read_time
+from notify.core.untrusted_json import read_json
+from notify.errors import UsageError
+from notify.intake import SendRequest
+from notify.intake.events import as_event
+from notify.operations import deliveries as operations
+from notify.operations.people.endpoints import Endpoint, Endpoints
+from notify.recipients import mask
+
+_COLUMNS: Final = ("id", "url", "events", "profile", "enabled", "disabled_reason")
+_one: Any = options(click.argument("tenant"), click.argument("id"))
+_events_option: Any = click.option(
+    "--event",
+    "events",
+    multiple=True,
+    metavar="TYPE",
+    help="Want this type, or GROUP.* Repeatable.",
+)
+_secret_option: Any = click.option(
+    "--secret", type=PipedText(), help="Import this secret; - reads it from standard input."
+)
+
+
+@click.group()
+def endpoints() -> None:
+    """Manage tenants' webhook endpoints, and send events to them."""
+
+
+def _endpoints(context: Context) -> Endpoints:
+    return Endpoints.on(context.stores, by=context.by)
+
+
+def _facts(endpoint: Endpoint) -> dict[str, Any]:
+    """A chat's URL is its password, so URLs are masked."""
+    return asdict(endpoint) | {"url": mask(endpoint.url), "events": [*endpoint.events]}
+
+
+@endpoints.command()
+@click.argument("tenant")
+@click.argument("url", type=PipedText())
+@_events_option
+@_secret_option
+@click.option("--profile", type=click.Choice(CHAT_PROFILES), help="Post to this chat service.")
+@click.option("--id", help="Use this id (default: a new one).")
+@json_option
+@by_option
+@pass_context
+def add(context: Context, /, tenant: str, url: str, as_json: bool, **given: Any) -> None:
+    """Store an endpoint, and print its secret. Without --event, it gets all events."""
+    show_fields(_facts(_endpoints(context).create(tenant, url, **given)), as_json=as_json)
+
+
+@endpoints.command("list")
+@click.argument("tenant")
+@json_option
+@pass_context
+def list_(context: Context, tenant: str, as_json: bool) -> None:
+    """List a tenant's endpoints."""
+    show_rows([*map(_facts, _endpoints(context).list(tenant))], _COLUMNS, as_json=as_json)
+
+
+@endpoints.command("set")
+@_one
+@click.option("--url", type=PipedText(), help="Send to this URL, also the retries that wait.")
+@_events_option
+@click.option("--enable/--disable", "enabled", default=None, help="Switch it on or off.")
+@json_option
+@by_option
+@pass_context
+def set_(
+    context: Context, /, tenant: str, id: str, events: tuple[str, ...], as_json: bool, **given: Any
+) -> None:
+    """Change an endpoint. --event replaces its list, and "*" is every type."""
+    changed = _endpoints(context).update(tenant, id, events=events or None, **given)
+    show_fields(_facts(changed), as_json=as_json)
+
+
+@endpoints.command()
+@_one
+@_secret_option
+@click.option("--end-old", is_flag=True, help="End the old secret now, instead of after a day.")
+@json_option
+@by_option
+@pass_context
+def rotate(context: Context, /, tenant: str, id: str, as_json: bool, **given: Any) -> None:
+    """Give an endpoint a new secret, and print it."""
+    show_fields(_facts(_endpoints(context).rotate(tenant, id, **given)), as_json=as_json)
+
+
+@endpoints.command()
+@_one
+@by_option
+@pass_context
+def secret(context: Context, tenant: str, id: str) -> None:
+    """Print an endpoint's secret. This is recorded in the audit log."""
+    echo(_endpoints(context).secret(tenant, id) or "A chat's endpoint has no secret.")
+
+
+@endpoints.command()
+@_one
+@yes_option
+@by_option
+@pass_context
+def delete(context: Context, tenant: str, id: str, yes: bool) -> None:
+    """Delete an endpoint. Its deliveries that still wait are skipped."""
+    stored = _endpoints(context)
+    stored.stored(tenant, id)
+    if yes:
+        stored.delete(tenant, id)
+    echo(f"{id}: deleted" if yes else f"{id}: would be deleted; repeat with --yes")
+
+
+@endpoints.command()
+@click.argument("tenant")
+@click.argument("event_type", metavar="TYPE")
+@click.option("--data", type=PipedText(), default="{}", help="Send this JSON object.")
+@click.option("--id", help="Use this idempotency key (default: a new one).")
+@click.option("--callback", metavar="NAME", help="Report each result to this callback.")
+@json_option
+@by_option
+@pass_context
+def send(
+    context: Context, /, tenant: str, event_type: str, data: str, as_json: bool, **given: Any
+) -> None:
+    """Send an event to each enabled endpoint that wants its type."""
+    try:
+        content = read_json(data.encode(errors="surrogateescape"))
+    except ValueError:
+        raise UsageError("--data: must be a JSON object") from None
+    values = as_event(tenant, event_type, content) | {k: v for k, v in given.items() if v}
+    at_once = TimeOptions(at=None, zone=None)
+    send_request(context, SendRequest(**values), at_once, as_json=as_json)
+
+
+@endpoints.command()
+@_one
+@by_option
+@pass_context
+def test(context: Context, tenant: str, id: str) -> None:
+    """Send an example event to one endpoint, and print the delivery's id."""
+    endpoint = _endpoints(context).stored(tenant, id)
+    operations.require_enabled(endpoint, context.stores)
+    with InternalClient(context.settings) as client:
+        echo(client.send(operations.example_delivery(endpoint, f"test-{uuid4().hex}", None)))
+
+
+@endpoints.command()
+@_one
+@limit_option
+@json_option
+@pass_context
+def deliveries(context: Context, tenant: str, id: str, limit: int, as_json: bool) -> None:
+    """List an endpoint's recent deliveries, with their response codes."""
+    endpoint = _endpoints(context).stored(tenant, id)
+    found, _ = operations.list_deliveries(endpoint, context.stores, limit=limit)
+    columns = ("id", "type", "state", "code", "reason", "changed_at")
+    show_rows([*map(asdict, found)], columns, as_json=as_json)
+
+
+@endpoints.command()
+@_one
+@click.option("--since", required=True, metavar="TIME", help="Such as 2027-03-01T09:00:00+01:00.")
+@json_option
+@by_option
+@pass_context
+def resend(context: Context, tenant: str, id: str, since: str, as_json: bool) -> None:
+    """Send the deliveries again that have failed since a time."""
+    if (start := read_time(since)) is None:
+        raise UsageError("--since: must be a time with an offset, such as 2027-03-01T09:00:00Z")
+    endpoint = _endpoints(context).stored(tenant, id)
+    done = operations.resend(endpoint, start, context.stores, by=context.by)
+    text = f"{done.resent} resent{'; repeat this for more' if done.more else ''}"
+    show(done._asdict(), text, as_json=as_json)
+
+
+@endpoints.command("re-encrypt")
+@by_option
+@pass_context
+def encrypt_again(context: Context) -> None:
+    """Encrypt every endpoint with the current key, after a rotation of encryption.key_file."""
+    echo(f"{_endpoints(context).encrypt_again()} encrypted with the current key")

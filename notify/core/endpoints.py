@@ -1,0 +1,157 @@
+"""Tenants' webhook endpoints, and the events that are sent to them. Pure.
+
+Both an event and its deliveries are webhooks with a ``tenant``, and with a recipient that stands
+for the real URLs:
+
+    https://endpoint.notify.invalid/TENANT            an event, which a worker fans out
+    https://endpoint.notify.invalid/TENANT/ENDPOINT   its delivery to one endpoint
+
+So no URL and no secret is ever queued or archived, and holds, streaks of failures and disabling
+concern one endpoint, whoever else has its URL. An earlier release refuses the field ``tenant``.
+"""
+
+import hashlib
+import json
+import re
+import secrets
+from base64 import b64encode
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from fnmatch import fnmatchcase
+from typing import Any, Final
+
+from notify.core.notification import Notification
+from notify.core.runs import RUN_LABEL
+from notify.errors import InvalidNotification
+
+ENDPOINT_HOST: Final = "endpoint.notify.invalid"
+ENDPOINTS_PROVIDER: Final = "endpoints"
+ENDPOINT_LABEL: Final = "notify.endpoint"
+EVENT_TYPE_LABEL: Final = "notify.event"
+SIGNED: Final = "standard-webhooks"
+CHAT_PROFILES: Final = ("discord", "google-chat", "mattermost", "slack", "teams")
+TEST_EVENT: Final = "endpoint.test"
+MAX_ENDPOINTS: Final = 50
+MAX_PATTERNS: Final = 100
+MAX_EVENT_BYTES: Final = 131_072
+ROTATION: Final = timedelta(days=1)
+"""For how long the secret from before a rotation signs too."""
+
+_ROOT: Final = f"https://{ENDPOINT_HOST}/"
+_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
+_TYPE: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}")
+_PATTERN: Final = re.compile(rf"\*|{_TYPE.pattern}(?:(?<=\.)\*)?")
+_MAX_CHAT_TEXT: Final = 1800
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Credentials:
+    """What is stored encrypted. ``previous`` signs beside ``secret`` until ``previous_until``."""
+
+    url: str = field(repr=False)
+    secret: str | None = field(default=None, repr=False)
+    previous: str | None = field(default=None, repr=False)
+    previous_until: float = 0.0
+
+    def signing_keys(self, now: float) -> dict[str, str]:
+        """The secrets that sign now, by their names in the profile."""
+        previous = self.previous if now < self.previous_until else None
+        return {k: v for k, v in {"secret": self.secret, "previous": previous}.items() if v}
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StoredEndpoint:
+    """``sealed`` has the ``Credentials``, and ``url_key`` is the hash of their URL."""
+
+    tenant: str
+    id: str
+    events: tuple[str, ...]
+    profile: str
+    created_at: datetime
+    url_key: str
+    sealed: str = field(repr=False)
+
+    @property
+    def address(self) -> str:
+        return address_of(self.tenant, self.id)
+
+    def wants(self, event_type: str) -> bool:
+        return not self.events or any(fnmatchcase(event_type, each) for each in self.events)
+
+
+def address_of(tenant: str, endpoint: str = "") -> str:
+    """The recipient of a tenant's events, or of the deliveries to one of its endpoints."""
+    return f"{_ROOT}{tenant}/{endpoint}" if endpoint else _ROOT + tenant
+
+
+def is_event(notification: Notification) -> bool:
+    return _own_address(notification) == notification.recipient
+
+
+def endpoint_of(notification: Notification) -> str | None:
+    """The id of the endpoint, if the notification is a delivery."""
+    root, _, id = notification.recipient.rpartition("/")
+    return id if _own_address(notification) == root else None
+
+
+def _own_address(notification: Notification) -> str | None:
+    # A run's message has a tenant too, and its recipient is anybody's choice.
+    if notification.tenant is None or RUN_LABEL in notification.labels:
+        return None
+    return address_of(notification.tenant) if notification.channel == "webhook" else None
+
+
+def new_secret() -> str:
+    return f"whsec_{b64encode(secrets.token_bytes(32)).decode()}"
+
+
+def read_endpoint_id(id: Any) -> str:
+    """Raises ``InvalidNotification``."""
+    if not isinstance(id, str) or not _ID.fullmatch(id):
+        raise InvalidNotification("id", "must be 1 to 40 letters, digits, '_' or '-'")
+    return id
+
+
+def read_patterns(events: Any) -> tuple[str, ...]:
+    """Checks the event types that an endpoint wants. Raises ``InvalidNotification``."""
+    if not isinstance(events, list | tuple) or len(events) > MAX_PATTERNS:
+        raise InvalidNotification("events", f"must be a list of at most {MAX_PATTERNS} types")
+    for number, each in enumerate(events, 1):
+        if not isinstance(each, str) or not _PATTERN.fullmatch(each):
+            problem = "must be a type such as invoice.paid, or a group such as invoice.*"
+            raise InvalidNotification(f"events.{number}", problem)
+    return tuple(dict.fromkeys(events))
+
+
+def check_event(content: Any) -> None:
+    """Checks the ``data`` of an event's notification. Raises ``InvalidNotification``."""
+    if not isinstance(content, Mapping) or content.keys() != {"type", "data"}:
+        raise InvalidNotification("data", "must be an object with type and data for an event")
+    if not isinstance(content["type"], str) or not _TYPE.fullmatch(content["type"]):
+        problem = "must be 1 to 128 letters, digits, '_', '.' or '-', such as invoice.paid"
+        raise InvalidNotification("type", problem)
+    if not isinstance(content["data"], Mapping):
+        raise InvalidNotification("data", "must be an object")
+
+
+def delivery_of(event: Notification, endpoint: str, due: datetime) -> Notification:
+    """The webhook that takes an event to one endpoint, in the format of Standard Webhooks."""
+    id, content = f"{event.id}:{endpoint}", event.data
+    delivery = event.evolve(
+        id=id,
+        recipient=address_of(event.tenant or "", endpoint),
+        data={"type": content["type"], "timestamp": due.isoformat(), "data": content["data"]},
+        labels={**event.labels, ENDPOINT_LABEL: endpoint},
+        via={},
+    )
+    # A second copy of the event has a later time, and must still lead to a duplicate.
+    return delivery.for_request(hashlib.sha256(f"{event.digest} {id}".encode()).hexdigest()[:16])
+
+
+def chat_text(content: Mapping[str, Any]) -> str:
+    """What a chat shows of an event: its ``text``, or else its type and its data."""
+    text = content["data"].get("text")
+    if not isinstance(text, str) or not text.strip():
+        text = f"{content['type']}: {json.dumps(content['data'], ensure_ascii=False)}"
+    return text if len(text) <= _MAX_CHAT_TEXT else f"{text[: _MAX_CHAT_TEXT - 1]}…"

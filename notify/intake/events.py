@@ -1,0 +1,46 @@
+"""Checks what only a tenant's event restricts. Otherwise it is accepted like a webhook."""
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from notify.core.broadcasts import MAX_BROADCAST_ID, Via
+from notify.core.endpoints import EVENT_TYPE_LABEL, MAX_EVENT_BYTES, address_of, check_event
+from notify.core.notification import Notification
+from notify.core.runs import BROADCAST_LABEL, MAX_RUN_LABELS, TENANT_LABEL
+from notify.core.tenant import read_tenant_id
+from notify.errors import InvalidNotification
+from notify.intake.request import SendRequest
+
+
+def as_event(tenant: str | int, type: str, data: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Returns the fields that make a request an event. Raises ``InvalidNotification``."""
+    id, content = read_tenant_id(tenant), {"type": type, "data": {} if data is None else data}
+    return {"channel": "webhook", "recipient": address_of(id), "tenant": id, "data": content}
+
+
+def is_event_request(request: SendRequest) -> bool:
+    return request.channel == "webhook" and request.recipient == address_of(str(request.tenant))
+
+
+def build_event(request: SendRequest, values: Mapping[str, Any]) -> Notification:
+    """``values`` are the request's fields for the notification. Raises ``InvalidNotification``."""
+    for name in ("template", "subject", "body", "send_at", "local_time"):
+        if getattr(request, name) is not None:
+            raise InvalidNotification(name, "cannot be used in an event")
+    check_event(request.data)
+    if len(request.id) > MAX_BROADCAST_ID:
+        raise InvalidNotification("id", f"must be at most {MAX_BROADCAST_ID} characters")
+    if not isinstance(request.labels, Mapping) or len(request.labels) > MAX_RUN_LABELS:
+        raise InvalidNotification("labels", f"must be at most {MAX_RUN_LABELS} for an event")
+    due = request.created_at or datetime.now(UTC)
+    own = {
+        TENANT_LABEL: request.tenant,
+        BROADCAST_LABEL: request.id,
+        EVENT_TYPE_LABEL: request.data["type"],
+    }
+    added = {"labels": {**request.labels, **own}, "created_at": due, "via": Via(due=due).to_dict()}
+    event = Notification(**{**values, **added})
+    if event.size > MAX_EVENT_BYTES:
+        raise InvalidNotification("notification", f"has more than {MAX_EVENT_BYTES} bytes")
+    return event

@@ -1,0 +1,65 @@
+"""Sends to a tenant's endpoint, with the URL and the secrets that it has at this attempt."""
+
+import socket
+import time
+from contextlib import suppress
+from dataclasses import dataclass, field
+from urllib.parse import urlsplit
+
+from notify.config.providers import EndpointProvider
+from notify.config.types import is_loopback
+from notify.core.endpoints import SIGNED, Credentials, chat_text
+from notify.core.notification import Notification
+from notify.core.outcomes import Receipt
+from notify.providers.addresses import AddressForbidden, AddressGuard
+from notify.providers.http_provider import HttpProvider
+
+
+@dataclass(frozen=True, slots=True)
+class BoundEndpoint:
+    """The provider of one attempt."""
+
+    name: str
+    http: HttpProvider
+    is_chat: bool
+    credentials: Credentials = field(repr=False)
+    parks_on_loop = True
+
+    def send(self, notification: Notification, *, deadline: float) -> Receipt:
+        content = {"data": None, "body": chat_text(notification.data)} if self.is_chat else {}
+        outgoing = notification.evolve(recipient=self.credentials.url, **content)
+        keys = self.credentials.signing_keys(time.time())
+        return self.http.send(outgoing, deadline=deadline, keys=keys)
+
+
+class EndpointSender:
+    """Has one HTTP client for each profile, which all endpoints share. Thread-safe."""
+
+    def __init__(self, settings: EndpointProvider) -> None:
+        self._settings = settings
+        self._clients: dict[str, HttpProvider] = {}
+
+    def bind(self, profile: str, credentials: Credentials) -> BoundEndpoint:
+        if profile not in self._clients:
+            self._clients[profile] = HttpProvider(self._settings.with_profile(profile))
+        client = self._clients[profile]
+        return BoundEndpoint(self._settings.name, client, profile != SIGNED, credentials)
+
+
+def check_address(url: str, settings: EndpointProvider) -> None:
+    """Raises ``AddressForbidden`` if an attempt would be refused now. It blocks for a DNS lookup.
+
+    A name that does not resolve yet passes, because each attempt checks it again.
+    """
+    parts = urlsplit(url)
+    host, port = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
+    if parts.scheme not in settings.schemes:
+        raise AddressForbidden("scheme not allowed")
+    if settings.sandbox and not is_loopback(host):
+        return
+    if port not in settings.ports and not settings.allow:
+        raise AddressForbidden("port not allowed")
+    guard = AddressGuard(allow=settings.allow, ports=settings.ports, schemes=settings.schemes)
+    with suppress(OSError, UnicodeError):
+        for *_, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
+            guard.check(str(address[0]), port)

@@ -1,0 +1,113 @@
+"""The JSON of endpoints and events. The docstrings are those of the OpenAPI document."""
+
+from datetime import datetime
+from typing import Annotated, Any, Literal
+
+from pydantic import BeforeValidator, ConfigDict, Field
+
+from notify.core.endpoints import MAX_PATTERNS
+from notify.core.record import State
+from notify.web.api.inputs import IsoTime, as_list, empty_as_map, integer_as_text
+from notify.web.api.models import Labels, Priority, _Answer, _at_most, _Request
+
+_Patterns = Annotated[list[str], BeforeValidator(as_list), _at_most(MAX_PATTERNS, "types")]
+_Profile = Literal["discord", "google-chat", "mattermost", "slack", "teams"]
+
+
+class NewEndpoint(_Request):
+    url: str = Field(examples=["https://acme.example/hook"])
+    events: _Patterns = Field(default_factory=list, examples=[["invoice.*"]])
+    """The types that it gets. `invoice.*` is every type that begins so. Without any, all."""
+    secret: str | None = None
+    """One to import: 24 to 64 bytes in base64, perhaps after `whsec_`. By default a new one."""
+    profile: _Profile | None = None
+    """Posts each event to this chat service, instead of sending it signed."""
+    id: str | None = None
+    """With an id and a secret of your own, the request is safe to repeat."""
+
+
+class EndpointChanges(_Request):
+    """What is left out stays as it is."""
+
+    url: str | None = None
+    events: _Patterns | None = None
+    enabled: bool | None = None
+
+
+class Rotation(_Request):
+    secret: str | None = None
+    """By default a new one. With your own, the request is safe to repeat."""
+    end_old: bool = False
+    """Ends the old secret at once. Otherwise it also signs for a day."""
+
+
+class EndpointSummary(_Answer):
+    id: str
+    tenant: str
+    url: str
+    events: list[str]
+    profile: str | None
+    enabled: bool
+    disabled_reason: str | None
+    """`disabled` on request, `endpoint_gone` after a 410, or `endpoint_failing`."""
+    disabled_at: datetime | None
+    created_at: datetime
+    secret: str | None
+    """Set only in the response that has made it."""
+
+
+class EndpointList(_Answer):
+    endpoints: list[EndpointSummary] = Field(description="All of them, oldest first.")
+
+
+class EndpointSecret(_Answer):
+    secret: str | None
+    """Null for a chat's endpoint."""
+
+
+class DeliverySummary(_Answer):
+    id: str
+    """The header `webhook-id`."""
+    event: str | None
+    """The event's id."""
+    type: str | None
+    state: State
+    code: int | None
+    """The HTTP status of the response. While it is `waiting`, that of the first attempt."""
+    reason: str | None
+    failed_attempts: int
+    created_at: datetime
+    changed_at: datetime
+
+
+class DeliveryPage(_Answer):
+    deliveries: list[DeliverySummary] = Field(description="Newest first.")
+    next: str | None
+    """The `cursor` of the next page, or null on the last one."""
+
+
+class ResendRequest(_Request):
+    since: IsoTime
+    """Resends the deliveries that have failed at this time or later."""
+
+
+class ResendResult(_Answer):
+    resent: int
+    more: bool
+    """One request resends at most 1,000. If this is true, repeat it."""
+
+
+class NewEvent(_Request):
+    model_config = ConfigDict(
+        json_schema_extra={
+            "examples": [{"id": "invoice-7-paid", "type": "invoice.paid", "data": {"invoice": 7}}]
+        }
+    )
+
+    id: Annotated[str | None, BeforeValidator(integer_as_text)] = None
+    """The idempotency key, like a notification's. With its prefix it may have 80 characters."""
+    type: str
+    data: Annotated[dict[str, Any], BeforeValidator(empty_as_map)] = Field(default_factory=dict)
+    """A chat's endpoint gets only `text` from it, if there is one."""
+    priority: Priority | None = None
+    labels: Labels = Field(default_factory=dict)

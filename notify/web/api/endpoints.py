@@ -1,0 +1,243 @@
+"""``/v1/tenants/ID/endpoints`` and ``/events``: webhooks for an application's own customers.
+
+The docstrings here are those of the OpenAPI document.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict
+from typing import Annotated, Final
+from uuid import uuid4
+
+from fastapi import APIRouter, Path, Query, Request, Response, Security
+
+from notify.config.api_keys import ApiKey
+from notify.core.record import State
+from notify.errors import NotFound, RateExceeded
+from notify.intake import SendRequest
+from notify.intake.events import as_event
+from notify.intake.permissions import full_id, require_listed
+from notify.operations.deliveries import example_delivery, list_deliveries, require_enabled, resend
+from notify.operations.people.endpoints import Endpoints
+from notify.web.api.accepting import accept_all, single_answer, submit_request
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, KeyWithScope
+from notify.web.api.endpoint_models import (
+    DeliveryPage,
+    DeliverySummary,
+    EndpointChanges,
+    EndpointList,
+    EndpointSecret,
+    EndpointSummary,
+    NewEndpoint,
+    NewEvent,
+    ResendRequest,
+    ResendResult,
+    Rotation,
+)
+from notify.web.api.inputs import TenantId
+from notify.web.api.models import AcceptedNotification, _PageRequest
+from notify.web.api.prefix import path_prefix
+from notify.web.api.problems import ProblemError, documented
+from notify.web.api.sending import SEND_PARAMETERS, SEND_PROBLEMS, given_id, report_rate
+from notify.web.api.tracing import accepting
+from notify.web.services import ArchiveSlot, Services, ServicesDep
+
+router = APIRouter(prefix="/v1/tenants/{id}", tags=["endpoints"], route_class=KeyedRoute)
+
+_Key = Annotated[ApiKey, Security(KeyWithScope("endpoints"), scopes=["endpoints"])]
+_SecretsKey = Annotated[ApiKey, Security(KeyWithScope("secrets"), scopes=["secrets"])]
+_Tenant = Annotated[TenantId, Path(description="The tenant's id.")]
+_Endpoint = Annotated[str, Path(description="The endpoint's id.")]
+_READ: Final = ("not-found", "misconfigured", "ledger-unavailable")
+_WRITE: Final = (*BODY_PROBLEMS, *_READ)
+_ONE: Final = "/endpoints/{endpoint}"
+
+
+@contextmanager
+def _endpoints(key: ApiKey, services: Services) -> Iterator[Endpoints]:
+    require_listed("channel", "webhook", key.channels)
+    dry_run, by = key.test or key.isolated, f"api:{key.name}"
+    try:
+        yield Endpoints(services.settings, by=by, stores=services.stores, dry_run=dry_run)
+    except NotFound as error:
+        text = str(error)
+        raise ProblemError("not-found", text[0].upper() + text[1:]) from None
+
+
+@router.post(
+    "/endpoints",
+    status_code=201,
+    response_description="The endpoint, with its secret.",
+    responses=documented([*_WRITE, "id-reused"]),
+)
+def create_endpoint(
+    id: _Tenant, new: NewEndpoint, key: _Key, services: ServicesDep
+) -> EndpointSummary:
+    """Stores an endpoint, which gets the tenant's events from now on. Keep its secret: only a key
+    with the scope `secrets` can read it later."""
+    with _endpoints(key, services) as endpoints:
+        return EndpointSummary(**asdict(endpoints.create(id, **dict(new))))
+
+
+@router.get("/endpoints", response_description="The endpoints.", responses=documented(_READ))
+def list_endpoints(id: _Tenant, key: _Key, services: ServicesDep) -> EndpointList:
+    """Lists a tenant's endpoints."""
+    with _endpoints(key, services) as endpoints:
+        return EndpointList(endpoints=[EndpointSummary(**asdict(e)) for e in endpoints.list(id)])
+
+
+@router.get(_ONE, response_description="The endpoint.", responses=documented(_READ))
+def get_endpoint(
+    id: _Tenant, endpoint: _Endpoint, key: _Key, services: ServicesDep
+) -> EndpointSummary:
+    """Returns an endpoint, without its secret."""
+    with _endpoints(key, services) as endpoints:
+        return EndpointSummary(**asdict(endpoints.get(id, endpoint)))
+
+
+@router.patch(_ONE, response_description="The endpoint.", responses=documented(_WRITE))
+def update_endpoint(
+    id: _Tenant, endpoint: _Endpoint, changes: EndpointChanges, key: _Key, services: ServicesDep
+) -> EndpointSummary:
+    """Changes an endpoint. Retries use the new URL. Disabling it makes them failures, which can be
+    resent after it is enabled."""
+    with _endpoints(key, services) as endpoints:
+        return EndpointSummary(**asdict(endpoints.update(id, endpoint, **dict(changes))))
+
+
+@router.delete(
+    _ONE,
+    status_code=204,
+    response_description="The endpoint is deleted, or was not stored.",
+    responses=documented(["ledger-unavailable"]),
+)
+def delete_endpoint(id: _Tenant, endpoint: _Endpoint, key: _Key, services: ServicesDep) -> None:
+    """Deletes an endpoint. Its deliveries that still wait end as `skipped`."""
+    with _endpoints(key, services) as endpoints:
+        endpoints.delete(id, endpoint)
+
+
+@router.post(
+    f"{_ONE}/rotate",
+    response_description="The endpoint, with its new secret.",
+    responses=documented(_WRITE),
+)
+def rotate_secret(
+    id: _Tenant, endpoint: _Endpoint, rotation: Rotation, key: _Key, services: ServicesDep
+) -> EndpointSummary:
+    """Gives an endpoint a new secret. For a day, each request has a signature from both."""
+    with _endpoints(key, services) as endpoints:
+        return EndpointSummary(**asdict(endpoints.rotate(id, endpoint, **dict(rotation))))
+
+
+@router.get(
+    f"{_ONE}/secret",
+    response_description="The secret.",
+    dependencies=[ArchiveSlot],
+    responses=documented([*_READ, "archive-unavailable"]),
+)
+def get_secret(
+    id: _Tenant, endpoint: _Endpoint, key: _SecretsKey, services: ServicesDep
+) -> EndpointSecret:
+    """Returns an endpoint's secret, and records that in the audit log."""
+    with _endpoints(key, services) as endpoints:
+        return EndpointSecret(secret=endpoints.secret(id, endpoint))
+
+
+@router.post(
+    f"{_ONE}/test",
+    status_code=202,
+    response_description="Accepted. The id is that of the delivery.",
+    responses=documented([*SEND_PROBLEMS, "not-found"]),
+)
+def send_test_event(
+    id: _Tenant, endpoint: _Endpoint, key: _Key, services: ServicesDep
+) -> AcceptedNotification:
+    """Sends an event of the type `endpoint.test` to this endpoint alone."""
+    with _endpoints(key, services) as endpoints:
+        stored = endpoints.stored(id, endpoint)
+    require_enabled(stored, services.stores)
+    _take_token(key, services)
+    delivery = example_delivery(stored, full_id(key, f"test-{uuid4().hex}"), key.callback)
+    return AcceptedNotification(
+        id=services.client.send(delivery), state=State.QUEUED, duplicate=False
+    )
+
+
+@router.post(
+    f"{_ONE}/resend",
+    response_description="They are queued again.",
+    dependencies=[ArchiveSlot],
+    responses=documented([*SEND_PROBLEMS, "not-found", "archive-unavailable"]),
+)
+def resend_failures(
+    id: _Tenant, endpoint: _Endpoint, wanted: ResendRequest, key: _Key, services: ServicesDep
+) -> ResendResult:
+    """Sends the failed deliveries again, each with its `webhook-id`."""
+    with _endpoints(key, services) as endpoints:
+        stored = endpoints.stored(id, endpoint)
+    _take_token(key, services)
+    done = resend(stored, wanted.since, services.stores, by=f"api:{key.name}")
+    return ResendResult(**done._asdict())
+
+
+def _take_token(key: ApiKey, services: Services) -> None:
+    admissions = services.stores.admissions
+    allowance = admissions.take_from_key(f"{key.name}:{key.rate}", 1) if key.rate else None
+    if allowance is not None and not allowance.granted:
+        raise RateExceeded(f"The rate is {key.rate}", retry_after=allowance.wait)
+
+
+@router.get(
+    f"{_ONE}/deliveries",
+    response_description="One page.",
+    dependencies=[ArchiveSlot],
+    responses=documented([*_READ, "archive-unavailable"]),
+)
+def get_deliveries(
+    id: _Tenant,
+    endpoint: _Endpoint,
+    query: Annotated[_PageRequest, Query()],
+    key: _Key,
+    services: ServicesDep,
+) -> DeliveryPage:
+    """Lists the deliveries that have had an attempt, for as long as their records are kept."""
+    with _endpoints(key, services) as endpoints:
+        stored = endpoints.stored(id, endpoint)
+    found, following = list_deliveries(stored, services.stores, **dict(query))
+    return DeliveryPage(deliveries=[DeliverySummary(**asdict(e)) for e in found], next=following)
+
+
+@router.post(
+    "/events",
+    status_code=202,
+    response_description="Accepted. `Location` is where to look it up.",
+    openapi_extra={"parameters": SEND_PARAMETERS},
+    responses={
+        200: {"model": AcceptedNotification, "description": "It was accepted before."},
+        **documented([*SEND_PROBLEMS, "id-reused"]),
+    },
+)
+def send_event(
+    id: _Tenant,
+    new: NewEvent,
+    key: _Key,
+    services: ServicesDep,
+    request: Request,
+    response: Response,
+) -> AcceptedNotification:
+    """Sends an event once to each of the tenant's enabled endpoints that wants its type.
+
+    Give an id, and retry the request after a timeout or a retryable problem.
+    """
+    own = {"id": given_id(new.id, request), "priority": new.priority, "labels": new.labels}
+    given = {name: value for name, value in own.items() if value is not None}
+    wanted = SendRequest(**as_event(id, new.type, new.data) | given)
+    with accepting(request) as acceptance:
+        submission = submit_request(services, key, wanted, acceptance.trace)
+        acceptance.id = submission.id
+        response.headers.update(report_rate(request, accept_all(services, key, [submission])))
+        accepted = single_answer(submission)
+    response.status_code = 200 if accepted.duplicate else 202
+    response.headers["Location"] = f"{path_prefix(request)}/v1/notifications/{accepted.id}"
+    return accepted

@@ -1,0 +1,141 @@
+"""Tenants' webhook endpoints."""
+
+import secrets
+from base64 import b64encode
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, TypedDict
+
+from notify_client.people import path_segment
+from notify_client.results import Accepted, JsonValue
+from notify_client.topics import as_list
+from notify_client.transport import Transport
+
+
+class EventFields(TypedDict, total=False):
+    id: str | int
+    priority: str
+    labels: Mapping[str, str | int]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Endpoint(JsonValue):
+    """``events`` is empty if it gets all. ``secret`` is set only when it has just been made."""
+
+    id: str
+    tenant: str
+    url: str = field(repr=False)
+    events: Sequence[str] = ()
+    profile: str | None = None
+    enabled: bool = True
+    disabled_reason: str | None = None
+    disabled_at: datetime | None = None
+    created_at: datetime | None = None
+    secret: str | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Delivery(JsonValue):
+    """An event at one endpoint. ``id`` is its ``webhook-id``, and ``code`` an HTTP status."""
+
+    id: str
+    state: str
+    event: str | None = None
+    type: str | None = None
+    code: int | None = None
+    reason: str | None = None
+    failed_attempts: int = 0
+    created_at: datetime | None = None
+    changed_at: datetime | None = None
+
+
+class Endpoints:
+    """``Client.endpoints``. The key needs the scope ``endpoints``. Methods raise ``NotFound``.
+
+    Ids and secrets are generated here, so that a retry makes no second one.
+    """
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+
+    def create(
+        self,
+        tenant: str | int,
+        url: str,
+        *,
+        events: Sequence[str] = (),
+        secret: str | None = None,
+        profile: str | None = None,
+        id: str | None = None,
+    ) -> Endpoint:
+        """Stores an endpoint, and returns it with its secret. ``profile`` names a chat service."""
+        new = {"url": url, "events": as_list(events), "profile": profile}
+        new["id"] = f"ep_{secrets.token_hex(10)}" if id is None else id
+        new["secret"] = _new_secret() if secret is None and profile is None else secret
+        return Endpoint.from_json(self._transport.call("POST", _path(tenant), new))
+
+    def get(self, tenant: str | int, id: str) -> Endpoint:
+        """Returns an endpoint, without its secret."""
+        return Endpoint.from_json(self._transport.call("GET", _path(tenant, id)))
+
+    def list(self, tenant: str | int) -> Sequence[Endpoint]:
+        """Returns a tenant's endpoints, oldest first."""
+        return [*map(Endpoint.from_json, self._transport.call("GET", _path(tenant))["endpoints"])]
+
+    def update(
+        self,
+        tenant: str | int,
+        id: str,
+        *,
+        url: str | None = None,
+        events: Sequence[str] | None = None,
+        enabled: bool | None = None,
+    ) -> Endpoint:
+        """Changes what is given. Retries that wait use the new URL."""
+        changes = {"url": url, "events": events and as_list(events), "enabled": enabled}
+        return Endpoint.from_json(self._transport.call("PATCH", _path(tenant, id), changes))
+
+    def delete(self, tenant: str | int, id: str) -> None:
+        """Deletes an endpoint, if it exists. Its deliveries that still wait are skipped."""
+        self._transport.call("DELETE", _path(tenant, id))
+
+    def rotate(
+        self, tenant: str | int, id: str, *, secret: str | None = None, end_old: bool = False
+    ) -> Endpoint:
+        """Returns it with a new secret. The old one signs too for a day, unless ``end_old``."""
+        rotation = {"secret": _new_secret() if secret is None else secret, "end_old": end_old}
+        return Endpoint.from_json(self._post(tenant, id, "rotate", rotation))
+
+    def secret(self, tenant: str | int, id: str) -> str | None:
+        """Returns its secret. The key needs the scope ``secrets``, and the read is audit-logged."""
+        found: str | None = self._transport.call("GET", f"{_path(tenant, id)}/secret")["secret"]
+        return found
+
+    def test(self, tenant: str | int, id: str) -> Accepted:
+        """Sends an event of the type ``endpoint.test`` to this endpoint alone."""
+        return Accepted.from_json(self._post(tenant, id, "test"))
+
+    def deliveries(self, tenant: str | int, id: str, *, page_size: int = 50) -> Iterator[Delivery]:
+        """Iterates over its deliveries, newest first, and fetches pages as needed."""
+        path = f"{_path(tenant, id)}/deliveries"
+        return map(Delivery.from_json, self._transport.items(path, "deliveries", limit=page_size))
+
+    def resend(self, tenant: str | int, id: str, *, since: datetime) -> int:
+        """Sends the deliveries again that have failed since then, up to 1,000 in one call.
+
+        Returns their number.
+        """
+        return int(self._post(tenant, id, "resend", {"since": since})["resent"])
+
+    def _post(self, tenant: str | int, id: str, action: str, content: Any = None) -> Any:
+        return self._transport.call("POST", f"{_path(tenant, id)}/{action}", content)
+
+
+def _new_secret() -> str:
+    return f"whsec_{b64encode(secrets.token_bytes(32)).decode()}"
+
+
+def _path(tenant: str | int, id: str | None = None) -> str:
+    path = f"/tenants/{path_segment(tenant)}/endpoints"
+    return path if id is None else f"{path}/{path_segment(id)}"

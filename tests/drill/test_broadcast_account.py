@@ -1,10 +1,14 @@
 """The account of the drill ``broadcast`` finds each kind of fault in made-up evidence."""
 
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
+from standardwebhooks import Webhook
 
+from notify.core.endpoints import new_secret
 from notify.testing.drill.broadcast_run import take_broadcast_account
+from notify.testing.drill.events import DrillEndpoint, take_event_account
 from notify.testing.drill.people_account import PeopleEvidence
 
 RIGHT = ("b:p1:email", "ada@example.com")
@@ -28,3 +32,31 @@ def test_each_rule_is_checked(emails, problem):
     )
     account = take_broadcast_account(dict([RIGHT]), {"bo@example.com"}, "c", evidence)
     assert next(iter(account.wrong), None) == problem
+
+
+ENDPOINT = DrillEndpoint("/hook/a", new_secret())
+ELSEWHERE = "sent to another endpoint, or with another secret"
+
+
+def webhook(id="e:a", to=ENDPOINT):
+    signature = Webhook(to.secret).sign(id, datetime.fromtimestamp(1, UTC), "{}")
+    headers = {"webhook-timestamp": "1", "webhook-signature": signature}
+    return SimpleNamespace(id=id, recipient=to.path, accepted=True, body="{}", headers=headers)
+
+
+@pytest.mark.parametrize(
+    ("received", "problem"),
+    [
+        ([webhook()], None),
+        ([], "deliveries lost"),
+        ([webhook(), webhook()], "delivered again although the outcome was known"),
+        ([webhook(), webhook("e:b")], ELSEWHERE),
+        ([webhook(to=ENDPOINT._replace(path="/hook/b"))], ELSEWHERE),
+        ([webhook(to=ENDPOINT._replace(secret=new_secret()))], ELSEWHERE),
+    ],
+)
+def test_each_rule_for_events_is_checked(received, problem):
+    evidence = PeopleEvidence(
+        runs=(), begun={}, opted_out={}, received=received, records={}, letters=(), faults=()
+    )
+    assert next(iter(take_event_account({"e:a": ENDPOINT}, evidence).wrong), None) == problem

@@ -168,6 +168,7 @@ def test_a_broadcast_reaches_each_person_once_when_everything_is_killed(tmp_path
     facts = run("broadcast", tmp_path, "--count", "600")
     account = facts["account"]
     assert (account["emails wanted"], account["emails received"]) == (4 * 540, 4 * 540)
+    assert (account["deliveries wanted"], account["deliveries received"]) == (400, 400)
     assert (len(facts["recovery"]), facts["wrong ids"]) == (4, {})
 
 

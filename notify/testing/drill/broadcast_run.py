@@ -1,9 +1,11 @@
-"""Runs the drill ``broadcast``: each fault strikes while a broadcast fans out.
+"""Runs the drill ``broadcast``: each fault strikes while a broadcast and some events fan out.
 
 It passes only if all of this holds:
 
 - **Each person gets one email of each broadcast,** although two topics or the list lead to some of
   them. A repeat is excused as in the drill ``people``: only if nobody knew that it had been sent.
+- **Each endpoint gets each of its tenant's events once,** with the same exception, and signed with
+  its own secret.
 - **Nobody who was excluded gets any.**
 - **Cancelling stops the rest.** The last broadcast is cancelled while the mail server refuses
   everything. None of its emails may arrive when the server has recovered.
@@ -12,6 +14,7 @@ It passes only if all of this holds:
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,6 +29,7 @@ from notify.ledger.consent.people import PersonUpdate
 from notify.operations.cancel import cancel_id
 from notify.stores import Stores
 from notify.testing.drill.account import RecordAccount
+from notify.testing.drill.events import DrillEndpoints, take_event_account
 from notify.testing.drill.people_account import LEASE, LOST, PeopleEvidence, excused_repeats
 from notify.testing.drill.people_changes import AUTHOR, PeopleChanges
 from notify.testing.drill.people_traffic import ANNOUNCEMENT
@@ -59,7 +63,7 @@ def run_broadcast_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -
             closing(Management(site.settings.broker)) as api,
         ):
             drill = _BroadcastDrill(plan, site, stores, client, screen)
-            drill.store_people()
+            drill.store_audiences()
             drill.broadcast_with_faults()
             drill.cancel_a_broadcast()
             settled = wait_until_settled(api, drill.poll, screen.announce)
@@ -122,6 +126,7 @@ class _BroadcastDrill:
         self._excluded = self._people[9::10][:MAX_LISTED]
         self._reached = sorted({*self._people} - {*self._excluded})
         self._cancelled = f"{plan.application}:cancelled"
+        self._endpoints = DrillEndpoints(stores, client)
         self._wanted: dict[str, str] = {}
         self._faults: list[Fault] = []
         self._during_fan_outs = 0
@@ -129,8 +134,9 @@ class _BroadcastDrill:
         self._last_change = "0"
         self._begun = time.time()
 
-    def store_people(self) -> None:
-        """A third of them follow both topics."""
+    def store_audiences(self) -> None:
+        """A third of the people follow both topics."""
+        self._endpoints.store(self._site.gateways.sandbox.http_url)
         people, third = self._people, len(self._people) // 3
         updates = (
             PersonUpdate(key=person_key(id), id=id, fields={"email": _address(id)}) for id in people
@@ -148,6 +154,8 @@ class _BroadcastDrill:
             for person in self._reached:
                 self._wanted[message_id(run_id(id, person_key(person)), "email")] = _address(person)
             self._during_fan_outs += self._begin(id) < len(self._reached)
+            for event in self._endpoints.plan(id):
+                self._until(event, "a confirm")
             victim = "normal" if planned.kind is FaultKind.WORKER_KILL else ""
             self._screen.announce(f"{planned.kind}: during broadcast {number}")
             self._faults.append(self._site.injector.inject(planned, victim))
@@ -181,8 +189,8 @@ class _BroadcastDrill:
         raise Unavailable(f"waited in vain for {what}; see the logs")
 
     def poll(self) -> DrillProgress:
-        evidence, count = self._evidence(), len(self._wanted)
-        sent = len(evidence.deliveries.keys() & self._wanted.keys())
+        evidence, wanted = self._evidence(), {*self._wanted, *self._endpoints.wanted}
+        count, sent = len(wanted), len(evidence.deliveries.keys() & wanted)
         self._screen.show(count, published=count, sent=sent, archived=len(evidence.letters))
         arrivals = len(evidence.received) + len(evidence.letters)
         return DrillProgress(count=count, published=count, sent=sent, arrivals=arrivals)
@@ -191,7 +199,15 @@ class _BroadcastDrill:
         """Takes the account. All processes must have ended."""
         plan, evidence, faults = self._plan, self._evidence(), self._faults
         excluded = {*map(_address, self._excluded)}
-        account = take_broadcast_account(self._wanted, excluded, self._cancelled, evidence)
+        emails, webhooks = (
+            replace(evidence, received=[e for e in evidence.received if e.channel == channel])
+            for channel in ("email", "webhook")
+        )
+        people = take_broadcast_account(self._wanted, excluded, self._cancelled, emails)
+        events = take_event_account(self._endpoints.wanted, webhooks)
+        account = RecordAccount(
+            counts={**people.counts, **events.counts}, wrong={**people.wrong, **events.wrong}
+        )
         problems = [f"{len(ids)} {what}" for what, ids in account.wrong.items()]
         problems += [] if settled else ["not all messages left the queues"]
         arrivals = [each.at for each in evidence.received if each.accepted]

@@ -208,5 +208,5 @@ def excused_repeats(id: str, copies: Sequence[Received], evidence: PeopleEvidenc
         for first, second in pairwise(copies)
     )
     record = evidence.records.get(id)
-    attempts = record.attempts if record and record.channel == "email" else ()
+    attempts = record.attempts if record and record.channel in ("email", "webhook") else ()
     return claims_lost + [each.get("outcome") for each in attempts].count("unknown")

@@ -140,7 +140,7 @@ class Drill:
     @property
     def channels(self) -> tuple[str, ...]:
         if self.people:
-            return ("sms", "email", "push", "person")
+            return ("sms", "email", "push", "person", *(["webhook"] if self.broadcast else []))
         if self.receipts:
             return ("sms", "webhook")
         return ("webhook",) if self.noisy else ("sms",) if self.replayed else CHANNELS

@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 GROUPS = {
     "publishing": ("publish", "api", "email"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
-    "broadcasting": ("broadcast",),
+    "broadcasting": ("broadcast", "events"),
     "storing": ("schedules", "console", "inbox", "people"),
     "mailing": ("signed", "render"),
     "settling": ("receipts", "archive"),

@@ -158,6 +158,15 @@ def deployment(deploy: Callable[..., Deployment]) -> Deployment:
 
 
 @pytest.fixture(autouse=True)
+def _umask_as_before() -> Iterator[None]:
+    """A command that a test calls in this process narrows the umask."""
+    before = os.umask(0o022)
+    os.umask(before)
+    yield
+    os.umask(before)
+
+
+@pytest.fixture(autouse=True)
 def _no_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     """A developer's own NOTIFY_ variables must not reach a test, but for the servers."""
     kept = ("NOTIFY_BROKER_URLS", "NOTIFY_MANAGEMENT_URL", "NOTIFY_REDIS_URL")

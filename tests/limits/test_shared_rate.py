@@ -13,7 +13,7 @@ from notify.limits import Granted, Limits
 from tests.forking import ROOT
 from tests.limits.driver import SMS, limited
 
-pytestmark = [pytest.mark.redis, pytest.mark.slow]
+pytestmark = [pytest.mark.redis, pytest.mark.drill, pytest.mark.every_commit, pytest.mark.latency]
 
 RATE = 50
 SETTINGS = limited(rate=f"{RATE}/s")

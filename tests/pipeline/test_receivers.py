@@ -131,6 +131,9 @@ def test_ten_silent_receivers_leave_a_thread_for_whoever_answers(
         assert seconds_to(deployment, good, hook(good)) < SOON
 
 
+@pytest.mark.drill
+@pytest.mark.every_commit
+@pytest.mark.latency
 def test_who_answers_gets_nearly_all_threads_and_nothing_is_put_off(
     deploy: Callable[..., Deployment],
 ) -> None:

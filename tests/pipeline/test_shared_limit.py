@@ -12,7 +12,13 @@ from notify.testing.sandbox import Received
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis]
+pytestmark = [
+    pytest.mark.broker,
+    pytest.mark.redis,
+    pytest.mark.drill,
+    pytest.mark.every_commit,
+    pytest.mark.latency,
+]
 
 log = logging.getLogger(__name__)
 

@@ -109,12 +109,15 @@ def test_html_runs_no_script_and_reaches_no_other_host(site, browser):
             f'<link rel="stylesheet" href="{url}"><style>@import "{url}";</style>'
             f'<h1 style="background: url({url})">Inert</h1><img src="{url}">'
             '<script>document.querySelector("h1").remove()</script>'
-            f'<video src="{url}"></video><iframe src="{url}"></iframe>'
+            f'<a href="{url}">Open</a><video src="{url}"></video><iframe src="{url}"></iframe>'
         )
         email = Notification(channel="email", recipient="bo@example.com", subject="A", html=html)
         page = context.new_page()
         page.goto(f"{site.console_url}/sandbox?kind=email")
         site.send(email)
+        expect(page.frame_locator("iframe").get_by_role("heading")).to_have_text("Inert")
+        with page.expect_console_message(lambda each: "in a new window" in each.text):
+            page.frame_locator("iframe").get_by_role("link").click()
         expect(page.frame_locator("iframe").get_by_role("heading")).to_have_text("Inert")
         # The same holds if the frame's address is opened by itself.
         page.goto(site.console_url + page.locator("iframe").get_attribute("src"))

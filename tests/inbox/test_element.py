@@ -206,6 +206,15 @@ def test_it_can_be_translated_and_styled(site, person, visit):
     assert set(re.findall(r"--notify-[\w-]+", guide)) == set(re.findall(r"--notify-[\w-]+", style))
 
 
+def test_a_missing_text_and_a_wrong_page_size_fall_back_to_the_defaults(site, person, visit):
+    fill(site, person, *map(str, range(21)))
+    page = opened(visit(tag=FILES["inbox.html"].replace(" url-from", ' page-size="200" url-from')))
+    expect(page.get_by_role("listitem")).to_have_count(20)
+    translating = "element => { element.texts = {title: 'Post', unreadCount: undefined} }"
+    page.locator("notify-inbox").evaluate(translating)
+    expect(part(page, "bell")).to_have_accessible_name("Post, 21 unread")
+
+
 @pytest.mark.parametrize("direction", ["ltr", "rtl"])
 def test_it_fits_a_phone_in_both_directions(site, person, visit, direction):
     fill(site, person, *"abcdefghijkl", title="طلبك في الطريق", body="x" * 200)
@@ -371,8 +380,12 @@ def test_another_function_replaces_the_person(site, inbox, person, context, visi
     element = page.locator("notify-inbox")
     expect(page.get_by_text("Mine")).to_be_visible()
     check_page(page, "inbox-inline")
+    context.route("**/read", lambda route: route.abort())
+    page.get_by_role("button", name="Mark all as read").click()
+    expect(page.get_by_role("button", name="Try again")).to_be_visible()
     element.evaluate("(element, url) => { element.getUrl = () => url }", inbox.url(other))
     expect(part(page, "body")).to_have_text(["Theirs"])
+    expect(page.get_by_role("button", name="Try again")).to_be_hidden()
     send(site, other, "theirs")
     expect(part(page, "body")).to_have_text(["theirs", "Theirs"])
     element.evaluate("element => { element.getUrl = () => Promise.reject(Error('signed out')) }")

@@ -130,6 +130,13 @@ const cases: Record<string, () => Promise<void>> = {
       await failure(InvalidRequest, client.erasePerson(id));
     }
     for (const id of ["", "..", undefined as never]) await failure(InvalidRequest, client.cancel(id));
+    for (const value of [undefined, null, NaN, {}] as never[]) {
+      await failure(InvalidRequest, client.cancelLabelled("trial", value));
+      await failure(InvalidRequest, all(client.notifications({ labels: { trial: value } })));
+    }
+    await failure(InvalidRequest, client.cancelLabelled("trial=4", "2"));
+    const attachments = [{ filename: "a.txt", content: "text" as never }];
+    await failure(InvalidRequest, client.send("email", "bo@example.com", { subject: "A", body: "B", attachments }));
     assert.deepEqual(bodies, []);
     assert.throws(() => new Client({ url: "notify.example.com" }), /must begin with http/);
     assert.throws(() => new Client({ key: "se\ncret" }), (error) => !`${error}`.includes("cret"));

@@ -14,6 +14,7 @@ from notify.testing.sandbox import Received
 
 # A browser connects to the hosts that these name even if the policy forbids loading from them.
 _CONNECTING: Final = re.compile(r"<(?:link|i?frame|object|embed)(?=[\s/>])", re.IGNORECASE)
+_DOCTYPE: Final = re.compile(r"(\s*<!doctype[^>]*>)?", re.IGNORECASE)
 _CONTENT_ID: Final = re.compile(r"""(?<=["'(=])cid:([^"'\s)>]+)""", re.IGNORECASE)
 _WEB_URL: Final = re.compile(r"https?://[^\s<>\"]*[^\s<>\".,;:!?)]", re.IGNORECASE)
 
@@ -51,7 +52,9 @@ class OpenedEmail:
                 return found[0]
             return f"data:{file.type};base64,{b64encode(file.content).decode()}"
 
-        return _CONTENT_ID.sub(embed, _CONNECTING.sub("<wbr", self.html or ""))
+        html = _CONTENT_ID.sub(embed, _CONNECTING.sub("<wbr", self.html or ""))
+        # The frame may open no window, so a click leaves the email where it is.
+        return _DOCTYPE.sub(r'\g<0><base target="_blank">', html, count=1)
 
 
 class _Anchors(HTMLParser):

@@ -78,7 +78,7 @@ li:has(a:hover) { background: color-mix(in srgb, var(--accent) 11%, transparent)
   position: absolute; top: 1.33em; inset-inline-start: .95em;
   border: .25em solid var(--accent); border-radius: 50%;
 }
-.text { flex: 1; min-width: 0; overflow-wrap: anywhere; text-align: left; }
+.text { flex: 1; min-width: 0; overflow: clip; overflow-wrap: anywhere; text-align: left; }
 .text:dir(rtl) { text-align: right; }
 .title, .body { display: block; margin: 0; color: inherit; text-decoration: none; text-align: inherit; }
 .title { font-weight: 500; }

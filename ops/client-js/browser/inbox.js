@@ -2,7 +2,7 @@
 //
 // It parses no markup and has no inline style, so it runs under a strict Content Security Policy.
 
-import { InboxClient } from "./inbox-client.js";
+import { InboxClient, isPageSize } from "./inbox-client.js";
 import { STYLE } from "./inbox-style.js";
 
 /** @import { GetUrl, InboxItem, InboxState, InboxView } from "./inbox-client.js" */
@@ -196,7 +196,8 @@ export class NotifyInbox extends Base {
   }
 
   set texts(texts) {
-    this.#texts = { ...TEXTS, ...texts };
+    const given = Object.entries(texts ?? {}).filter(([, text]) => text != null);
+    this.#texts = { ...TEXTS, ...Object.fromEntries(given) };
     this.#render();
   }
 
@@ -247,9 +248,10 @@ export class NotifyInbox extends Base {
     if (!getUrl) {
       this.#disconnect();
     } else if (this.#client) {
+      this.#failedChange = undefined;
       this.#client.reload(getUrl);
     } else {
-      this.#client = new InboxClient({ getUrl, pageSize: Number(this.getAttribute("page-size") ?? 20) });
+      this.#client = new InboxClient({ getUrl, pageSize: this.#pageSize() });
       this.#unsubscribe = this.#client.subscribe((state) => {
         this.#render();
         if (state.error) console.warn(`<notify-inbox>: ${state.error.message}`);
@@ -257,6 +259,13 @@ export class NotifyInbox extends Base {
       });
     }
     this.#render();
+  }
+
+  #pageSize() {
+    const size = Number(this.getAttribute("page-size") ?? 20);
+    if (isPageSize(size)) return size;
+    console.warn("<notify-inbox>: page-size must be a whole number from 1 to 100");
+    return undefined;
   }
 
   /**

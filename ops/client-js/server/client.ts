@@ -1,7 +1,7 @@
 // The client.
 
 import { type Notifications, type Result, sendAll } from "./batches.js";
-import { encode, idSegment, personIds, personPath, recipientText, segment } from "./encoding.js";
+import { encode, idSegment, labelText, personIds, personPath, recipientText, segment } from "./encoding.js";
 import { Endpoints } from "./endpoints.js";
 import { NotFound } from "./errors.js";
 import { Inbox } from "./inbox.js";
@@ -124,14 +124,14 @@ export class Client {
 
   /** Cancels what has this label and has not been sent. Later notifications are sent. */
   async cancelLabelled(name: string, value: string | number): Promise<void> {
-    await this.#transport.call("DELETE", "/notifications", { query: { label: `${name}=${value}` } });
+    await this.#transport.call("DELETE", "/notifications", { query: { label: labelText(name, value) } });
   }
 
   /** Iterates over the matching notifications, newest first, and fetches pages as needed. */
   notifications({ labels = {}, pageSize = PAGE_SIZE, ...filter }: NotificationFilter = {}): AsyncGenerator<StatusSummary, void> {
-    const query = { ...filter, label: Object.entries(labels).map((pair) => pair.join("=")), limit: pageSize };
+    const query = () => ({ ...filter, label: Object.entries(labels).map((pair) => labelText(...pair)), limit: pageSize });
     return paged(
-      (cursor) => this.#notificationPage("GET", "/notifications", { query: { ...query, cursor } }),
+      (cursor) => this.#notificationPage("GET", "/notifications", { query: { ...query(), cursor } }),
       (page) => page.notifications,
     );
   }

@@ -49,8 +49,19 @@ export function recipientText(channel: unknown, recipient: Id): Id {
   return isId ? personId(recipient, "recipient") : recipient;
 }
 
+/** A label as a query takes it. A missing value would otherwise become the text "undefined". */
+export function labelText(name: string, value: string | number): string {
+  const isValue = typeof value === "string" || typeof value === "bigint" || Number.isFinite(value);
+  if (typeof name === "string" && !name.includes("=") && isValue) return `${name}=${value}`;
+  throw invalidField("label", "must have a name without '=', and text or a number as its value");
+}
+
 /** Gives it an id if it has none. */
-export function encode(values: { id?: Id | null; channel?: string; recipient?: Id }): Encoded {
+export function encode(values: { id?: Id | null; channel?: string; recipient?: Id; attachments?: unknown }): Encoded {
+  // The server would read text as base64.
+  if (Array.isArray(values.attachments) && values.attachments.some((each) => !(each?.content instanceof Uint8Array))) {
+    throw invalidField("attachments", "each content must be a Uint8Array or a Buffer");
+  }
   const given = values.id ?? crypto.randomUUID().replaceAll("-", "");
   if (typeof given !== "string" && !isInteger(given)) throw invalidField("id", "must be text or an integer");
   const id = `${given}`;

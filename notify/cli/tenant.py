@@ -42,7 +42,7 @@ def _tenants(context: Context) -> Tenants:
 @click.argument("id")
 @click.option("--name", help="Set the name that templates and the preference page show.")
 @click.option("--logo-url", metavar="URL", help="Set the https URL of its logo.")
-@click.option("--color", metavar="#RRGGBB", help="Set its colour.")
+@click.option("--color", metavar="#RRGGBB", help="Set its color.")
 @click.option(
     "--property",
     "properties",

@@ -76,7 +76,7 @@ class LinkSettings(Strict):
     logo_url: Annotated[str, AfterValidator(check_logo_url)] | None = None
     """The https URL of the logo beside that name."""
     color: Annotated[str, AfterValidator(check_color)] | None = None
-    """The colour of that page's buttons, such as "#3049bd"."""
+    """The color of that page's buttons, such as "#3049bd"."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:

@@ -94,5 +94,5 @@ def check_logo_url(url: Any) -> str:
 def check_color(color: Any) -> str:
     """Raises ``ValueError``."""
     if not isinstance(color, str) or not COLOR.fullmatch(color):
-        raise ValueError("must be a hex colour such as #3049bd")
+        raise ValueError("must be a hex color such as #3049bd")
     return color

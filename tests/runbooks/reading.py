@@ -13,9 +13,10 @@ INDEX = RUNBOOKS / "README.md"
 ALL = sorted(RUNBOOKS.glob("*.md"))
 MANUAL = ROOT / "ops" / "guides" / "README.md"
 GUIDES = [ROOT / "README.md", *sorted(MANUAL.parent.glob("*.md"))]
-# The index and the pages that only explain.
+# The index, the tutorial, which has its own test, and the pages that only explain.
 WITHOUT_COMMANDS = [
     MANUAL,
+    MANUAL.with_name("tutorial.md"),
     *map(MANUAL.with_name, ("choosing.md", "glossary.md", "inbox-element.md", "tracing.md")),
 ]
 PAGES = [*ALL, *GUIDES]

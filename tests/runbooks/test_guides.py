@@ -48,7 +48,7 @@ def shell(
         providers["push"] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
-    if page.stem in ("people", "everyday", "tenants", "topics"):
+    if page.stem in ("people", "tenants", "topics"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
     if page.stem == "customer-webhooks":
@@ -107,6 +107,7 @@ def test_each_part_of_the_configuration_is_valid(page: Path, tmp_path: Path) -> 
     shutil.copytree(ROOT / "config", config)
     (config / "secrets").mkdir()
     for name, text in fenced(page, "toml"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text, encoding="utf-8")
         for secret in re.findall(r'_file = "([^"]+)"', text):
             (config / "secrets" / secret).write_text("secret" * 8)

@@ -1,4 +1,4 @@
-// The look of <notify-inbox>. Text has a contrast of at least 4.5 to 1 in both colour schemes.
+// The look of <notify-inbox>. Text has a contrast of at least 4.5 to 1 in both color schemes.
 
 export const STYLE = `
 :host { display: inline-block; vertical-align: middle; }

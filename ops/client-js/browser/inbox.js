@@ -350,7 +350,7 @@ export class NotifyInbox extends Base {
     this.#bell.hidden = inline;
     if (inline === !!this.#panel.popover) this.#panel.popover = inline ? null : "auto";
     this.#panel.role = inline ? "group" : "dialog";
-    // A page that declares no colour scheme gets the system's.
+    // A page that declares no color scheme gets the system's.
     const declared = getComputedStyle(this).colorScheme !== "normal" || document.querySelector("meta[name=color-scheme]");
     this.#panel.classList.toggle("system", !declared);
 

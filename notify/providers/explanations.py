@@ -297,6 +297,11 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         "nothing",
         _NOT_DELIVERED,
     ),
+    Reason.LEFT_TOPIC: Explanation(
+        "the person has left the broadcast's topic, so nothing more was sent",
+        "nothing",
+        _NOT_DELIVERED,
+    ),
     Reason.NO_ENDPOINT: Explanation(
         "none of its tenant's enabled endpoints wants the event's type",
         "nothing",
@@ -304,11 +309,6 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     ),
     Reason.ENDPOINT_DELETED: Explanation(
         "its endpoint or its tenant was deleted, so nothing more was sent",
-        "nothing",
-        _NOT_DELIVERED,
-    ),
-    Reason.LEFT_TOPIC: Explanation(
-        "the person has left the broadcast's topic, so nothing more was sent",
         "nothing",
         _NOT_DELIVERED,
     ),

@@ -78,7 +78,7 @@ OWNERS = {
     "requests": {"broker"},
     "rich": {"testing", "cli"},
     "sqlalchemy": {"archive", "batches"},
-    "standardwebhooks": {"providers"},
+    "standardwebhooks": {"providers", "testing"},
     "starlette": {"web"},
     "tenacity": {"broker"},
     "uvicorn": {"web"},

@@ -21,6 +21,8 @@ PUBLIC = [
     "BrokerUnavailable",
     "Client",
     "ConfigError",
+    "Endpoint",
+    "Endpoints",
     "Inbox",
     "InboxItem",
     "InboxPage",

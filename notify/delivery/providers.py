@@ -53,6 +53,9 @@ _POLL_INTERVAL: Final = 1.0
 _LONGEST_WAIT: Final = 1200.0
 # The longest wait for another provider after a failure, because the claim's lease is running.
 _FAILOVER_WAIT: Final = 1.0
+# Timers are no more exact. At a high rate, the slots of one round trip are microseconds apart, and
+# a timer for each would cost a twentieth of the worker's time.
+_SHORTEST_WAIT: Final = 0.001
 
 
 class NoProvider(Exception):
@@ -473,7 +476,7 @@ class Providers:
                 slots.lock.release()
 
     def _wait_for_slot(self, reservation: Reservation) -> Reservation:
-        if reservation.wait > 0 and self._pause(reservation.wait):
+        if reservation.wait >= _SHORTEST_WAIT and self._pause(reservation.wait):
             self.release(reservation)
             raise NoProvider("the worker is stopping")
         return reservation

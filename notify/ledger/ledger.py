@@ -266,7 +266,7 @@ class Ledger:
                 int(may_wait),
             ),
         )
-        cancellations = Command[list[Any]](
+        cancellations: Command[list[Any]] = Command(
             *own, group=OnKey("HMGET", self._cancelled), read_only=True
         )
         self._unanswered.pop((id, owner), None)

@@ -172,6 +172,12 @@ def test_a_slot_ahead_is_waited_for(limited: Bench) -> None:
     assert limited.clock.now == 1000.2
 
 
+def test_a_slot_that_is_nearer_than_a_timer_can_tell_is_not_waited_for(limited: Bench) -> None:
+    limited.limits.answers["a"] = [granted(0.0009)]
+    assert limited.providers.reserve(TEXT).granted == granted(0.0009)
+    assert limited.clock.now == 1000
+
+
 def test_who_is_denied_asks_again_when_told(limited: Bench) -> None:
     limited.limits.answers["a"] = [
         Denied(wait=0.3, reason="rate"),

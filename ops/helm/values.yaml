@@ -10,7 +10,7 @@ image:
 # The names of existing Secrets. The chart creates none.
 secrets:
   # Its keys become variables: NOTIFY_BROKER_URLS, NOTIFY_BROKER_MANAGEMENT_URL, NOTIFY_REDIS_URL,
-  # NOTIFY_ARCHIVE_URL, NOTIFY_LINKS_SECRET, your providers' tokens, and so on.
+  # NOTIFY_ARCHIVE_URL, NOTIFY_LINKS_SECRET, NOTIFY_ENCRYPTION_KEY, your providers' tokens, and so on.
   env: notify
   # Optional. Its keys override those for the job that declares and migrates, which needs more
   # permissions in RabbitMQ than the processes do.

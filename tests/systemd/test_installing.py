@@ -13,7 +13,7 @@ source ops/install
 root=$1 rabbitmq=$2 yes=yes
 source=$PWD
 configure
-make_links_secret
+make_secrets
 """
 
 
@@ -92,9 +92,10 @@ def test_what_this_version_does_not_have_goes_unless_it_was_edited(
     assert mine.read_text() == "# mine\n"
 
 
-def test_the_secret_for_links_is_created_once(configure, tmp_path):
-    assert "create /etc/notify/secrets/links-secret" in configure()
-    path = tmp_path / "etc/notify/secrets/links-secret"
+@pytest.mark.parametrize("name", ["links-secret", "encryption-key"])
+def test_a_random_secret_is_created_once(configure, tmp_path, name):
+    assert f"create /etc/notify/secrets/{name}" in configure()
+    path = tmp_path / "etc/notify/secrets" / name
     secret = path.read_text()
     configure()
     assert path.read_text() == secret and len(secret) > 40

@@ -100,6 +100,7 @@ def test_a_unit_has_the_secrets_that_it_uses_and_no_others(host: Host) -> None:
 
         assert given(WORKER) == {
             "broker-password": True,
+            "encryption-key": False,
             "links-secret": False,
             "mail-token": False,
             "management-password": True,

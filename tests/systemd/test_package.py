@@ -116,6 +116,7 @@ def test_a_purge_leaves_only_data_passwords_and_own_files(bare: Host) -> None:
     left = bare.shell("find /etc /opt /usr/local /usr/sbin -path '*/notify*' ! -type d").split()
     assert set(left) == {
         "/etc/notify/templates/mine/sms.txt",
+        "/etc/notify/secrets/encryption-key",
         "/etc/notify/secrets/links-secret",
         *(
             f"/etc/notify/secrets/{x}-password"

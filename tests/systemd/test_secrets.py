@@ -95,6 +95,9 @@ secret_file = "receipts-secret"
 url = "https://notify.example.com/p"
 secret_file = "links-secret"
 previous_secret_files = ["links-of-last-year"]
+[encryption]
+key_file = "encryption-key"
+previous_key_files = ["former-key"]
 [alertmanager.oncall]
 to = [{ channel = "webhook", recipient_file = "chat-url" }]
 """
@@ -128,6 +131,8 @@ SECRETS = {
     "hook-key": "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
     "links-secret": "1" * 32,
     "links-of-last-year": "2" * 32,
+    "encryption-key": "3" * 32,
+    "former-key": "4" * 32,
     "mail-password": "three",
     "mail-key": "nWGxne/9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A=",
     "publisher-password": "four",
@@ -139,23 +144,24 @@ SECRETS = {
 }
 WORKER = {"redis-password", "receipts-secret"}
 LINKS = {"links-secret", "links-of-last-year"}
+ENCRYPTION = {"encryption-key", "former-key"}
 
 
 @pytest.mark.parametrize(
     ("unit", "given"),
     [
-        ("webhook-urgent", {*WORKER, "hook-key", "shop-key"}),
+        ("webhook-urgent", {*WORKER, *ENCRYPTION, "hook-key", "shop-key"}),
         ("email-normal", {*WORKER, "mail-password", "mail-key"}),
         ("email-normal.2", {*WORKER, "mail-password", "mail-key"}),
         ("sms-urgent", {*WORKER, "twilio-token"}),
         (
             "normal.2",
             {*WORKER, *LINKS, "hook-key", "shop-key", "twilio-token", "mail-password", "mail-key"}
-            | {"fcm.json"},
+            | {"fcm.json", *ENCRYPTION},
         ),
         ("push-urgent", {*WORKER, "fcm.json"}),
         ("person-normal", WORKER | LINKS),
-        ("api", {*WORKER, *LINKS, "archive-password", "twilio-token", "chat-url"}),
+        ("api", {*WORKER, *LINKS, *ENCRYPTION, "archive-password", "twilio-token", "chat-url"}),
         ("archiver", {"redis-password", "archive-password"}),
     ],
 )

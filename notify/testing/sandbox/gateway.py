@@ -6,6 +6,7 @@ received.
 """
 
 import json
+import re
 import struct
 import sys
 import time
@@ -28,6 +29,8 @@ from notify.testing.sandbox.receipts import ReceiptSender
 from notify.testing.sandbox.records import Received, RequestLog
 
 MAX_BODY: Final = 20 * 1024 * 1024
+# The webhooks of Slack and Mattermost. Any other response counts as a failure there.
+_ANSWERS_OK: Final = re.compile(r"/hook/(?:hooks\.slack(?:-gov)?\.com|[^/]+/hooks)/")
 _CONTROL: Final = "/_sandbox/"
 _MAX_WAIT: Final = 20.0
 _PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
@@ -234,7 +237,9 @@ class _GatewayHandler(BaseHTTPRequestHandler):
         if answer.retry_after is not None:
             headers["retry-after"] = answer.retry_after
         body = answer.body
-        if body is None:
+        if body is None and item.accepted and _ANSWERS_OK.match(item.recipient):
+            body = "ok"
+        elif body is None:
             status = "accepted" if item.accepted else "refused"
             body = json.dumps({"id": number, "status": status})
         response = _response(answer.status, body, headers)

@@ -24,9 +24,8 @@ def init(command: click.Context, context: Context, directory: Path | None) -> No
     """Write the default configuration to DIRECTORY (default: ./config), for you to edit.
 
     Existing files are never overwritten; missing ones are added. The default providers send SMS and
-    email to the sandbox of "notify up". A random secret for [links] is written to
-    secrets/links-secret and secrets/encryption-key;
-    keep that folder out of version control.
+    email to the sandbox of "notify up". Random secrets for [links] and [encryption] are written to
+    the folder secrets; keep that out of version control.
     """
     context.caller.refuse_if_restricted("init")
     # NOTIFY_CONFIG does not count: in a terminal set up for "notify up", it is that command's copy.

@@ -159,7 +159,8 @@ class _Loader:
         if settings and settings.encryption.key_file and (webhook := channels.get("webhook")):
             if any(each.name == ENDPOINTS_PROVIDER for each in webhook.providers):
                 self._add_problem(main, "encryption: channel webhook has a provider endpoints")
-            providers = (*webhook.providers, EndpointProvider.beside(webhook.providers))
+            sandbox = self.environ.get(WEBHOOK_SANDBOX) or None
+            providers = (*webhook.providers, EndpointProvider.beside(webhook.providers, sandbox))
             channels["webhook"] = webhook.model_copy(update={"providers": providers})
         categories = dict(self.read_categories())
         api_keys = self.read_api_keys() or {}

@@ -455,11 +455,11 @@ class EndpointProvider(ProfileProvider):
     """The provider that ``encryption.key_file`` adds to channel webhook, for tenants' endpoints."""
 
     @classmethod
-    def beside(cls, providers: Sequence[AnyProvider]) -> Self:
+    def beside(cls, providers: Sequence[AnyProvider], sandbox: str | None) -> Self:
         """It reaches the networks that the first provider for any recipient's URL reaches."""
         like = (e for e in providers if isinstance(e, ProfileProvider) and e.to_recipient)
         first = next((each for each in like if not each.matches), None)
-        return cls._like(first, "plain", match=[{"host": ENDPOINT_HOST}])
+        return cls._like(first, "plain", match=[{"host": ENDPOINT_HOST}], sandbox=sandbox)
 
     def with_profile(self, name: str) -> Self:
         """The settings for the requests to one kind of endpoint. Each brings its own secret."""

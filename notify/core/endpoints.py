@@ -85,6 +85,12 @@ def address_of(tenant: str, endpoint: str = "") -> str:
     return f"{_ROOT}{tenant}/{endpoint}" if endpoint else _ROOT + tenant
 
 
+def read_address(address: str) -> tuple[str, str] | None:
+    """Returns the tenant and the endpoint, if it is the address of an endpoint."""
+    tenant, _, endpoint = address.removeprefix(_ROOT).partition("/")
+    return (tenant, endpoint) if address.startswith(_ROOT) and endpoint else None
+
+
 def is_event(notification: Notification) -> bool:
     return _own_address(notification) == notification.recipient
 
@@ -135,15 +141,19 @@ def check_event(content: Any) -> None:
         raise InvalidNotification("data", "must be an object")
 
 
-def delivery_of(event: Notification, endpoint: str, due: datetime) -> Notification:
+def delivery_id(event: str, endpoint: str) -> str:
+    return f"{event}:{endpoint}"
+
+
+def delivery_of(event: Notification, endpoint: str) -> Notification:
     """The webhook that takes an event to one endpoint, in the format of Standard Webhooks."""
-    id, content = f"{event.id}:{endpoint}", event.data
+    id, content = delivery_id(event.id, endpoint), event.data
+    at = event.created_at.isoformat()
     delivery = event.evolve(
         id=id,
         recipient=address_of(event.tenant or "", endpoint),
-        data={"type": content["type"], "timestamp": due.isoformat(), "data": content["data"]},
+        data={"type": content["type"], "timestamp": at, "data": content["data"]},
         labels={**event.labels, ENDPOINT_LABEL: endpoint},
-        via={},
     )
     # A second copy of the event has a later time, and must still lead to a duplicate.
     return delivery.for_request(hashlib.sha256(f"{event.digest} {id}".encode()).hexdigest()[:16])
@@ -152,6 +162,7 @@ def delivery_of(event: Notification, endpoint: str, due: datetime) -> Notificati
 def chat_text(content: Mapping[str, Any]) -> str:
     """What a chat shows of an event: its ``text``, or else its type and its data."""
     text = content["data"].get("text")
-    if not isinstance(text, str) or not text.strip():
+    text = text.replace("\0", "") if isinstance(text, str) else ""
+    if not text.strip():
         text = f"{content['type']}: {json.dumps(content['data'], ensure_ascii=False)}"
     return text if len(text) <= _MAX_CHAT_TEXT else f"{text[: _MAX_CHAT_TEXT - 1]}…"

@@ -344,6 +344,15 @@ class Notification:
             return changed.for_request(self._request_hash)
         return changed
 
+    def redirected(self, recipient: str) -> Self:
+        """Returns a copy for a recipient that the caller has checked. Cheaper than ``evolve``."""
+        changed = object.__new__(type(self))
+        for name in _SLOTS:
+            object.__setattr__(changed, name, getattr(self, name))
+        object.__setattr__(changed, "recipient", recipient)
+        object.__setattr__(changed, "_content_hash", "")
+        return changed.for_request("")
+
     @property
     def size(self) -> int:
         """The size of the JSON form in bytes."""
@@ -352,9 +361,9 @@ class Notification:
     @property
     def size_at_most(self) -> int:
         """An upper bound of ``size``, which is cheap to compute for a plain notification."""
-        if self.attachments or self._set_fields:
+        if self.attachments or self._set_fields not in ((), ("tenant",)):
             return self.size
-        texts = [getattr(self, name) or "" for name in _TEXT_FIELDS]
+        texts = [getattr(self, name) or "" for name in (*_TEXT_FIELDS, "tenant")]
         for label in self.labels.items():
             texts += label
         # The longest encoding of a character is six bytes, as in \u001f.
@@ -400,6 +409,7 @@ class Notification:
         return cls(**present)
 
 
+_SLOTS: Final = tuple(item.name for item in fields(Notification))
 _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
 # These are hashed and encoded only if they have a value.
 _OPTIONAL_FIELDS: Final = (

@@ -71,7 +71,8 @@ class WebhookPipeline(Pipeline):
         turn = self.take_turn(envelope, [target], redelivered=redelivered, on_trial=on_trial)
         if not isinstance(turn, Turn):
             return turn
-        if target.reply is None and self.ledger.consent.waiting:  # Redis may have lost it, for now
+        # Even if it is urgent: Redis may have a former URL or secret, or none.
+        if self.ledger.consent.waiting:
             return self._wait(turn, CONSENT_HOLD, ())
         return self.send_turn(turn._replace(reserved=self._bind(turn, target.reply)), None)
 
@@ -98,6 +99,19 @@ class WebhookPipeline(Pipeline):
         self.release(reserved)
         return failure
 
+    def _reserve(
+        self, envelope: Envelope, on_trial: bool
+    ) -> Reservation | PermanentFailure | Postponed:
+        """A hold of an endpoint's former URL must neither delay nor end a delivery."""
+        delivery = envelope.notification
+        known = self._receivers.get(delivery.recipient)
+        reserved = super()._reserve(envelope, on_trial)
+        if known is None or isinstance(reserved, Reservation):
+            return reserved
+        self._receivers.pop(delivery.recipient, None)
+        is_current = self.receiver_of(delivery) == known
+        return reserved if is_current else super()._reserve(envelope, on_trial)
+
     def receiver_of(self, notification: Notification) -> str | None:
         """An endpoint shares the limits of its host, and has holds of its own."""
         if not (notification.tenant and (id := endpoint_of(notification))):
@@ -120,22 +134,16 @@ class WebhookPipeline(Pipeline):
             self._receivers.popitem(last=False)
         return receiver
 
-    def postpone(self, envelope: Envelope, postponed: Postponed) -> str:
-        # A hold of the former URL must not outlast a change of it.
-        self._receivers.pop(envelope.notification.recipient, None)
-        return super().postpone(envelope, postponed)
-
     def report_suppression(
         self, notification: Notification, suppression: Suppression | None
     ) -> None:
-        """Tells the application, and not the operator, that a tenant's endpoint was disabled."""
-        if endpoint_of(notification) is None:
+        """Tells the application that an endpoint was disabled; without a callback, the operator."""
+        if endpoint_of(notification) is None or not notification.callback:
             super().report_suppression(notification, suppression)
         elif suppression and suppression.unreported:
-            if notification.callback:
-                since, reason = suppression.since, suppression.reason
-                callback = endpoint_disabled_callback(notification, reason, since)
-                self.until_durable(lambda: self._publish(callback))
+            since, reason = suppression.since, suppression.reason
+            callback = endpoint_disabled_callback(notification, reason, since)
+            self.until_durable(lambda: self._publish(callback))
             self.suppressions.mark_reported(notification.channel, notification.recipient)
 
     def _publish(self, callback: Notification) -> None:

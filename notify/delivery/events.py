@@ -1,45 +1,34 @@
-"""Fans a tenant's event out to its endpoints, as a broadcast is to people."""
+"""Fans a tenant's event out to its endpoints.
 
-from collections.abc import Sequence
+An event follows a broadcast's rules for ids, cancellations and replays. Its endpoints fit on one
+page, so it needs neither a cursor nor stored progress: after a crash it publishes every delivery
+again, and the ledger drops the duplicates.
+"""
+
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import Any, NoReturn
+from typing import Any, Final, NoReturn
 
+from notify.broker.grouping import GroupPublisher
+from notify.broker.topology import direct_to_queue
 from notify.config import ChannelSettings
-from notify.core.broadcasts import Via
-from notify.core.endpoints import StoredEndpoint, check_event, delivery_of
-from notify.core.message import Envelope
+from notify.core.endpoints import StoredEndpoint, check_event, delivery_id, delivery_of
+from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
-from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped
-from notify.core.runs import ROUTER
+from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
+from notify.core.runs import EVENT, ROUTER, EventKind
 from notify.core.tenant import Tenant, tenant_failure
-from notify.delivery.claiming import Turn
+from notify.delivery.claiming import EXPIRED, Turn
 from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.reservation import Reservation
 from notify.errors import InvalidNotification
+from notify.ledger import AttemptRecord
 from notify.stores import Stores
-from notify.workflows.fan_out import AudienceMember, AudiencePage, FanOut, FanOutOutcome
 
-
-@dataclass(frozen=True, slots=True)
-class EndpointAudience:
-    """The endpoints that get an event, in the order of their ids. They fit on one page."""
-
-    event: Notification
-    ids: Sequence[str]
-
-    @property
-    def size(self) -> int:
-        return len(self.ids)
-
-    def page(self, after: str, limit: int, due: datetime) -> AudiencePage:
-        members = [AudienceMember(id, partial(self._build, id)) for id in self.ids if id > after]
-        return AudiencePage(members, None)
-
-    def _build(self, id: str, _priority: str, via: Via) -> Notification:
-        return delivery_of(self.event, id, via.due)
+_TOO_OLD: Final = "it is older than send.retention, so an endpoint could get it twice"
 
 
 @dataclass(slots=True)
@@ -60,7 +49,7 @@ class EventPipeline(EvaluatingPipeline):
     ) -> None:
         super().__init__(name, settings, **parts)
         self._stores = stores
-        self._fan_out = FanOut(stores)
+        self._publisher = GroupPublisher(stores.publisher)
 
     def _problem(self, notification: Notification) -> str | None:
         try:
@@ -84,34 +73,32 @@ class EventPipeline(EvaluatingPipeline):
         if not isinstance(turn, Turn):
             return turn
         envelope, claim, reserved, _ = turn
-        started = self.now()
-        outcome: FanOutOutcome
-        if isinstance(reserved, PermanentFailure):
-            outcome = reserved
-        else:
-            evaluate = partial(self._evaluate, envelope, tenant.reply, endpoints.reply)
-            outcome = self.until_durable(evaluate)
-        if isinstance(outcome, Routed):
-            event = self.until_durable(partial(self._fan_out.last_event, envelope, started))
-            return self.close(envelope, claim, outcome, [event], ())
-        if not isinstance(outcome, PermanentFailure):
-            return self.record_step(envelope, claim, self.next_step(envelope, outcome), (), None)
-        failed = history_entry(claim, Attempt(outcome, started, ROUTER))
-        if isinstance(outcome, Skipped):
-            return self.close(envelope, claim, outcome, [failed], ())
-        return self.record_step(envelope, claim, self.next_step(envelope, outcome), (), failed)
+        event, now = envelope.notification, self.now()
+        failure = reserved if isinstance(reserved, PermanentFailure) else None
+        if failure is None and self.ledger.consent.waiting:  # Redis has lost endpoints, for now
+            waiting = self.next_step(envelope, Waiting(now))
+            return self.record_step(envelope, claim, waiting, (), None)
+        failure = failure or self._obstacle(event, tenant.reply, now)
+        if failure is None:
+            if ids := self.until_durable(partial(self._wanted, event, endpoints.reply)):
+                self.until_durable(lambda: self._publisher.publish(_deliveries(envelope, ids, now)))
+                history = [_published(envelope, len(ids), now)]
+                deliveries = [delivery_id(event.id, each) for each in ids]
+                return self.close(envelope, claim, Routed(), history, deliveries)
+            failure = Skipped(Reason.NO_ENDPOINT, "no enabled endpoint wants its type")
+        failed = history_entry(claim, Attempt(failure, now, ROUTER))
+        if isinstance(failure, Skipped):
+            return self.close(envelope, claim, failure, [failed], ())
+        return self.record_step(envelope, claim, self.next_step(envelope, failure), (), failed)
 
-    def _evaluate(
-        self, envelope: Envelope, tenant: Tenant, endpoints: Sequence[StoredEndpoint]
-    ) -> FanOutOutcome:
-        event, ids = envelope.notification, []
-        if not self.ledger.consent.waiting:  # otherwise the fan-out waits for the restore
-            if failure := tenant_failure(tenant, event.created_at):
-                return failure
-            if not (ids := self._wanted(event, endpoints)):
-                return Skipped(Reason.NO_ENDPOINT, "no enabled endpoint wants its type")
-        audience = EndpointAudience(event, ids)
-        return self._fan_out.step(envelope, audience, self.now(), retention=self.terms.retention)
+    def _obstacle(
+        self, event: Notification, tenant: Tenant, now: datetime
+    ) -> PermanentFailure | None:
+        if failure := tenant_failure(tenant, event.created_at):
+            return failure
+        if (now - event.created_at).total_seconds() > self.terms.retention:
+            return PermanentFailure(Reason.EXPIRED, _TOO_OLD)
+        return EXPIRED if event.expired(now) else None
 
     def _wanted(self, event: Notification, endpoints: Sequence[StoredEndpoint]) -> list[str]:
         matching = [
@@ -123,3 +110,27 @@ class EventPipeline(EvaluatingPipeline):
             return []
         disabled = self.suppressions.get_many([(self.name, each.address) for each in matching])
         return [each.id for each, off in zip(matching, disabled, strict=True) if not off]
+
+
+def _deliveries(
+    event: Envelope, ids: Sequence[str], now: datetime
+) -> Iterator[tuple[str, Message]]:
+    for id in ids:
+        # With the event's time, whatever has cancelled the event covers the delivery too.
+        delivery = delivery_of(event.notification, id)
+        envelope = Envelope(notification=delivery, first_queued=event.first_queued)
+        yield direct_to_queue(encode(envelope, now=now))
+
+
+def _published(event: Envelope, count: int, now: datetime) -> AttemptRecord:
+    """The code has the counts of a broadcast: published, excluded, and the audience."""
+    return AttemptRecord(
+        generation=event.generation,
+        attempt=event.attempt,
+        at=now.isoformat(timespec="milliseconds"),
+        provider=ROUTER,
+        outcome=EVENT,
+        reason=EventKind.BROADCAST,
+        detail=f"deliveries: {count}",
+        code=f"{count},0,{count}",
+    )

@@ -1,10 +1,9 @@
 """Checks what only a tenant's event restricts. Otherwise it is accepted like a webhook."""
 
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from typing import Any
 
-from notify.core.broadcasts import MAX_BROADCAST_ID, Via
+from notify.core.broadcasts import MAX_BROADCAST_ID
 from notify.core.endpoints import EVENT_TYPE_LABEL, MAX_EVENT_BYTES, address_of, check_event
 from notify.core.notification import Notification
 from notify.core.runs import BROADCAST_LABEL, MAX_RUN_LABELS, TENANT_LABEL
@@ -33,14 +32,13 @@ def build_event(request: SendRequest, values: Mapping[str, Any]) -> Notification
         raise InvalidNotification("id", f"must be at most {MAX_BROADCAST_ID} characters")
     if not isinstance(request.labels, Mapping) or len(request.labels) > MAX_RUN_LABELS:
         raise InvalidNotification("labels", f"must be at most {MAX_RUN_LABELS} for an event")
-    due = request.created_at or datetime.now(UTC)
     own = {
         TENANT_LABEL: request.tenant,
         BROADCAST_LABEL: request.id,
         EVENT_TYPE_LABEL: request.data["type"],
     }
-    added = {"labels": {**request.labels, **own}, "created_at": due, "via": Via(due=due).to_dict()}
-    event = Notification(**{**values, **added})
+    event = Notification(**{**values, "labels": {**request.labels, **own}})
     if event.size > MAX_EVENT_BYTES:
-        raise InvalidNotification("notification", f"has more than {MAX_EVENT_BYTES} bytes")
+        problem = f"makes the event larger than {MAX_EVENT_BYTES} bytes"
+        raise InvalidNotification("data", problem, too_large=True)
     return event

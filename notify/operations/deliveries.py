@@ -11,7 +11,7 @@ from notify.archive import Filter, RecordFilter
 from notify.batches.engine import Options
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
-from notify.core.endpoints import EVENT_TYPE_LABEL, TEST_EVENT, StoredEndpoint, delivery_of
+from notify.core.endpoints import EVENT_TYPE_LABEL, SIGNED, TEST_EVENT, StoredEndpoint, delivery_of
 from notify.core.notification import Notification
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import BROADCAST_LABEL, EVENT
@@ -80,8 +80,9 @@ def resend(endpoint: StoredEndpoint, since: datetime, stores: Stores, *, by: str
     require_enabled(endpoint, stores)
     since = max(since, endpoint.created_at)
     wanted = Filter(channel="webhook", recipient=endpoint.address, since=since, limit=None)
-    # The receiver recognizes the same webhook-id, so one that may have arrived is sent too.
-    request = ReplayRequest(wanted=wanted, actor=by, unknown=True, at_most=MAX_RESENT)
+    # One that may have arrived is sent too, unless to a chat, which gets no webhook-id.
+    unknown = endpoint.profile == SIGNED
+    request = ReplayRequest(wanted=wanted, actor=by, unknown=unknown, at_most=MAX_RESENT)
     try:
         progress = Replays.using(stores).run(request, Options(patience=_PATIENCE))
     except NotFound:
@@ -93,7 +94,7 @@ def example_delivery(endpoint: StoredEndpoint, id: str, callback: str | None) ->
     """Builds an event for this endpoint alone, whatever types it wants."""
     fields = as_event(endpoint.tenant, TEST_EVENT, {"text": "This is a test."})
     event = build(SendRequest(id=id, callback=callback, **fields))
-    return delivery_of(event, endpoint.id, event.created_at)
+    return delivery_of(event, endpoint.id)
 
 
 def require_enabled(endpoint: StoredEndpoint, stores: Stores) -> None:

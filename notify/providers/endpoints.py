@@ -26,8 +26,9 @@ class BoundEndpoint:
     parks_on_loop = True
 
     def send(self, notification: Notification, *, deadline: float) -> Receipt:
-        content = {"data": None, "body": chat_text(notification.data)} if self.is_chat else {}
-        outgoing = notification.evolve(recipient=self.credentials.url, **content)
+        outgoing = notification.redirected(self.credentials.url)
+        if self.is_chat:
+            outgoing = outgoing.evolve(data=None, body=chat_text(notification.data))
         keys = self.credentials.signing_keys(time.time())
         return self.http.send(outgoing, deadline=deadline, keys=keys)
 
@@ -54,12 +55,19 @@ def check_address(url: str, settings: EndpointProvider) -> None:
     parts = urlsplit(url)
     host, port = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
     if parts.scheme not in settings.schemes:
-        raise AddressForbidden("scheme not allowed")
+        raise AddressForbidden(f"must begin with {' or '.join(settings.schemes)}")
     if settings.sandbox and not is_loopback(host):
         return
+    if settings.proxy and parts.scheme == "http":
+        raise AddressForbidden("must begin with https, because webhooks go through a proxy")
+    ports = " or ".join(map(str, settings.ports))
+    refusal = AddressForbidden(f"webhooks go only to public addresses, on port {ports}")
     if port not in settings.ports and not settings.allow:
-        raise AddressForbidden("port not allowed")
+        raise refusal
     guard = AddressGuard(allow=settings.allow, ports=settings.ports, schemes=settings.schemes)
-    with suppress(OSError, UnicodeError):
-        for *_, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
-            guard.check(str(address[0]), port)
+    try:
+        with suppress(OSError, UnicodeError):
+            for *_, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
+                guard.check(str(address[0]), port)
+    except AddressForbidden:
+        raise refusal from None

@@ -1,10 +1,12 @@
 """A worker's deliveries publish on its event loop, which must never wait for RabbitMQ."""
 
+from dataclasses import replace
 from functools import partial
 
 import pytest
 
-from notify.errors import Unconfirmed
+from notify.broker.grouping import GroupPublisher
+from notify.errors import Unconfirmed, Unroutable
 from tests.broker.rabbit import message
 from tests.looping import results, start
 from tests.waiting import eventually
@@ -58,3 +60,17 @@ def test_messages_are_published_again_if_their_connection_is_cut(loop, rabbit, p
     proxy.flow()
     assert [each.result(60) for each in futures] == [None] * 5
     assert (rabbit.depth(), proxy.accepted) == (11, 2)
+
+
+def test_groups_share_one_connection_and_each_has_its_own_result(loop, rabbit, proxy, publishing):
+    def broken():
+        yield "notify", message()
+        raise ValueError
+
+    groups = [[("notify", message()) for _ in range(3)] for _ in range(60)]
+    unroutable = [("notify", replace(message(), routing_key="none")), ("notify", message())]
+    publish = GroupPublisher(publishing(proxy.url)).publish
+    futures = start(loop, *(partial(publish, each) for each in (broken(), unroutable, *groups)))
+    errors = [each.exception(60) for each in futures]
+    assert [*map(type, errors[:2]), *errors[2:]] == [ValueError, Unroutable, *[None] * 60]
+    assert (rabbit.depth(), proxy.accepted) == (182, 1)

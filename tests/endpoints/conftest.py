@@ -17,12 +17,13 @@ KEYS = {
     "trial": {"scopes": SCOPES, "test": True},
 }
 DISABLING = '[endpoints]\ngive_up_after = "2s"\nminimum_failures = 3\n'
+REPORT = 'report_channel = "email"\nreport_recipient = "ops@example.com"\n'
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory, servers):
     """``apps`` has an application for each of ``KEYS``, and ``light`` is the shop's client."""
-    directory, webhooks = tmp_path_factory.mktemp("site"), PROVIDERS["webhook"] + DISABLING
+    directory, webhooks = tmp_path_factory.mktemp("site"), PROVIDERS["webhook"] + DISABLING + REPORT
     with endpoints_site(directory, servers, webhooks, give_up_after="1h") as site:
         deployment = site.deployment
         keys = {name: create_key(site.config, name=name, **each)[1] for name, each in KEYS.items()}

@@ -19,7 +19,7 @@ CALLBACK_SECRET = new_secret()
 @contextmanager
 def endpoints_site(directory, servers, webhooks=PROVIDERS["webhook"], **options):
     """Starts no process. The callback ``shop`` is at the sandbox."""
-    providers = {"sms": None, "email": None, "webhook": webhooks}
+    providers = {"sms": None, "email": PROVIDERS["email"], "webhook": webhooks}
     with people_site(directory, servers, providers=providers, **options) as site:
         (site.config / "channels/person.toml").unlink()
         (directory / "callback-secret").write_text(CALLBACK_SECRET)

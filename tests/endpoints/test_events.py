@@ -9,6 +9,8 @@ import requests
 
 from notify import Notification
 from notify.core.endpoints import MAX_EVENT_BYTES, address_of
+from notify.intake import SendRequest, build
+from notify.intake.events import as_event
 from notify.testing.sandbox import Answer
 from tests.endpoints.site import CALLBACK_SECRET, Customer, verifies
 from tests.waiting import eventually
@@ -52,11 +54,29 @@ def test_each_endpoint_that_wants_an_event_gets_it_once_with_its_own_secret(site
         body = json.loads(request.body)
         assert abs(datetime.fromisoformat(body.pop("timestamp")) - datetime.now(UTC)) < HOUR
         assert body == {"type": "invoice.paid", "data": data}
-    assert site.stores.fan_outs.get(first.id).published == len(wanting)
+    site.until_archived(first.id, "routed")
+    assert site.light.status(first.id).explanation.startswith(f"routed: deliveries: {len(wanting)}")
     assert [
         *(each for name in others for each in customer.accepted(name)),
         *stranger.accepted(),
     ] == []
+
+
+def test_many_events_at_once_each_reach_each_endpoint_once(site, customer):
+    names = "one", "two", "three"
+    for name in names:
+        customer.add(name)
+    events = [build(SendRequest(**as_event(customer.id, "a", {"n": n}))) for n in range(40)]
+    assert not any(each.error for each in site.client.send_many(events))
+    for name in names:
+        arrived = sorted(each.id for each in customer.requests(name, len(events)))
+        assert arrived == sorted(f"{each.id}:{name}" for each in events)
+
+
+def test_an_event_that_the_ledger_may_have_forgotten_is_not_sent(site, customer):
+    customer.add()
+    id = customer.send(created_at=datetime.now(UTC) - timedelta(days=60))
+    assert site.until_archived(id, "failed").reason == "expired"
 
 
 def test_a_second_copy_from_python_reaches_nobody_again(site, customer):
@@ -131,15 +151,41 @@ def test_the_scope_send_cannot_have_anything_signed(site, customer, endpoint, wi
 
 
 def test_a_chat_gets_one_post_as_text(site, customer):
-    assert customer.add(profile="mattermost").secret is None
-    customer.send(data={"text": "Paid @channel", "invoice": 7})
-    (request,) = customer.requests()
-    assert "webhook-signature" not in request.headers
-    text = json.loads(request.body)["text"]
-    assert text.startswith("Paid ")
-    assert "@channel" not in text
-    customer.send()
-    assert "invoice.paid" in json.loads(customer.requests(count=2)[1].body)["text"]
+    url = customer.url("hooks/key")
+    assert (
+        customer.endpoints.create(customer.id, url, id="chat", profile="mattermost").secret is None
+    )
+    for data in ({"text": "Paid @channel", "invoice": 7}, {"invoice": 7}, {"text": "Paid\0"}):
+        site.until_state(f"{customer.send(data=data)}:chat", "sent")
+    posts = customer.accepted("hooks/key")
+    assert "webhook-signature" not in posts[0].headers
+    texts = [json.loads(each.body)["text"] for each in posts]
+    assert texts == ["Paid @\u200bchannel", 'invoice.paid: {"invoice": 7}', "Paid"]
+
+
+def test_a_chat_gets_no_resend_of_a_post_that_may_have_arrived(site, customer):
+    url, since = customer.url("hooks/key"), datetime.now(UTC)
+    customer.endpoints.create(customer.id, url, id="chat", profile="mattermost")
+    site.sandbox.script(customer.path("hooks/key"), then=Answer(status=504))
+    id = f"{customer.send()}:chat"
+    eventually(lambda: site.stores.dead_letters.get(id), "the dead letter", 60)
+    customer.endpoints.update(customer.id, "chat", enabled=True)
+    assert site.light.endpoints.resend(customer.id, "chat", since=since) == 0
+
+
+def test_the_page_and_the_status_of_an_event_list_its_deliveries(site, customer):
+    for name in ("main", "moved"):
+        customer.add(name)
+    site.sandbox.script(customer.path("moved"), Answer(status=301))
+    id = customer.send()
+    for each, state in ((id, "routed"), (f"{id}:main", "sent"), (f"{id}:moved", "failed")):
+        site.until_archived(each, state)
+    shown = site.deployment.cli("status", id).stdout
+    assert f"{id}:main: sent" in shown
+    assert f"{id}:moved: failed" in shown
+    assert "unnecessary" not in shown
+    page = requests.get(f"{site.deployment.console_url}/notifications/{id}", timeout=60).text
+    assert ("The event" in page, "Runs published" in page) == (True, False)
 
 
 def test_the_webhook_id_is_the_same_on_each_attempt_and_resend(site, customer):
@@ -193,6 +239,19 @@ def test_a_dead_endpoint_is_disabled_for_its_tenant_alone(site, customer, status
     assert len(reported()) == 1
 
 
+def test_without_a_callback_the_operator_learns_of_a_disabled_endpoint(site, customer):
+    customer.add()
+    site.sandbox.script(customer.path(), then=Answer(status=410))
+    customer.send()
+
+    def reports():
+        return [each for each in site.accepted("ops@example.com") if customer.id in each.body]
+
+    (report,) = eventually(reports, "the report", 60)
+    assert f"notify endpoints set {customer.id} main --enable" in report.body
+    assert customer.path() not in report.body
+
+
 def test_a_hold_of_one_endpoint_spares_another_with_the_same_url(site, customer):
     other = Customer(site)
     customer.add()
@@ -201,6 +260,29 @@ def test_a_hold_of_one_endpoint_spares_another_with_the_same_url(site, customer)
     site.until_state(f"{customer.send()}:main", "waiting")
     id = other.send()
     assert [each.id for each in customer.requests()] == [f"{id}:main"]
+
+
+def test_a_hold_ends_with_its_url(site, customer):
+    customer.add()
+    site.sandbox.script(customer.path(), Answer(status=429, retry_after="3000"))
+    site.until_state(f"{customer.send()}:main", "waiting")
+    customer.endpoints.update(customer.id, "main", url=customer.url("new"))
+    id = f"{customer.send()}:main"
+    site.until_state(id, "sent")
+    assert id in [each.id for each in customer.accepted("new")]
+    # The delay queues of the tests are short, so a postponed one would arrive too.
+    logs = "".join(each.text() for each in site.deployment.processes).splitlines()
+    assert [each for each in logs if id in each and "receiver held" in each] == []
+
+
+def test_cancelling_an_event_stops_its_retries(site, customer):
+    customer.add()
+    site.sandbox.script(customer.path(), Answer(status=429, retry_after="3000"))
+    id = site.light.send_event(customer.id, "invoice.paid").id
+    site.until_state(id, "routed")
+    site.until_state(f"{id}:main", "waiting")
+    site.light.cancel(id)
+    assert site.light.status(f"{id}:main").state == "cancelled"
 
 
 def test_an_operators_suppression_of_the_url_applies(site, customer):

@@ -7,9 +7,12 @@ import pytest
 from notify_client import IdReused, InvalidRequest, NotFound
 from notify_client.testing import FakeClient
 
-from notify import ConfigError, Endpoints, InvalidNotification, Tenants, load_settings
+from notify import ConfigError, Endpoints, InvalidNotification, Tenants, errors, load_settings
 from notify.archive.actions import list_actions
+from notify.config.load import WEBHOOK_SANDBOX
 from notify.core.endpoints import MAX_ENDPOINTS, ROTATION, new_secret
+from notify.operations.doctor import endpoints as doctor
+from notify.operations.doctor.checks import Severity
 from tests.endpoints.site import verifies
 from tests.waiting import eventually
 from tests.web.calling import problem
@@ -39,15 +42,25 @@ def test_the_life_of_an_endpoint(site, customer, kind):
     with pytest.raises(IdReused):
         endpoints.create(tenant, customer.url("other"), id=made.id)
 
-    client.send_event(tenant, "other")
+    for wrong in ("a b", "invoice.*"):
+        with pytest.raises(InvalidRequest, match="type"):
+            client.send_event(tenant, wrong)
+    with pytest.raises(InvalidRequest, match="events"):
+        endpoints.update(tenant, made.id, events=["invoice*"])
+    unwanted = client.send_event(tenant, "other").id
+    eventually(lambda: client.status(unwanted).state == "skipped", "it is skipped", 60)
+    assert client.status(unwanted).reason == "no_endpoint"
     event = client.send_event(tenant, "invoice.paid", {"invoice": 7})
     (delivery,) = eventually(lambda: [*endpoints.deliveries(tenant, made.id)], "the delivery", 60)
     assert (delivery.event, delivery.state, delivery.code) == (event.id, "sent", 200)
+    assert client.status(delivery.id).state == "sent"
+    eventually(lambda: client.status(event.id).state == "routed", "it is routed", 60)
 
     assert endpoints.rotate(tenant, made.id).secret not in (None, made.secret)
     changed = endpoints.update(tenant, made.id, events=[], enabled=False)
     assert (changed.url, [*changed.events], changed.enabled) == (made.url, [], False)
     assert (changed.disabled_reason, changed.secret) == ("disabled", None)
+    assert changed.disabled_at >= made.created_at
     with pytest.raises(InvalidRequest, match="disabled"):
         endpoints.test(tenant, made.id)
     for _ in range(2):
@@ -100,6 +113,14 @@ def test_the_address_guard_applies_when_an_endpoint_is_stored(site, customer, ho
             endpoints.update(customer.id, "main", url=f"https://{host}/hook")
 
 
+def test_an_id_is_not_repeated_with_another_chat_service(site, customer):
+    url = "https://hooks.slack.com/services/T/B/x"  # with a sandbox, it is not looked up
+    with without(site, **{WEBHOOK_SANDBOX: site.sandbox.http_url}) as endpoints:
+        endpoints.create(customer.id, url, id="chat", profile="mattermost")
+        with pytest.raises(errors.IdReused):
+            endpoints.create(customer.id, url, id="chat", profile="slack")
+
+
 def test_a_tenant_has_a_limited_number_of_endpoints(customer):
     for number in range(MAX_ENDPOINTS):
         customer.add(f"e{number}")
@@ -114,7 +135,8 @@ def test_a_secret_is_read_only_with_its_scope_and_an_audit_entry(site, customer)
         assert problem(site.apps[app].call("GET", f"{path}/secret"))[0] == 403
     for app in ("vault", "old", "texts"):
         assert problem(site.apps[app].call("GET", path))[0] == 403
-    assert site.apps["vault"].call("GET", f"{path}/secret").json() == {"secret": secret}
+    read = site.apps["vault"].call("GET", f"{path}/secret")
+    assert (read.json(), read.headers["Cache-Control"]) == ({"secret": secret}, "no-store")
     (entry,), _ = list_actions(site.stores.database, limit=9, subject=customer.id)
     assert (entry.actor, entry.action) == ("api:vault", "endpoint secret")
     assert secret not in str(entry)
@@ -151,9 +173,12 @@ def test_the_encryption_key_can_be_rotated(site, customer, tmp_path):
         secret = before.create("acme", customer.url(), id="main").secret
     own["NOTIFY_ENCRYPTION_KEY"] = new
     with without(site, **own) as after, without(site, **own, **both) as during:
-        with pytest.raises(ConfigError, match="a key that is not listed"):
-            after.get("acme", "main")
+        with pytest.raises(ConfigError, match=r"not listed \(tenant acme, endpoint main"):
+            after.list("acme")
+        only_new = load_settings(environ=site.deployment.environ | own)
+        assert "acme/main" in str(doctor.check(only_new))
         assert during.encrypt_again() == 1
+        assert doctor.check(only_new).severity is Severity.FINE
         assert (after.get("acme", "main").url, after.secret("acme", "main")) == (
             customer.url(),
             secret,

@@ -2,6 +2,7 @@
 
 import pytest
 
+from notify.operations.deliveries import example_delivery
 from tests.endpoints.site import Customer, endpoints_site, verifies
 from tests.waiting import eventually
 
@@ -61,3 +62,15 @@ def test_endpoints_come_back_from_the_archive(site, customer):
     site.start_worker()
     customer.send()
     assert verifies(customer.requests()[0], secret)
+
+
+def test_an_urgent_delivery_waits_while_redis_may_have_a_former_url(site, customer):
+    customer.add()
+    (archiver,) = site.deployment.processes
+    assert archiver.stop() == 0
+    test = example_delivery(customer.endpoints.stored(customer.id, "main"), "test-1", None)
+    site.stores.redis.client.hset(site.ledger.consent.key, "lost", 1)
+    site.start_worker("urgent")
+    id = site.client.send(test.evolve(priority="urgent"))
+    assert site.until_state(id, "waiting", "sent").state == "waiting"
+    assert site.sandbox.received() == []

@@ -265,8 +265,15 @@ def test_no_character_exceeds_the_bound(character: str, length: int) -> None:
     }
     mail = make("email", subject=line, body=text, html=text, unsubscribe=URL, **common)
     hook = make("webhook", subject=line, body=text, data=[text] * 3, **common)
-    for full in (mail, hook):
+    for full in (mail, hook, hook.evolve(tenant="t" * 64)):
         assert full.size <= full.size_at_most
+
+
+def test_a_redirected_copy_is_like_an_evolved_one() -> None:
+    hook, url = make("webhook", data={"n": 1}, tenant="acme"), "https://example.com/other"
+    before, redirected, evolved = hook.digest, hook.redirected(url), hook.evolve(recipient=url)
+    assert (redirected, redirected.to_dict()) == (evolved, evolved.to_dict())
+    assert redirected.digest == evolved.digest != before
 
 
 def test_the_digest_of_a_copy_is_its_own() -> None:

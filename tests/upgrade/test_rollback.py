@@ -19,6 +19,7 @@ from notify.ledger.scripts import RecordField
 from notify.testing.sandbox import Answer
 from tests.amqpclient import connect
 from tests.deployment import sms
+from tests.endpoints.site import KEY, verifies
 from tests.upgrade.releases import TODAY, feed, logged_errors
 from tests.upgrade.shop import SCOPES
 from tests.waiting import eventually
@@ -177,3 +178,44 @@ def test_its_check_names_the_file_with_a_setting_that_it_does_not_know(shop, pre
     (checked,) = previous.commands(shop.deployment, "config check")
     assert checked.returncode == 3
     assert Path(file).name in checked.stderr
+
+
+@on_sqlite
+def test_events_and_deliveries_that_it_has_refused_are_sent_after_the_next_upgrade(shop, previous):
+    deployment, sandbox = shop.deployment, shop.deployment.sandbox
+    deployment.environ["NOTIFY_ENCRYPTION_KEY"] = KEY
+    worker = TODAY.start(deployment, "worker", "normal")
+    sandbox.script("/hook/acme", then=Answer(status=500))
+    _, added, _ = TODAY.outputs(
+        deployment,
+        "tenant set acme",
+        f"endpoints add acme {sandbox.http_url}/hook/acme --id main --json",
+        "endpoints send acme invoice.paid --id retried",
+    ).values()
+    eventually(lambda: sandbox.received("/hook/acme"), "the first attempt")
+    assert worker.stop() == 0
+    TODAY.outputs(deployment, "endpoints send acme invoice.paid --id queued")
+    sandbox.script("/hook/acme")
+
+    del deployment.environ["NOTIFY_ENCRYPTION_KEY"]
+    processes = [previous.start(deployment, *each) for each in (["archiver"], ["worker", "normal"])]
+
+    def dead():
+        (listed,) = previous.outputs(deployment, "dead list --json").values()
+        return {each["id"] for each in json.loads(listed)["dead_letters"]}
+
+    eventually(lambda: dead() == {"queued", "retried:main"}, "both are dead letters")
+    previous.outputs(deployment, "status retried", "status retried:main", "consent restore")
+    for process in processes:
+        assert process.stop() == 0
+    assert not any(each.accepted for each in sandbox.received("/hook/acme"))
+
+    deployment.environ["NOTIFY_ENCRYPTION_KEY"] = KEY
+    TODAY.start(deployment, "worker", "normal")
+    (replayed,) = TODAY.outputs(deployment, "dead replay --channel webhook --yes").values()
+
+    def verified():
+        accepted = (each for each in sandbox.received("/hook/acme") if each.accepted)
+        return sorted(each.id for each in accepted if verifies(each, json.loads(added)["secret"]))
+
+    eventually(lambda: verified() == ["queued:main", "retried:main"], f"both arrive: {replayed}")

@@ -8,7 +8,7 @@ import json
 from collections.abc import Sequence
 from dataclasses import asdict, fields
 from datetime import datetime
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple
 
 from notify.core.consent import ENDPOINTS, SUPPRESSIONS, TENANTS
@@ -115,6 +115,7 @@ class EndpointStore:
         return f"{self._prefix}:{ENDPOINTS}{tenant}"
 
 
+@lru_cache(2000)
 def _read(tenant: str, text: str) -> StoredEndpoint:
     """Ignores fields that only another version of Notify knows."""
     values = json.loads(text) | {"tenant": tenant}

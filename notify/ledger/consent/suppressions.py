@@ -19,7 +19,7 @@ from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.conditions import Conditions
 from notify.core.consent import ERASED, OPTED_OUT, Scope, is_opt_out
 from notify.core.copies import LeftOut
-from notify.core.endpoints import endpoint_of
+from notify.core.endpoints import endpoint_of, read_address
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
@@ -303,12 +303,19 @@ class SuppressionList:
         if not suppression.unreported or channel is None or recipient is None:
             return None
         day = f"{suppression.since:%Y-%m-%d}"
-        subject = f"Webhook endpoint disabled: {mask(suppression.recipient)}"
+        if ids := read_address(suppression.recipient):
+            name = " ".join(ids)
+            remedy = f"When it works again: notify endpoints set {name} --enable\n"
+        else:
+            name = mask(suppression.recipient)
+            remedy = (
+                f"Its URL: notify suppression list --reveal, key {suppression.recipient_key[:12]}\n"
+                "When it works again: notify suppression remove webhook URL\n"
+            )
+        subject = f"Webhook endpoint disabled: {name}"
         explanation = (
             f"{subject}\n\nSince {day} nothing is sent to it ({suppression.reason}); what is meant"
-            " for it is archived as endpoint_disabled.\n\n"
-            f"Its URL: notify suppression list --reveal, key {suppression.recipient_key[:12]}\n"
-            "When it works again: notify suppression remove webhook URL\n"
+            f" for it is archived as endpoint_disabled.\n\n{remedy}"
         )
         sms = channel == "sms"
         return Notification(

@@ -14,7 +14,16 @@ from notify.config import Settings, load_settings, settings_directory
 from notify.config.secrets import secret_files
 from notify.config.types import is_loopback
 from notify.errors import ConfigError, NotifyError, Unavailable
-from notify.operations.doctor import api, archive, consent, host, providers, rabbitmq, redis_server
+from notify.operations.doctor import (
+    api,
+    archive,
+    consent,
+    endpoints,
+    host,
+    providers,
+    rabbitmq,
+    redis_server,
+)
 from notify.operations.doctor.checks import (
     Finding,
     Severity,
@@ -100,6 +109,10 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         yield archive.check_uses(archive.gather_uses(settings))
     except Unavailable as error:
         yield note("archive-same", f"not looked at: {error}")
+    try:
+        yield endpoints.check(settings)
+    except Unavailable as error:
+        yield note("endpoints-key", f"not looked at: {error}")
     yield from api.check(settings)
     yield from host.check(settings)
 

@@ -348,6 +348,7 @@ ALL_CHECKS: Final = (
         "not-delivered",
         "the runs of these tenants send no email, unless they name another sender",
     ),
+    Check("endpoints-key", "encryption-key", "deliveries to these endpoints become dead letters"),
     Check(
         "archive-same",
         "move-to-postgresql",

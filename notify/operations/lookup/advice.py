@@ -80,7 +80,7 @@ def _advise_failures(run: Story, now: datetime) -> Advice | None:
     text += f": {advice.text.removeprefix('nothing: ')}"
     others = [each for source in (run, *run.digests) for each in source.messages]
     went_out = [each for each in others if each.state in (State.SENT, State.DELIVERED)]
-    if went_out:
+    if went_out and run.details.channel == PERSON:  # an event's endpoints do not replace each other
         text += f". That may be unnecessary, since {_name(went_out[-1])} was {went_out[-1].state}"
     return Advice(text, advice.command or f"notify status {failed.id}", advice.runbook)
 

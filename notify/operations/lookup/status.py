@@ -98,8 +98,11 @@ def _complete(story: Story, read: Reader, stores: Stores, *, is_digest: bool = F
 
 def _unrecorded_messages(run: Story, stores: Stores) -> list[dict[str, Any]]:
     """The events of a run's messages, from the ledger. The archive may not keep its record."""
+    # The deliveries of a tenant's event have its own channel.
+    own = None if run.details.channel == PERSON else run.details.channel
+    kind = {"outcome": EVENT, "reason": EventKind.MESSAGE}
     return [
-        {"outcome": EVENT, "reason": EventKind.MESSAGE, "detail": message_channel(id), "code": id}
+        kind | {"detail": own or message_channel(id), "code": id}
         for id in stores.ledger.run_messages(run.id)
     ]
 

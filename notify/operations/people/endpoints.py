@@ -2,6 +2,7 @@
 
 import secrets
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -29,8 +30,10 @@ from notify.ledger.consent.suppressions import Suppression
 from notify.operations.people.editor import DirectoryEditor
 from notify.providers.addresses import AddressForbidden
 from notify.recipients import hash_recipient
+from notify.stores import Stores
 
 _CHANNEL: Final = "webhook"
+_PAGE: Final = 250
 _Change = Callable[[StoredEndpoint, Credentials], tuple[StoredEndpoint, Credentials]]
 
 
@@ -100,7 +103,8 @@ class Endpoints(DirectoryEditor):
             self._stores.suppressions.remove(_CHANNEL, new.address, by=self._by)
             return replace(_describe(new, credentials, None), secret=secret)
         stored = self.stored(new.tenant, new.id)
-        if (stored.events, self._open(stored)) != (new.events, credentials):
+        found = stored.events, stored.profile, self._open(stored)
+        if found != (new.events, profile, credentials):
             raise IdReused("id: belongs to another endpoint of this tenant")
         return replace(self._describe_all([stored])[0], secret=secret)
 
@@ -184,10 +188,12 @@ class Endpoints(DirectoryEditor):
 
     def encrypt_again(self) -> int:
         """Encrypts every endpoint with the current key, and returns their number."""
+        self._require_restored()
         count = 0
-        for each in self._all():
-            self._change(each.tenant, each.id, lambda old, held: (old, held))
-            count += 1
+        for each in all_endpoints(self._stores):
+            with suppress(NotFound):  # it was deleted meanwhile
+                self._change(each.tenant, each.id, lambda old, held: (old, held))
+                count += 1
         return count
 
     def stored(self, tenant: str | int, id: str) -> StoredEndpoint:
@@ -196,16 +202,6 @@ class Endpoints(DirectoryEditor):
         if self._dry_run or (found := self._stores.endpoints.get(tenant, id)) is None:
             raise self._missing(f"the tenant {tenant} has no endpoint {id}")
         return found
-
-    def _all(self) -> Iterator[StoredEndpoint]:
-        self._require_restored()
-        after = None
-        while True:
-            tenants, after = self._stores.tenants.page(after, 250)
-            for tenant in tenants:
-                yield from self._stores.endpoints.of_tenant(tenant.id)
-            if after is None:
-                return
 
     def _missing(self, text: str) -> NotFound:
         self._require_restored()
@@ -216,7 +212,10 @@ class Endpoints(DirectoryEditor):
             raise LedgerUnavailable("Redis has lost endpoints, and is not restored yet")
 
     def _open(self, stored: StoredEndpoint) -> Credentials:
-        return self._settings.encryption.open(stored.sealed)
+        try:
+            return self._settings.encryption.open(stored.sealed)
+        except ConfigError as error:
+            raise ConfigError([f"{error} (tenant {stored.tenant}, endpoint {stored.id})"]) from None
 
     def _change(self, tenant: str | int, id: str, change: _Change) -> None:
         while True:
@@ -258,10 +257,22 @@ class Endpoints(DirectoryEditor):
         except InvalidNotification as error:
             raise InvalidNotification("url", error.problem) from None
         except AddressForbidden as error:
-            raise InvalidNotification(
-                "url", f"{error}: webhooks go only to public addresses"
-            ) from None
+            raise InvalidNotification("url", str(error)) from None
         return checked
+
+
+def all_endpoints(stores: Stores) -> Iterator[StoredEndpoint]:
+    """Reads every tenant's endpoints. Raises ``LedgerUnavailable``."""
+    after = None
+    while True:
+        tenants, after = stores.tenants.page(after, _PAGE)
+        commands = [stores.endpoints.of_tenant_command(each.id) for each in tenants]
+        if commands:
+            stores.redis.execute(*commands)
+        for command in commands:
+            yield from command.reply
+        if after is None:
+            return
 
 
 def _read_secret(secret: Any) -> str:

@@ -137,9 +137,10 @@ def rotate_secret(
     responses=documented([*_READ, "archive-unavailable"]),
 )
 def get_secret(
-    id: _Tenant, endpoint: _Endpoint, key: _SecretsKey, services: ServicesDep
+    id: _Tenant, endpoint: _Endpoint, key: _SecretsKey, services: ServicesDep, response: Response
 ) -> EndpointSecret:
     """Returns an endpoint's secret, and records that in the audit log."""
+    response.headers["Cache-Control"] = "no-store"
     with _endpoints(key, services) as endpoints:
         return EndpointSecret(secret=endpoints.secret(id, endpoint))
 

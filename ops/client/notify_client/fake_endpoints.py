@@ -1,6 +1,7 @@
 """The endpoints and events of ``FakeClient``."""
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 from typing import Any
@@ -8,12 +9,16 @@ from uuid import uuid4
 
 from notify_client.errors import IdReused, InvalidRequest, NotFound
 
+_TYPE = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
+_PATTERN = rf"\*|{_TYPE}(?:(?<=\.)\*)?"
+
 
 class FakeEndpoints:
     """Responds to requests below ``/tenants/ID``. It checks no URL, and every delivery succeeds."""
 
-    def __init__(self, prefix: str) -> None:
+    def __init__(self, prefix: str, set_status: Callable[..., None]) -> None:
         self._prefix = prefix
+        self._set_status = set_status
         self._stored: dict[str, dict[str, dict[str, Any]]] = {}
         self._deliveries: dict[tuple[str, str], list[dict[str, Any]]] = {}
         self.events: dict[str, dict[str, Any]] = {}
@@ -22,6 +27,8 @@ class FakeEndpoints:
         self, method: str, tenant: str, below: Sequence[str], content: Mapping[str, Any]
     ) -> Any:
         own = self._stored.setdefault(tenant, {})
+        for each in content.get("events") or ():
+            _require("events", _PATTERN, each)
         match method, below:
             case "POST", ["events"]:
                 return self._send(tenant, content)
@@ -50,7 +57,9 @@ class FakeEndpoints:
         match action:
             case "PATCH":
                 endpoint |= {name: value for name, value in content.items() if value is not None}
-                endpoint["disabled_reason"] = None if endpoint["enabled"] else "disabled"
+                off = not endpoint["enabled"]
+                endpoint["disabled_reason"] = "disabled" if off else None
+                endpoint["disabled_at"] = (endpoint.get("disabled_at") or _now()) if off else None
             case "rotate":
                 endpoint["secret"] = content["secret"]
                 return dict(endpoint)
@@ -67,14 +76,17 @@ class FakeEndpoints:
         return endpoint | {"secret": None}
 
     def _send(self, tenant: str, content: Mapping[str, Any]) -> dict[str, Any]:
+        _require("type", _TYPE, content["type"])
         id = self._prefix + str(content["id"]).removeprefix(self._prefix)
         event, earlier = {**content, "id": id, "tenant": tenant}, self.events.get(id)
         if earlier not in (None, event):
             raise IdReused("The id belongs to another event", type="id-reused")
-        self.events[id] = event
-        for each in () if earlier else self._stored[tenant].values():
-            patterns = each["events"] or ["*"]
-            if each["enabled"] and any(fnmatchcase(event["type"], p) for p in patterns):
+        if earlier is None:
+            self.events[id] = event
+            wanting = [e for e in self._stored[tenant].values() if _wants(e, event["type"])]
+            state, reason = ("routed", None) if wanting else ("skipped", "no_endpoint")
+            self._set_status(id, state=state, reason=reason, channel="webhook", tenant=tenant)
+            for each in wanting:
                 self._deliver(each, id, event["type"])
         return {"id": id, "state": "queued", "duplicate": earlier is not None}
 
@@ -83,7 +95,18 @@ class FakeEndpoints:
         delivery = {"id": id, "event": event, "type": type, "state": "sent", "code": 200}
         listed = self._deliveries.setdefault((endpoint["tenant"], endpoint["id"]), [])
         listed.append(delivery | {"created_at": now, "changed_at": now})
+        self._set_status(id, state="sent", channel="webhook", tenant=endpoint["tenant"])
         return id
+
+
+def _wants(endpoint: Mapping[str, Any], type: str) -> bool:
+    patterns = endpoint["events"] or ["*"]
+    return endpoint["enabled"] and any(fnmatchcase(type, each) for each in patterns)
+
+
+def _require(field: str, pattern: str, value: Any) -> None:
+    if not isinstance(value, str) or not re.fullmatch(pattern, value):
+        raise InvalidRequest(f"{field}: must be like invoice.paid", type="invalid")
 
 
 def _now() -> str:

@@ -119,7 +119,7 @@ class _FakeServer(Transport):
         self.people = FakePeople(f"api:{application}")
         self._tenants = FakeTenants()
         self._topics = FakeTopics()
-        self.endpoints = FakeEndpoints(self._prefix)
+        self.endpoints = FakeEndpoints(self._prefix, self.change)
         self.broadcasts: dict[str, dict[str, Any]] = {}
         self._summaries: dict[str, dict[str, Any]] = {}
         self._categories = [*categories]

@@ -16,7 +16,14 @@ from notify.cli.context import (
     yes_option,
 )
 from notify.cli.send import send_request
-from notify.cli.send_options import TimeOptions, language_option, tenant_option, time_options
+from notify.cli.send_options import (
+    TimeOptions,
+    expiry_option,
+    label_option,
+    language_option,
+    tenant_option,
+    time_options,
+)
 from notify.cli.tables import show_fields
 from notify.core.notification import PRIORITIES
 from notify.intake import SendRequest
@@ -57,8 +64,8 @@ def broadcast() -> None:
     "--header", "headers", multiple=True, metavar="X-NAME=VALUE", help="Add a header to its emails."
 )
 @click.option("--collapse-key", help="Replace an earlier push notification with this key.")
-@click.option("--expires-at", help="Never send after this time, such as 2027-03-01T09:00:00+01:00.")
-@click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
+@expiry_option
+@label_option
 @click.option("--callback", metavar="NAME", help="Report each result to this callback.")
 @time_options
 @json_option

@@ -284,5 +284,17 @@ def pairs(values: Sequence[str], option: str) -> Mapping[str, str]:
     return found
 
 
+def changed_fields(options: Mapping[str, Any], unset: Sequence[str]) -> dict[str, Any]:
+    """The options of a ``set`` command that were given. Raises ``UsageError``."""
+    given = {name: value for name, value in options.items() if value not in (None, ())}
+    flags = {each.name: each.opts[0] for each in click.get_current_context().command.params}
+    for name, value in given.items():
+        if name in unset:
+            raise UsageError(f"{flags[name]}: cannot be combined with --unset {name}")
+        if not "".join(value).strip():
+            raise UsageError(f"{flags[name]}: is empty; to remove the field, use --unset {name}")
+    return given
+
+
 def exit_code(error: NotifyError) -> int:
     return next((code for kind, code in _CODES if isinstance(error, kind)), FAILED)

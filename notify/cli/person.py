@@ -9,6 +9,7 @@ from notify.cli.context import (
     Context,
     PipedText,
     by_option,
+    changed_fields,
     echo,
     json_option,
     pairs,
@@ -25,7 +26,7 @@ from notify.core.channels import (
     PREFERENCE_CHANNELS,
 )
 from notify.core.person import ALL_CHANNELS, PERSON_FIELDS, Person
-from notify.errors import NotFound, UsageError
+from notify.errors import NotFound
 from notify.operations.people.directory import People
 from notify.operations.people.person_facts import person_facts
 
@@ -101,12 +102,7 @@ def set_(
 
     Fields that are not given stay as they are.
     """
-    given = {name: value for name, value in options.items() if value not in (None, ())}
-    for name, value in given.items():
-        if name in unset:
-            raise UsageError(f"--{name}: cannot be combined with --unset {name}")
-        if not "".join(value).strip():
-            raise UsageError(f"--{name}: is empty; to remove the field, use --unset {name}")
+    given = changed_fields(options, unset)
     if "properties" in given:
         given["properties"] = pairs(given["properties"], "--property")
     _show(_people(context).update(person_id, **dict.fromkeys(unset), **given), as_json=as_json)

@@ -10,16 +10,14 @@ from notify.cli.context import (
     Context,
     NamedFile,
     by_option,
-    echo,
     json_option,
     pass_context,
     warn,
     yes_option,
 )
 from notify.cli.table_files import (
-    STREAM,
     check_rows,
-    create_file,
+    export_table,
     on_error_option,
     open_table,
     reading_options,
@@ -126,8 +124,4 @@ def export(context: Context, path: str) -> None:
     export is recorded in the audit log.
     """
     people = People.on(context.stores, by=context.by)
-    total = sum(1 for _ in people)
-    context.stores.dead_letters.note_reveal(context.by, "person export", total)
-    with create_file(context, path) as file:
-        count = write_people(people, file)
-    echo(f"{count} exported", err=path == STREAM)
+    export_table(context, path, "person export", partial(write_people, people))

@@ -32,7 +32,13 @@ from notify.cli.provider_template_options import (
     provider_template_options,
     read_provider_template_options,
 )
-from notify.cli.send_options import language_option, read_to_option, tenant_option, to_option
+from notify.cli.send_options import (
+    label_option,
+    language_option,
+    read_to_option,
+    tenant_option,
+    to_option,
+)
 from notify.cli.table_options import notation_options, table_options
 from notify.cli.tables import show_fields, show_rows
 from notify.compat.schedules.takeover import take_over_unless_led
@@ -108,7 +114,7 @@ content_options = options(
     language_option,
     to_option,
     tenant_option,
-    click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label."),
+    label_option,
     click.option("--callback", metavar="NAME", help="Report the result to this callback."),
     click.option("--unsubscribe", help="Add this https unsubscribe link to an email."),
     email_options,

@@ -33,7 +33,9 @@ from notify.cli.send_options import (
     FileOptions,
     TimeOptions,
     content_options,
+    expiry_option,
     file_options,
+    label_option,
     language_option,
     read_to_option,
     tenant_option,
@@ -90,8 +92,8 @@ _READING: Final = (
 @click.option("--unsubscribe", metavar="URL", help="Add this https unsubscribe link to an email.")
 @email_options
 @provider_template_options
-@click.option("--expires-at", help="Never send after this time, such as 2027-03-01T09:00:00+01:00.")
-@click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
+@expiry_option
+@label_option
 @click.option("--callback", metavar="NAME", help="Report the result to this callback.")
 @content_options
 @language_option

@@ -67,6 +67,12 @@ to_option = click.option(
     help=f"Use this {', '.join(ADDRESS_CHANNELS)}, push, language, zone or quiet for a person,"
     " instead of what is stored.",
 )
+expiry_option = click.option(
+    "--expires-at", help="Never send after this time, such as 2027-03-01T09:00:00+01:00."
+)
+label_option = click.option(
+    "--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label."
+)
 tenant_option = click.option("--tenant", metavar="ID", help="Send a workflow for this tenant.")
 
 

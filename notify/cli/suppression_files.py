@@ -10,15 +10,13 @@ from notify.cli.context import (
     Context,
     NamedFile,
     by_option,
-    echo,
     json_option,
     pass_context,
     yes_option,
 )
 from notify.cli.table_files import (
-    STREAM,
     check_rows,
-    create_file,
+    export_table,
     on_error_option,
     open_table,
     reading_options,
@@ -99,8 +97,5 @@ def export(context: Context, path: str, channel: str | None) -> None:
     recorded in the audit log.
     """
     channels, stored = CHANNELS if channel is None else (channel,), context.stores.suppressions
-    total = sum(map(stored.count, channels))
-    context.stores.dead_letters.note_reveal(context.by, "suppression export", total)
-    with create_file(context, path) as file:
-        count = write_suppressions(chain.from_iterable(map(stored.scan, channels)), file)
-    echo(f"{count} exported", err=path == STREAM)
+    write = partial(write_suppressions, chain.from_iterable(map(stored.scan, channels)))
+    export_table(context, path, "suppression export", write)

@@ -1,11 +1,13 @@
 """What the commands share that import a table into Redis, or export one from it."""
 
+import shutil
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext
 from dataclasses import asdict
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import Any, Final, TextIO, TypeVar
 
 import click
@@ -83,6 +85,19 @@ def show_import(
     show({**facts, "layout": layout}, "\n".join((*layout_lines(layout), *lines)), as_json=as_json)
 
 
-def create_file(context: Context, path: str) -> AbstractContextManager[TextIO]:
-    """Opens the file, or standard output, for an export."""
-    return nullcontext(sys.stdout) if path == STREAM else context.caller.create_text(Path(path))
+def export_table(context: Context, path: str, what: str, write: Callable[[TextIO], int]) -> None:
+    """Exports personal data to a file or to standard output. ``write`` returns its number of rows.
+
+    The audit log must have that number before anything is revealed, so the rows wait in a nameless
+    temporary file.
+    """
+    with TemporaryFile("w+", encoding="utf-8", newline="") as rows:
+        count = write(rows)
+        context.stores.dead_letters.note_reveal(context.by, what, count)
+        rows.seek(0)
+        target = (
+            nullcontext(sys.stdout) if path == STREAM else context.caller.create_text(Path(path))
+        )
+        with target as file:
+            shutil.copyfileobj(rows, file)
+    echo(f"{count} exported", err=path == STREAM)

@@ -10,6 +10,7 @@ import click
 from notify.cli.context import (
     Context,
     by_option,
+    changed_fields,
     echo,
     json_option,
     limit_option,
@@ -21,7 +22,7 @@ from notify.cli.context import (
 from notify.cli.tables import show_fields, show_rows
 from notify.core.person import ALL_CHANNELS
 from notify.core.tenant import TENANT_FIELDS, Tenant
-from notify.errors import NotFound, UsageError
+from notify.errors import NotFound
 from notify.operations.people.tenants import Tenants
 
 
@@ -75,9 +76,7 @@ def set_(
 
     Fields that are not given stay as they are.
     """
-    given = {name: value for name, value in options.items() if value not in (None, ())}
-    for name in given.keys() & unset:
-        raise UsageError(f"--unset {name}: cannot be combined with a new value for it")
+    given = changed_fields(options, unset)
     tenants, fields = _tenants(context), dict[str, Any]()
     with suppress(NotFound):
         stored = tenants.get(id)

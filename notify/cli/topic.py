@@ -20,9 +20,8 @@ from notify.cli.context import (
     yes_option,
 )
 from notify.cli.table_files import (
-    STREAM,
     check_rows,
-    create_file,
+    export_table,
     on_error_option,
     open_table,
     reading_options,
@@ -195,10 +194,5 @@ def export(context: Context, path: str) -> None:
     Give - as FILE for standard output. It has people's ids, so the export is recorded in the audit
     log.
     """
-    store = context.stores.topics
-    context.stores.dead_letters.note_reveal(
-        context.by, "topic export", sum(1 for _ in store.scan())
-    )
-    with create_file(context, path) as file:
-        count = write_subscriptions(store.scan(), file)
-    echo(f"{count} exported", err=path == STREAM)
+    write = partial(write_subscriptions, context.stores.topics.scan())
+    export_table(context, path, "topic export", write)

@@ -60,6 +60,7 @@ from notify.archive.schema import (
     REPLAY_LETTERS,
 )
 from notify.compat.archive.tables import kept_tables
+from notify.core.broadcasts import listed_keys
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, PERSON_LABEL
@@ -137,12 +138,14 @@ class Erasure:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LetterHead:
-    """Whom a letter is for, as hashes: its recipient, its run's person, and its copies."""
+    """Whom a letter is for, as hashes: its recipient, its run's person, its copies, and the people
+    whom its broadcast lists."""
 
     seq: int
     key: str | None
     person: str | None
     copies: tuple[str, ...]
+    listed: tuple[str, ...]
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -217,7 +220,7 @@ class PrivacyStore(Database):
         """Return a page of the letters after this number. After a number that the archive has not
         reached, as when it was restored from a backup, they begin with the first."""
         columns = DEAD_LETTERS.c
-        copied = case((columns.notification.contains('cc":'), columns.notification))
+        copied = case((or_(*map(columns.notification.contains, COPY_MARKS)), columns.notification))
         query = select(columns.seq, columns.channel, columns.recipient_key, columns.labels, copied)
         with self.reading() as connection:
             last = connection.execute(select(func.max(columns.seq))).scalar() or 0
@@ -228,9 +231,11 @@ class PrivacyStore(Database):
                     seq=seq,
                     key=key,
                     person=key if channel == PERSON else _labelled_person(labels),
-                    copies=tuple(c.recipient_key for c in stored_copies(json.loads(text or "{}"))),
+                    copies=tuple(c.recipient_key for c in stored_copies(values)),
+                    listed=listed_keys(values.get("broadcast")),
                 )
                 for seq, channel, key, labels, text in rows
+                for values in [json.loads(text or "{}")]
             ]
 
     def mentions(self, keys: Sequence[str], names: NameTest) -> Iterator[Mention]:

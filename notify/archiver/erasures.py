@@ -41,8 +41,19 @@ class LateLetters:
             if (person and person.erased_at) or not marks.keys().isdisjoint(head.keys):
                 for row in stores.dead_letters.get(head.seq):
                     self._check(head, row.letter, person, marks)
+            if head.listed:
+                self._unlist(head)
         stores.erasures.note_checked(heads[-1].seq)
         return True
+
+    def _unlist(self, head: LetterHead) -> None:
+        """Takes the people off a broadcast's list who were erased after it was accepted."""
+        people = self._stores.people.get_many(head.listed)
+        for row in self._stores.dead_letters.get(head.seq):
+            if keys := [
+                k for k, each in people.items() if each.erased_since(row.letter.created_at)
+            ]:
+                self._archive.erase_copies_in_letter(keys, head.seq, None)
 
     def _redis_is_behind(self) -> bool:
         """Whether Redis may have lost an erasure."""

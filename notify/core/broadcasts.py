@@ -76,13 +76,18 @@ def read_audience(audience: Any) -> dict[str, Any]:
     }
 
 
+def listed_keys(audience: Any) -> tuple[str, ...]:
+    """The hashes of the people whom a stored ``broadcast`` lists."""
+    people = audience.get("people") if isinstance(audience, dict) else None
+    return tuple(person_key(str(each)) for each in people) if isinstance(people, list) else ()
+
+
 def without_people(audience: Any, keys: Iterable[str]) -> Any:
     """A stored ``broadcast`` without the listed people who have these hashes."""
-    people = audience.get("people") if isinstance(audience, dict) else None
-    if not isinstance(people, list):
+    if not (listed := listed_keys(audience)):
         return audience
-    erased = set(keys)
-    return audience | {"people": [each for each in people if person_key(str(each)) not in erased]}
+    erased, people = set(keys), zip(audience["people"], listed, strict=True)
+    return audience | {"people": [id for id, key in people if key not in erased]}
 
 
 def run_id(broadcast_id: str, key: str) -> str:

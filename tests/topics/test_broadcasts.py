@@ -11,7 +11,10 @@ from notify_client.testing import FakeClient
 
 from notify import InvalidNotification, Schedules, Topics
 from notify.core.person import person_key
+from notify.intake import SendRequest, build
+from notify.intake.broadcasts import addressed_to
 from notify.operations.people.consent import restore
+from notify.templates import Templates
 from tests.changes.waiting import DIGEST, make_due, quiet_now
 from tests.tenants.conftest import EMAIL_ONLY, SMS_ONLY, cli, emails
 from tests.topics.conftest import CODE, finished, run_of
@@ -138,6 +141,23 @@ def test_a_failed_broadcast_is_replayed_only_to_earlier_subscribers(site, topic)
     site.until_state(id, "routed")
     site.until_state(f"{run_of(id, early.id)}:sms", "sent")
     assert site.stores.fan_outs.get(id).published == 1
+
+
+def test_a_broadcast_that_fails_after_an_erasure_does_not_keep_the_id(site, topic):
+    erased, other, tenant = site.someone(), site.someone(), topic.replace(":", ".")
+    listing = addressed_to(people=[erased.id, other.id])
+    request = SendRequest(
+        template=site.workflow(SMS_ONLY), variables=CODE, tenant=tenant, **listing
+    )
+    accepted = build(request, Templates(site.settings.templates), site.settings)
+    site.light.erase_person(erased.id)
+    id = site.client.send(accepted)
+
+    def listed():
+        rows = site.stores.dead_letters.get(id)
+        return [each.letter.notification["broadcast"]["people"] for each in rows]
+
+    eventually(lambda: listed() == [[other.id]], "its dead letter lists only the other person")
 
 
 def test_subscriptions_are_restored_exported_and_erased(site, topic, tmp_path):

@@ -27,10 +27,11 @@ from notify.core.outcomes import (
 )
 from notify.core.person import Person
 from notify.core.preferences import ERASED_TEXT
+from notify.core.tenant import Tenant
 from notify.core.traces import trace_id
 from notify.delivery.caps import Capped
 from notify.delivery.outbox import Outbox
-from notify.delivery.preferences import PreferenceCheck
+from notify.delivery.preferences import PreferenceCheck, with_tenants_sender
 from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import ReceiverBusy, Suppressed
 from notify.delivery.reservation import Reservation
@@ -95,7 +96,8 @@ class Turn(NamedTuple):
     claim: Claimed
     reserved: Reservation | PermanentFailure
     person: Person | None = None
-    """The person of a run's message, as they were at the claim."""
+    tenant: Tenant | None = None
+    """The person and the tenant of a run's message, as they were at the claim."""
 
 
 class BasePipeline(ABC):
@@ -164,20 +166,30 @@ class BasePipeline(ABC):
 
         If there is nothing to attempt, this deals with the message and returns the kind of outcome.
         """
-        if problem := self._problem(envelope.notification):
-            return self.archive(envelope, Reason.INVALID, problem)
         person = self._preferences.lookup(envelope.notification)
+        tenant = self._preferences.tenant_lookup(envelope.notification) if person else None
         try:
+            if self._problem(envelope.notification):
+                envelope = self._with_current_sender(envelope)
+                if problem := self._problem(envelope.notification):
+                    return self.archive(envelope, Reason.INVALID, problem)
             reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
             if isinstance(reserved, Postponed):
-                return self.postpone(envelope, reserved)
-            claim, reserved = self._claim(envelope, reserved, redelivered, lookups, person)
+                return self.postpone(self._with_current_sender(envelope), reserved)
+            claim, reserved = self._claim(envelope, reserved, redelivered, lookups, person, tenant)
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
         if not isinstance(claim, Claimed):
             self.release(reserved)
             return self._without_sending(envelope, claim)
-        return Turn(_as_claimed(envelope, claim), claim, reserved, person.reply if person else None)
+        found = person.reply if person else None, tenant.reply if tenant else None
+        return Turn(_as_claimed(envelope, claim), claim, reserved, *found)
+
+    def _with_current_sender(self, envelope: Envelope) -> Envelope:
+        """For an email that does not reach its claim, perhaps because of its tenant's former
+        sender. Raises ``LedgerUnavailable``."""
+        tenant = self._preferences.sending_tenant(envelope.notification)
+        return with_tenants_sender(envelope, tenant) if tenant else envelope
 
     def archive(self, envelope: Envelope, reason: Reason, detail: str) -> str:
         """Publishes the message as a dead letter, without an attempt."""
@@ -278,6 +290,7 @@ class BasePipeline(ABC):
         redelivered: bool,
         lookups: Sequence[Command[Any]],
         person: Command[Person] | None,
+        tenant: Command[Tenant] | None,
     ) -> tuple[Claim, Reservation | PermanentFailure]:
         """Claims the right to send. A reason not to send replaces the reservation."""
         notification, claimed_at = envelope.notification, time.monotonic()
@@ -285,7 +298,7 @@ class BasePipeline(ABC):
         lookup = self.suppressions.standing_command(notification.recipient, notification)
         commands: list[Command[Any]] = [lookup, *lookups]
         if person:
-            commands.append(person)
+            commands += (person, tenant) if tenant else (person,)
         try:
             claim = self.ledger.claim(
                 envelope,
@@ -304,7 +317,11 @@ class BasePipeline(ABC):
             if lookup.reply.erased and not (person and _is_stored(notification, person.reply)):
                 self.release(reserved)
                 reserved = Skipped(Reason.ERASED, ERASED_TEXT)
-            elif person and (skipped := self._preferences.objection(notification, person.reply)):
+            elif person and (
+                skipped := self._preferences.objection(
+                    notification, person.reply, tenant.reply if tenant else None
+                )
+            ):
                 self.release(reserved)
                 reserved = skipped
             elif claim.cancelled:

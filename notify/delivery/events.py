@@ -72,7 +72,7 @@ class EventPipeline(EvaluatingPipeline):
         )
         if not isinstance(turn, Turn):
             return turn
-        envelope, claim, reserved, _ = turn
+        envelope, claim, reserved, *_ = turn
         event, now = envelope.notification, self.now()
         failure = reserved if isinstance(reserved, PermanentFailure) else None
         if failure is None and self.ledger.consent.waiting:  # Redis has lost endpoints, for now

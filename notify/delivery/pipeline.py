@@ -38,11 +38,16 @@ from notify.core.outcomes import (
 from notify.core.person import Person
 from notify.core.record import State
 from notify.core.runs import EVENT, UNTIL_LABEL, EventKind
-from notify.core.tenant import Tenant, tenant_failure
+from notify.core.tenant import tenant_failure
 from notify.delivery.caps import Capped
-from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, PauseQueue, Requeue, Turn
+from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, Requeue, Turn
 from notify.delivery.copies import Copies
-from notify.delivery.preferences import failure_after_leaving, has_left, quiet_hold
+from notify.delivery.preferences import (
+    failure_after_leaving,
+    has_left,
+    quiet_hold,
+    with_tenants_sender,
+)
 from notify.delivery.reservation import Reservation
 from notify.delivery.tracing import begin_attempt, end_attempt
 from notify.errors import LedgerUnavailable
@@ -71,28 +76,28 @@ class Pipeline(BasePipeline):
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> str:
-        # A provider that may have an earlier attempt recognises only the same email.
-        if envelope.notification.tenant and not envelope.provider:
-            envelope = self._with_tenants_sender(envelope)
         notification = envelope.notification
         copies = Copies(notification, self.suppressions) if notification.has_copies else None
         self._hold_for_consent(notification)
-        tenant = self._preferences.tenant_lookup(notification)
         topics = self._preferences.topic_check(notification)
         lookups: list[Command[Any]] = [*(copies.lookups if copies else ())]
-        lookups += filter(None, (tenant, topics.command if topics else None))
+        lookups += [topics.command] if topics else ()
         turn = self.take_turn(envelope, lookups, redelivered=redelivered, on_trial=on_trial)
         if not isinstance(turn, Turn):  # invalid, postponed, duplicate, conflict, unpublished
             return turn
+        if turn.tenant and isinstance(turn.reserved, Reservation | CannotSend):
+            current = with_tenants_sender(turn.envelope, turn.tenant)
+            if current is not turn.envelope:  # the choice of its provider depends on the sender
+                return self._wait(turn._replace(envelope=current), 0, ())
         if turn.person and isinstance(turn.reserved, Reservation):
-            turn = self._check_person(turn, turn.person, tenant.reply if tenant else None, topics)
+            turn = self._check_person(turn, turn.person, topics)
             if not isinstance(turn, Turn):  # it waits for the end of quiet hours
                 return turn
         return self.send_turn(turn, copies)
 
     def send_turn(self, turn: Turn, copies: Copies | None) -> str:
         """Sends, decides and records. Returns the kind of outcome."""
-        envelope, claim, reserved, _ = turn
+        envelope, claim, reserved, *_ = turn
         attempts = [self._send(envelope, reserved, copies)]
         while another := self._another_provider(envelope, attempts):
             self._fail_over(envelope, claim, attempts[-1], another)  # renews the lease
@@ -116,22 +121,12 @@ class Pipeline(BasePipeline):
 
     # A run's message may have lost its address, tenant or topic, or met quiet hours, meanwhile.
 
-    def _with_tenants_sender(self, envelope: Envelope) -> Envelope:
-        try:
-            message = self._preferences.with_tenants_sender(envelope.notification)
-        except LedgerUnavailable as error:
-            raise PauseQueue(str(error)) from error
-        return envelope.evolve(notification=message)
-
-    def _check_person(
-        self, turn: Turn, person: Person, tenant: Tenant | None, topics: TopicCheck | None
-    ) -> Turn | str:
+    def _check_person(self, turn: Turn, person: Person, topics: TopicCheck | None) -> Turn | str:
         """Returns the turn with which to go on, or the kind of outcome if the message waits."""
         message, now = turn.envelope.notification, self.now()
         failure: PermanentFailure | None = topics.failure(person) if topics else None
-        if tenant and not failure:
-            failure = tenant_failure(tenant, message.created_at)
-            failure = failure or self._preferences.objection(message, person, tenant)
+        if turn.tenant and not failure:
+            failure = tenant_failure(turn.tenant, message.created_at)
         if failure or has_left(message, person):
             if self.ledger.consent.waiting:  # Redis may have lost what is missing, for now
                 return self._wait(turn, CONSENT_HOLD, ())
@@ -160,8 +155,10 @@ class Pipeline(BasePipeline):
         return self._wait(turn, (until - now).total_seconds(), () if is_noted else [event])
 
     def _wait(self, turn: Turn, seconds: float, events: Sequence[AttemptRecord]) -> str:
-        """Delays the message. That uses up neither a retry nor time for retries."""
-        envelope, delay = turn.envelope, delay_within(seconds, self.retry_delays)
+        """Delays the message, or for 0 queues it again. That uses up neither a retry nor time for
+        retries."""
+        envelope = turn.envelope
+        delay = delay_within(seconds, self.retry_delays) if seconds else 0
         self.release(turn.reserved)
         step = NextStep(
             do="delay",

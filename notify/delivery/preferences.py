@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from notify.config.categories import effective_choice, unknown_category_text
 from notify.config.zonenames import zone
 from notify.core.conditions import Conditions
+from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Skipped
 from notify.core.person import Person
@@ -54,28 +55,18 @@ class PreferenceCheck:
             return None
         return TopicCheck(message, message.labels.get(PERSON_LABEL, ""), self._stores.topics)
 
-    def with_tenants_sender(self, message: Notification) -> Notification:
-        """Gives an email the sender that its tenant has now. The choice of its provider depends on
-        that, so this cannot wait for the claim. Raises ``LedgerUnavailable``."""
-        names = [each for each in Conditions.of(message.labels).of_tenant if each in SENDER_FIELDS]
-        if not names or not (tenant := self._stores.tenants.get(message.tenant or "")).stored:
-            return message
-        current = {name: getattr(tenant, name) for name in names}
-        if all(getattr(message, name) == value for name, value in current.items()):
-            return message
-        return message.evolve(**current).for_request(message.request_hash)
+    def sending_tenant(self, message: Notification) -> Tenant | None:
+        """Reads the tenant from which an email takes its sender. Raises ``LedgerUnavailable``."""
+        if message.tenant and Conditions.of(message.labels).of_tenant:
+            return self._stores.tenants.get(message.tenant)
+        return None
 
     def objection(
-        self, message: Notification, person: Person, tenant: Tenant | None = None
+        self, message: Notification, person: Person, tenant: Tenant | None
     ) -> PermanentFailure | None:
-        """Returns why the message must not be sent, or None.
-
-        Without ``tenant``, the defaults of the message's tenant are left out.
-        """
+        """Returns why the message must not be sent, or None."""
         if person.erased_since(message.created_at):
             return Skipped(Reason.ERASED, ERASED_TEXT)
-        if tenant is None and message.tenant:
-            tenant = Tenant(id=message.tenant)
         name, optional = (
             message.labels.get(CATEGORY_LABEL, ""),
             Conditions.of(message.labels).optional,
@@ -89,6 +80,20 @@ class PreferenceCheck:
         if category is None and choice.at is None:
             return PermanentFailure(Reason.INVALID, unknown_category_text(name))
         return Skipped(Reason.OPTED_OUT, opted_out_text(name, choice.at, choice.tenant))
+
+
+def with_tenants_sender(envelope: Envelope, tenant: Tenant) -> Envelope:
+    """Gives an email the sender that its tenant has now, or returns the same envelope."""
+    message = envelope.notification
+    # A provider that may have an earlier attempt recognises only the same email.
+    if envelope.provider or not tenant.stored:
+        return envelope
+    names = {*Conditions.of(message.labels).of_tenant}.intersection(SENDER_FIELDS)
+    current = {name: getattr(tenant, name) for name in names}
+    if all(getattr(message, name) == value for name, value in current.items()):
+        return envelope
+    changed = message.evolve(**current).for_request(message.request_hash)
+    return envelope if changed == message else envelope.evolve(notification=changed)
 
 
 def has_left(message: Notification, person: Person) -> bool:

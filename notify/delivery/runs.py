@@ -52,7 +52,7 @@ class RunPipeline(EvaluatingPipeline):
         turn = self.take_turn(envelope, reads.commands, redelivered=redelivered, on_trial=on_trial)
         if not isinstance(turn, Turn):
             return turn
-        envelope, claim, reserved, _ = turn
+        envelope, claim, reserved, *_ = turn
         self.release(reserved)
         if is_new and not claim.attempt == claim.generation == 1:  # a late copy has taken over
             reads = self.until_durable(partial(self.router.read, envelope.notification))
@@ -79,7 +79,7 @@ class RunPipeline(EvaluatingPipeline):
         if isinstance(outcome, Continuing):
             envelope = envelope.evolve(notification=outcome.notification)
         elif envelope.notification.broadcast and not isinstance(outcome, Waiting):
-            summarise = partial(self.router.fan_out.last_event, envelope, started)
+            summarise = partial(self.router.fan_out.last_event, envelope, outcome, started)
             events = [self.until_durable(summarise)]
         failed = None
         if isinstance(outcome, DeliveryFailure):

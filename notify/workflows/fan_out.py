@@ -64,6 +64,13 @@ class Continuing:
     slowly: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class FannedOut(Routed):
+    """The last page is published."""
+
+    progress: FanOutProgress
+
+
 FanOutOutcome = Continuing | Waiting | Routed | PermanentFailure
 
 
@@ -109,13 +116,18 @@ class FanOut:
         )
         self._stores.fan_outs.advance(parent.id, progress, keep=retention)
         if page.end is None:
-            return Routed()
+            return FannedOut(progress)
         following = parent.evolve(priority=priority, via=replace(via, progress=progress).to_dict())
         return Continuing(following, slowly=page is not whole)
 
-    def last_event(self, envelope: Envelope, now: datetime) -> AttemptRecord:
+    def last_event(
+        self, envelope: Envelope, outcome: Routed | PermanentFailure, now: datetime
+    ) -> AttemptRecord:
         """Says how far a parent has got when it ends. Its record keeps this longer than Redis."""
-        progress = self._progress(envelope, envelope.notification.origin) or FanOutProgress()
+        if isinstance(outcome, FannedOut):
+            progress = outcome.progress
+        else:
+            progress = self._progress(envelope, envelope.notification.origin) or FanOutProgress()
         return AttemptRecord(
             generation=envelope.generation,
             attempt=envelope.attempt,

@@ -9,11 +9,14 @@ from notify_client import Category, InvalidRequest, NotFound
 from notify_client.testing import FakeClient
 
 from notify import InvalidNotification, Tenant, Tenants
+from notify.broker.topology import direct_to_queue
+from notify.core.message import Envelope, encode
 from notify.core.person import person_key
 from notify.operations.doctor import consent
 from notify.operations.downgrade import generalise_opt_outs
 from notify.operations.people.consent import restore
 from notify.testing.sandbox import Answer
+from notify.workflows.router import Router
 from tests.changes.waiting import DIGEST
 from tests.people.site import Someone
 from tests.tenants.conftest import EMAIL_ONLY, SMS_ONLY, cli, emails
@@ -65,6 +68,20 @@ def test_a_retry_uses_the_tenants_new_sender(site, tenant):
     attempts = len(site.ledger.attempts(f"{who.run}:email"))
     eventually(lambda: len(site.ledger.attempts(f"{who.run}:email")) > attempts, "another attempt")
     site.sandbox.script(who.email)
+    assert [each["From"] for each in emails(site, who)] == ["new@example.com"]
+
+
+@pytest.mark.parametrize("former", ["old@example.com", "old@no-longer-allowed.example"])
+def test_a_queued_email_is_sent_once_with_the_tenants_new_sender(site, tenant, former):
+    who = site.someone()
+    site.light.tenants.put(tenant, sender="new@example.com")
+    run = site.client.render(
+        site.workflow(EMAIL_ONLY), {"code": "7"}, channel="person", recipient=who.id, tenant=tenant
+    )
+    (email,) = Router(site.settings, site.stores, for_preview=True).preview(run).messages
+    queued = Envelope(notification=email.evolve(sender=former))
+    site.stores.publisher.publish(*direct_to_queue(encode(queued, now=queued.first_queued)))
+    site.until_state(email.id, "sent")
     assert [each["From"] for each in emails(site, who)] == ["new@example.com"]
 
 
@@ -231,6 +248,11 @@ def test_digests_and_the_inbox_are_kept_apart(site, tenant):
 def test_the_command_line_manages_tenants_and_the_archive_restores_them(site, tenant):
     cli(site, "tenant", "set", tenant, "--name", "Acme", "--property", "a=1", "--off", "news.sms")
     cli(site, "tenant", "set", tenant, "--property", "b=2", "--unset", "name")
+    for wrong, problem_text in (
+        (("--off", "news", "--unset", "preferences"), "--off: cannot be combined with --unset"),
+        (("--logo-url", ""), "--logo-url: is empty; to remove the field, use --unset logo_url"),
+    ):
+        assert problem_text in site.deployment.cli("tenant", "set", tenant, *wrong).stderr
     shown = json.loads(cli(site, "tenant", "show", tenant, "--json"))
     assert (shown["name"], shown["properties"]) == (None, {"a": "1", "b": "2"})
     assert "news      sms      off     tenant" in cli(

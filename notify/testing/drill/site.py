@@ -6,7 +6,6 @@ reach a real gateway. Its policies for an unknown outcome are the shipped ones.
 
 import json
 import os
-import secrets
 import shutil
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -191,8 +190,6 @@ def start_site(
         if plan.archive:
             environ["NOTIFY_ARCHIVE_URL"] = plan.archive
             environ |= {name: os.environ[name] for name in ARCHIVE_PASSWORD if name in os.environ}
-        if plan.drill.broadcast:
-            environ["NOTIFY_ENCRYPTION_KEY"] = secrets.token_urlsafe(32)
         application = None
         if plan.drill.uses_api:
             application = SampleApplication(

@@ -90,6 +90,14 @@ def test_cancelling_stops_what_waits_or_is_scheduled(site, topic):
         site.light.cancel_broadcast("unknown")
 
 
+def test_a_routed_broadcast_can_be_cancelled_like_a_notification(site, topic):
+    who = site.someone(quiet=quiet_now())
+    id = site.light.broadcast(site.workflow(SMS_ONLY), CODE, people=[who.id]).id
+    site.until_state(id, "routed")
+    assert site.apps["shop"].call("DELETE", f"notifications/{id}").status_code == 204
+    site.until_archived(run_of(id, who.id), "cancelled")
+
+
 def test_leaving_drops_only_what_came_through_that_topic_alone(site, topic):
     files = {"text.txt": "{% for item in items %}{{ item.code }} {% endfor %}"}
     who, workflow = site.someone(), site.workflow(f"{DIGEST}\n{EMAIL_ONLY}", files=files)

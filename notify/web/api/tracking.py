@@ -17,6 +17,7 @@ from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
 from notify.ledger.cancellations import LABEL, is_own_label
+from notify.operations.broadcasts import cancel_broadcast
 from notify.operations.cancel import CancelRequest, cancel, cancel_one
 from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
@@ -213,9 +214,12 @@ def cancel_notification(
 
 
 def _cancel(services: Services, key: ApiKey, id: str) -> None:
-    ledger = services.stores.ledger
+    ledger, by = services.stores.ledger, f"API key {key.name}"
     with suppress(NotFound):
-        if cancel_one(id, ledger, services.schedules, by=f"API key {key.name}", dry_run=key.test):
+        if cancel_one(id, ledger, services.schedules, by=by, dry_run=key.test):
+            return
+        if services.stores.fan_outs.get(id):  # it has ended, but what it has published may wait
+            cancel_broadcast(id, services.stores, services.schedules, by=by, dry_run=key.test)
             return
         if ledger.digests.membership(id):
             raise ProblemError("too-late", "It is in a digest that has closed")

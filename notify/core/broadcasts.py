@@ -7,8 +7,9 @@ runs and their messages have a ``via``, which an earlier release refuses.
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import datetime
+from functools import lru_cache
 from typing import Any, Final, Self
 
 from notify.core.person import Person, person_key
@@ -138,19 +139,13 @@ class Via:
         return {name: value for name, value in values.items() if value}
 
     @classmethod
-    def from_dict(cls, values: Any) -> Self:
+    def from_dict(cls, values: Any) -> "Via":
         """Raises ``InvalidNotification``."""
         try:
-            due, progress = read_time(values["due"]), values.get("progress")
-            if due is None:
-                raise ValueError
             topics = _as_list("via", values.get("topics", ()), MAX_TOPICS)
-            return cls(
-                due=due,
-                topics=tuple(read_topic(each, "via") for each in topics),
-                urgent=values.get("urgent") is True,
-                progress=FanOutProgress.from_dict(progress) if progress else None,
-            )
+            via = _read_via(values["due"], values.get("urgent") is True, *topics)
+            progress = values.get("progress")
+            return replace(via, progress=FanOutProgress.from_dict(progress)) if progress else via
         except (AttributeError, KeyError, OverflowError, TypeError, ValueError):
             raise InvalidNotification("via", "is not as Notify writes it") from None
 
@@ -164,6 +159,14 @@ class Via:
         return not self.topics or any(
             at <= self.due and not person.erased_since(at) for at in times
         )
+
+
+@lru_cache(maxsize=64, typed=True)
+def _read_via(due: Any, urgent: bool, *topics: Any) -> Via:
+    """Most runs and messages of a broadcast have the same ``via``, and each is read often."""
+    if (time := read_time(due)) is None:
+        raise ValueError
+    return Via(due=time, topics=tuple(read_topic(each, "via") for each in topics), urgent=urgent)
 
 
 def _as_list(field: str, items: Any, limit: int) -> list[Any]:

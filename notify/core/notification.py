@@ -361,9 +361,11 @@ class Notification:
     @property
     def size_at_most(self) -> int:
         """An upper bound of ``size``, which is cheap to compute for a plain notification."""
-        if self.attachments or self._set_fields not in ((), ("tenant",)):
+        if self.attachments or self._set_fields not in _BOUNDED_FIELDS or "progress" in self.via:
             return self.size
         texts = [getattr(self, name) or "" for name in (*_TEXT_FIELDS, "tenant")]
+        if self.via:
+            texts += (*self.via, self.via["due"], *self.via.get("topics", ()))
         for label in self.labels.items():
             texts += label
         # The longest encoding of a character is six bytes, as in \u001f.
@@ -416,6 +418,8 @@ _OPTIONAL_FIELDS: Final = (
     *(*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, *PUSH_FIELDS),
     *("to", "tenant", "local_time", "broadcast", "via"),
 )
+# ``size_at_most`` can bound a notification that has only these of them.
+_BOUNDED_FIELDS: Final = ((), ("tenant",), ("via",), ("tenant", "via"))
 _optional_values: Final = attrgetter(*_OPTIONAL_FIELDS)
 _COMMON_FIELDS: Final = tuple(name for name in _FIELDS if name not in _OPTIONAL_FIELDS)
 _JSON_KEYS: Final = frozenset((*_FIELDS, "v"))

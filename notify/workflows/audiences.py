@@ -1,7 +1,6 @@
 """The people of a broadcast: the subscribers of its topics, and those whom it lists."""
 
 from collections import defaultdict
-from dataclasses import replace
 from datetime import datetime
 from functools import cached_property, partial
 from typing import Final
@@ -83,5 +82,5 @@ class PeopleAudience:
             recipient=id,
             priority=priority,
             broadcast={},
-            via=replace(via, topics=tuple(topics)).to_dict(),
+            via=via.to_dict() | {"topics": topics},
         )

@@ -107,6 +107,14 @@ def test_a_large_broadcast_is_bulk_and_stays_exempt_from_quiet_hours(walk, size,
     assert all("via" in each.to_dict() for each in (following, *walk.runs))
 
 
+@pytest.mark.parametrize("topics", [0, 1, 100])
+def test_the_cheap_bound_of_a_runs_size_holds(topics):
+    names = [f"{n:x>128}" for n in range(topics)]
+    via = {"due": "2027-03-01T09:00:00.123456+00:00", "topics": names, "urgent": True}
+    run = Notification(channel="person", recipient="u", template="w", via=via)
+    assert run.size < run.size_at_most
+
+
 def test_runs_are_published_no_faster_than_the_keys_rate(walk):
     walk.subscribe("t", map(str, range(100)))
     outcome = Continuing(broadcast(["t"]))

@@ -18,6 +18,7 @@ from notify.delivery.alone import deliver_alone
 from notify.delivery.claiming import BasePipeline, PauseQueue, Postponed, Requeue
 from notify.delivery.health import Consuming
 from notify.delivery.heartbeats import deliver_heartbeat
+from notify.delivery.pacing import BroadcastPacing
 from notify.delivery.pause import QueuePause
 from notify.errors import LedgerUnavailable, MessageError
 from notify.loop import Flag
@@ -46,7 +47,12 @@ class WorkQueue:
     """A queue that this worker consumes, with a pipeline and a pause of its own."""
 
     def __init__(
-        self, pipeline: BasePipeline, priority: str, concurrency: int, stopping: Flag
+        self,
+        pipeline: BasePipeline,
+        priority: str,
+        concurrency: int,
+        stopping: Flag,
+        pacing: BroadcastPacing,
     ) -> None:
         self.channel, self.priority = pipeline.name, priority
         self.name = work_queue(self.channel, priority)
@@ -57,6 +63,7 @@ class WorkQueue:
         self.taken = 0
         """How many messages are being delivered now, and have been in all; for the watchdog."""
         self._noted = 0.0
+        self._pacing = pacing
 
     def handle(self, message: Any, on_trial: bool) -> Settlement:
         """Decodes and delivers one message. Runs as a greenlet on the event loop."""
@@ -108,6 +115,7 @@ class WorkQueue:
             )
             self.pipeline.metrics.heartbeats.labels(*envelope.queue, result).inc()
             return f"heartbeat {result}"
+        self._pacing.admit(envelope.notification)
         if is_unverified(envelope.provider):
             return self.pipeline.postpone(envelope, Postponed(_UNVERIFIED_DELAY, "not verified"))
         if envelope.alone:

@@ -22,6 +22,7 @@ from notify.delivery.assembly import PipelineFactory
 from notify.delivery.celery_internals import DeliveryStrategy, RemoteControl, Worker
 from notify.delivery.claiming import BasePipeline
 from notify.delivery.kombu_internals import PrefetchQueue
+from notify.delivery.pacing import BroadcastPacing
 from notify.delivery.probe import Probe, ProbeStep
 from notify.delivery.queue import WorkQueue
 from notify.delivery.stopping import stop_problem
@@ -81,11 +82,11 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
 
     stopping = Flag()
     factory = PipelineFactory(settings, stopping.wait)
-    queues = []
+    queues, pacing = [], BroadcastPacing(stopping.wait)
     for each, priority in wanted:
         concurrency = getattr(settings.channel(each).queues, priority).concurrency
         pipeline = factory.pipeline(each, concurrency)
-        queues.append(WorkQueue(pipeline, priority, concurrency, stopping))
+        queues.append(WorkQueue(pipeline, priority, concurrency, stopping, pacing))
 
     probe = Probe(factory.publisher, _PROBE_TIMEOUT)
     depth = QueueDepth(settings.broker.model_copy(update={"connect_timeout": _PROBE_TIMEOUT}))

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from benching.brokers import depth, purge
 from benching.children import ending
-from benching.deliveries import SECONDS
-from benching.gateway import Watch
+from benching.deliveries import SECONDS, first_hits
+from benching.gateway import FLUSH, Watch, pace
 from benching.meters import Sampler, cpu_seconds, memory_mb
 from benching.ours import READY, Ours
 from benching.rounds import Contestant, alternate
@@ -59,6 +59,7 @@ def run(stage: Stage) -> Findings:
     small, large = counts
     aims = (
         Aim(of=BROADCAST, to=SINGLY, most=1.25),
+        Aim(of=f"{BROADCAST}: Worker's CPU", to=f"{SINGLY}: Worker's CPU", most=1.25),
         Aim(of=large, to=small, most=1.2),
         *(Aim(of=f"{each}, during it", to=each, most=2) for each in (_URGENT, _NORMAL, _FEW)),
     )
@@ -94,6 +95,7 @@ def _cost(stage: Stage, ours: Ours, people: list[str], name: str, number: int) -
         figures=(
             Figure(name="CPU", unit="µs each", value=(sending + used) / count * 1e6),
             Figure(name="Worker's CPU", unit="µs each", value=used / count * 1e6),
+            Figure(name="Rate", unit="per second", value=pace(first_hits(watch), 0, count)),
         )
     )
 
@@ -142,12 +144,20 @@ def _latencies(stage: Stage, ours: Ours) -> dict[str, tuple[Run, ...]]:
             alone = _time_others(stage, ours, stage.gateway.begin(), "alone")
             watch = stage.gateway.begin()
             with ours.client() as client:
-                client.broadcast(WORKFLOW, _VARIABLES, topics=["all"], priority="bulk")
-            until(watch.count, "the broadcast's first SMS", SECONDS)
+                id = client.broadcast(WORKFLOW, _VARIABLES, topics=["all"], priority="bulk")
+            # By then it no longer gives way to the runs that were timed before it.
+            started = stage.sizes.subscribers // 20
+            until(lambda: watch.count() >= started, f"{started} SMS of the broadcast", SECONDS)
+            begun = time.time()
             during = _time_others(stage, ours, watch, "during")
+            ended = time.time()
+            time.sleep(2 * FLUSH)
+            sent = sum(begun <= hit.at < ended for hit in watch.hits() if hit.id.startswith(id))
     finally:
         purge(stage.vhost(), *_BULK)
-    return alone | {f"{name}, during it": runs for name, runs in during.items()}
+    rate = Figure(name="Rate", unit="per second", value=sent / (ended - begun))
+    found = alone | {f"{name}, during it": runs for name, runs in during.items()}
+    return found | {f"{BROADCAST}, beside these": (Run(figures=(rate,)),)}
 
 
 def _time_others(stage: Stage, ours: Ours, watch: Watch, prefix: str) -> dict[str, tuple[Run, ...]]:
@@ -175,7 +185,11 @@ def _time_others(stage: Stage, ours: Ours, watch: Watch, prefix: str) -> dict[st
     waits = defaultdict[str, list[float]](list)
     for id, (kind, at) in sent.items():
         waits[kind].append((max(arrived[id]) - at) * 1000)
-    return {
-        kind: (Run(figures=(Figure(name="Median", unit="ms", value=median(found)),)),)
-        for kind, found in waits.items()
-    }
+    return {kind: (_median_and_longest(found),) for kind, found in waits.items()}
+
+
+def _median_and_longest(waits: list[float]) -> Run:
+    figures = {"Median": median(waits), "Longest": max(waits)}
+    return Run(
+        figures=tuple(Figure(name=name, unit="ms", value=ms) for name, ms in figures.items())
+    )

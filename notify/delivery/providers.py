@@ -54,7 +54,7 @@ _LONGEST_WAIT: Final = 1200.0
 # The longest wait for another provider after a failure, because the claim's lease is running.
 _FAILOVER_WAIT: Final = 1.0
 # Timers are no more exact. At a high rate, the slots of one round trip are microseconds apart, and
-# a timer for each would cost a twentieth of the worker's time.
+# a timer for each would cost several turns of the loop.
 _SHORTEST_WAIT: Final = 0.001
 
 

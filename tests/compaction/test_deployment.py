@@ -72,6 +72,7 @@ def test_a_compacted_notification_has_its_status_and_is_not_sent_again(deploymen
     assert "compacted" in deployment.cli("cancel", "--label", "order=7").stdout
     assert deployment.cli("privacy", "erase", TEXT["recipient"], "--yes").returncode == 0
     assert json.loads(deployment.cli("status", "shop:code", "--json").stdout)["state"] == "sent"
+    assert "through" not in deployment.cli("status", "shop:code").stdout
     last = sms(id="last", recipient="+491700000002")
     deployment.send(sms("1234", id="shop:code"), last)
     deployment.until_sent(last.id)

@@ -292,7 +292,9 @@ def _acceptance(story: Story, generation: int) -> Iterator[Event]:
     else:
         return
     details = _texts(provider_id and f"the provider's id for it is {provider_id}")
-    yield Event(at=at, title=f"sent through {provider}", details=details, tone="info")
+    # A compacted entry has no provider, and an erasure removes the record that had it.
+    title = f"sent through {provider}" if provider else "sent"
+    yield Event(at=at, title=title, details=details, tone="info")
     for copy in sent[-1].copies if sent else ():
         if copy.reason is not None:
             title = f"{copy.kind} {copy.recipient} was left out"

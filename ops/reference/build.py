@@ -194,7 +194,7 @@ def metrics_page() -> Iterator[str]:
     yield "# Metrics"
     yield (
         "Each process serves these Prometheus metrics, and the standard `process_…` metrics, on"
-        " its own port. See\n[monitoring](../guides/running.md#monitoring)."
+        " its own port. See\n[monitoring](../guides/production.md#monitoring)."
     )
     yield (
         '**`notify_notifications_total{done="delivered"}` and `notify_delivery_seconds` count'

@@ -17,7 +17,7 @@ TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 @contextmanager
 def documented_proxy(folder, api_url):
     """Yields its URL. It has no TLS, and its internal network is 127.0.0.1 alone."""
-    guide, port = (ROOT / "ops/guides/running.md").read_text(), refused_port()
+    guide, port = (ROOT / "ops/guides/production.md").read_text(), refused_port()
     site = re.search(r"```nginx /etc/nginx/conf.d/notify.conf\n(.*?)```", guide, re.DOTALL)[1]
     prefixed = re.search(r"```nginx \S+prefix.conf\n(.*?)```", guide, re.DOTALL)[1]
     site = site.replace("  location / {", f"{prefixed}location / {{", 1)

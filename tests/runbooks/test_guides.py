@@ -48,7 +48,7 @@ def shell(
         providers["push"] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
-    if page.stem in ("people", "tenants", "topics"):
+    if page.stem in ("workflows", "tenants", "topics"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
     if page.stem == "customer-webhooks":

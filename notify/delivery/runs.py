@@ -73,7 +73,7 @@ class RunPipeline(EvaluatingPipeline):
         seconds = time.monotonic() - begun
         self.metrics.attempt_seconds.labels(self.name, ROUTER).observe(seconds)
         if span:
-            shown = Routed() if isinstance(outcome, Continuing) else outcome
+            shown = Routed() if isinstance(outcome, Continuing | Routed) else outcome
             end_attempt(span, envelope, ROUTER, shown)
 
         if isinstance(outcome, Continuing):

@@ -8,7 +8,10 @@ from uuid import uuid4
 
 import pytest
 
+from notify.intake import SendRequest, build
+from notify.intake.broadcasts import addressed_to
 from notify.operations.api_keys import create_key
+from notify.templates import Templates
 from notify.testing.sandbox import Answer
 from tests.deployment import PROVIDERS
 from tests.people.site import people_site
@@ -128,3 +131,19 @@ def test_spans_form_one_tree_without_personal_data(tmp_path, servers):
     everything = b"".join(each.SerializeToString() for each in collector.requests).decode("latin-1")
     assert "notify" in everything
     assert not [each for each in (who.sms[3:], who.email, "552104") if each in everything]
+
+
+def test_a_broadcast_that_has_ended_is_routed(tmp_path, servers):
+    with running_collector() as collector:
+        environ = {"OTEL_EXPORTER_OTLP_ENDPOINT": collector.url, "OTEL_BSP_SCHEDULE_DELAY": "100"}
+        with traced_site(tmp_path, servers, environ) as site:
+            trace, listing = uuid4().hex, addressed_to(people=[site.someone().id])
+            request = SendRequest(template=site.code, variables={"code": "7"}, **listing)
+            broadcast = build(request, Templates(site.settings.templates), site.settings)
+            id = site.client.send(broadcast.with_trace(f"00-{trace}-{PARENT}-01"))
+
+            def outcomes():
+                found = map(attributes, collector.spans(trace))
+                return [each["notify.outcome"] for each in found if each["notify.id"] == id]
+
+            assert eventually(outcomes, "its span") == ["routed"]

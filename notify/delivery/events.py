@@ -12,21 +12,22 @@ from functools import partial
 from typing import Any, Final, NoReturn
 
 from notify.broker.grouping import GroupPublisher
-from notify.broker.topology import direct_to_queue
 from notify.config import ChannelSettings
+from notify.core.broadcasts import FanOutProgress
 from notify.core.endpoints import StoredEndpoint, check_event, delivery_id, delivery_of
-from notify.core.message import Envelope, Message, encode
+from notify.core.message import Envelope, Message
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
-from notify.core.runs import EVENT, ROUTER, EventKind
+from notify.core.runs import ROUTER
 from notify.core.tenant import Tenant, tenant_failure
 from notify.delivery.claiming import EXPIRED, Turn
 from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.reservation import Reservation
 from notify.errors import InvalidNotification
-from notify.ledger import AttemptRecord
+from notify.ledger import Claimed
 from notify.stores import Stores
+from notify.workflows.fan_out import member_message, summary_event
 
 _TOO_OLD: Final = "it is older than send.retention, so an endpoint could get it twice"
 
@@ -81,15 +82,27 @@ class EventPipeline(EvaluatingPipeline):
         failure = failure or self._obstacle(event, tenant.reply, now)
         if failure is None:
             if ids := self.until_durable(partial(self._wanted, event, endpoints.reply)):
-                self.until_durable(lambda: self._publisher.publish(_deliveries(envelope, ids, now)))
-                history = [_published(envelope, len(ids), now)]
-                deliveries = [delivery_id(event.id, each) for each in ids]
-                return self.close(envelope, claim, Routed(), history, deliveries)
+                return self._fan_out(envelope, claim, ids, now)
             failure = Skipped(Reason.NO_ENDPOINT, "no enabled endpoint wants its type")
         failed = history_entry(claim, Attempt(failure, now, ROUTER))
         if isinstance(failure, Skipped):
             return self.close(envelope, claim, failure, [failed], ())
         return self.record_step(envelope, claim, self.next_step(envelope, failure), (), failed)
+
+    def _fan_out(
+        self, envelope: Envelope, claim: Claimed, ids: Sequence[str], now: datetime
+    ) -> str:
+        """Publishes a delivery for each of these endpoints, and ends the event."""
+        event = envelope.notification
+
+        def messages() -> Iterator[tuple[str, Message]]:
+            return (member_message(envelope, delivery_of(event, id), now) for id in ids)
+
+        self.until_durable(lambda: self._publisher.publish(messages()))
+        progress = FanOutProgress(published=len(ids), audience=len(ids))
+        summary = summary_event(envelope, progress, f"deliveries: {len(ids)}", now)
+        deliveries = [delivery_id(event.id, id) for id in ids]
+        return self.close(envelope, claim, Routed(), [summary], deliveries)
 
     def _obstacle(
         self, event: Notification, tenant: Tenant, now: datetime
@@ -110,27 +123,3 @@ class EventPipeline(EvaluatingPipeline):
             return []
         disabled = self.suppressions.get_many([(self.name, each.address) for each in matching])
         return [each.id for each, off in zip(matching, disabled, strict=True) if not off]
-
-
-def _deliveries(
-    event: Envelope, ids: Sequence[str], now: datetime
-) -> Iterator[tuple[str, Message]]:
-    for id in ids:
-        # With the event's time, whatever has cancelled the event covers the delivery too.
-        delivery = delivery_of(event.notification, id)
-        envelope = Envelope(notification=delivery, first_queued=event.first_queued)
-        yield direct_to_queue(encode(envelope, now=now))
-
-
-def _published(event: Envelope, count: int, now: datetime) -> AttemptRecord:
-    """The code has the counts of a broadcast: published, excluded, and the audience."""
-    return AttemptRecord(
-        generation=event.generation,
-        attempt=event.attempt,
-        at=now.isoformat(timespec="milliseconds"),
-        provider=ROUTER,
-        outcome=EVENT,
-        reason=EventKind.BROADCAST,
-        detail=f"deliveries: {count}",
-        code=f"{count},0,{count}",
-    )

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, Protocol
 from notify.broker import Outgoing
 from notify.broker.topology import direct_to_queue
 from notify.core.broadcasts import LARGE_AUDIENCE, TOO_OLD, FanOutProgress, Via
-from notify.core.message import Envelope, encode
+from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
 from notify.core.runs import EVENT, ROUTER, EventKind
@@ -128,16 +128,8 @@ class FanOut:
             progress = outcome.progress
         else:
             progress = self._progress(envelope, envelope.notification.origin) or FanOutProgress()
-        return AttemptRecord(
-            generation=envelope.generation,
-            attempt=envelope.attempt,
-            at=now.isoformat(timespec="milliseconds"),
-            provider=ROUTER,
-            outcome=EVENT,
-            reason=EventKind.BROADCAST,
-            detail=f"published: {progress.published}; excluded: {progress.excluded}",
-            code=f"{progress.published},{progress.excluded},{progress.audience}",
-        )
+        detail = f"published: {progress.published}; excluded: {progress.excluded}"
+        return summary_event(envelope, progress, detail, now)
 
     def _progress(self, envelope: Envelope, via: Via) -> FanOutProgress | None:
         """The later of the message's and Redis's. That of an earlier use of the id has expired."""
@@ -170,9 +162,7 @@ class FanOut:
         def messages() -> Iterator[Outgoing]:
             for build in builders:
                 member = build(priority, via).with_trace(parent.notification.trace)
-                # With the parent's time, whatever has cancelled the parent covers the member too.
-                envelope = Envelope(notification=member, first_queued=parent.first_queued)
-                exchange, message = direct_to_queue(encode(envelope, now=now))
+                exchange, message = member_message(parent, member, now)
                 yield Outgoing(key=member.id, exchange=exchange, message=message)
 
         def publish() -> None:
@@ -182,3 +172,26 @@ class FanOut:
 
         if builders:
             in_thread(publish)
+
+
+def member_message(parent: Envelope, member: Notification, now: datetime) -> tuple[str, Message]:
+    """Returns the exchange and the message that take a member's notification to its queue."""
+    # With the parent's time, whatever has cancelled the parent covers the member too.
+    envelope = Envelope(notification=member, first_queued=parent.first_queued)
+    return direct_to_queue(encode(envelope, now=now))
+
+
+def summary_event(
+    parent: Envelope, progress: FanOutProgress, detail: str, now: datetime
+) -> AttemptRecord:
+    """The last entry of a parent's history. Its code has the counts."""
+    return AttemptRecord(
+        generation=parent.generation,
+        attempt=parent.attempt,
+        at=now.isoformat(timespec="milliseconds"),
+        provider=ROUTER,
+        outcome=EVENT,
+        reason=EventKind.BROADCAST,
+        detail=detail,
+        code=f"{progress.published},{progress.excluded},{progress.audience}",
+    )

@@ -363,7 +363,7 @@ class Notification:
         """An upper bound of ``size``, which is cheap to compute for a plain notification."""
         if self.attachments or self._set_fields not in _BOUNDED_FIELDS or "progress" in self.via:
             return self.size
-        texts = [getattr(self, name) or "" for name in (*_TEXT_FIELDS, "tenant")]
+        texts = [getattr(self, name) or "" for name in _BOUNDED_TEXTS]
         if self.via:
             texts += (*self.via, self.via["due"], *self.via.get("topics", ()))
         for label in self.labels.items():
@@ -420,6 +420,7 @@ _OPTIONAL_FIELDS: Final = (
 )
 # ``size_at_most`` can bound a notification that has only these of them.
 _BOUNDED_FIELDS: Final = ((), ("tenant",), ("via",), ("tenant", "via"))
+_BOUNDED_TEXTS: Final = (*_TEXT_FIELDS, "tenant")
 _optional_values: Final = attrgetter(*_OPTIONAL_FIELDS)
 _COMMON_FIELDS: Final = tuple(name for name in _FIELDS if name not in _OPTIONAL_FIELDS)
 _JSON_KEYS: Final = frozenset((*_FIELDS, "v"))

@@ -1,4 +1,6 @@
-"""Ports for processes that count on from a first one."""
+"""Finds ports for processes, and tells whether one is in use."""
+
+import socket
 
 from notify.config import PROCESSES
 from notify.testing.local.ports import choose, is_free
@@ -18,3 +20,8 @@ def first_of(size: int) -> int:
 def port_of(first: int, *process: str) -> int:
     """Where a process shows its metrics."""
     return first + PROCESSES[process]
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0

@@ -3,11 +3,11 @@
 import os
 import re
 import shutil
-import socket
 import subprocess
 from contextlib import contextmanager
 
 from tests.deployment import ROOT
+from tests.ports import is_listening
 from tests.providers.peers import refused_port
 from tests.waiting import eventually
 
@@ -39,8 +39,7 @@ def documented_proxy(folder, api_url):
 
         def listens():
             assert nginx.poll() is None, (folder / "error.log").read_text()
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", port)) == 0 or None
+            return is_listening(port)
 
         try:
             eventually(listens, "nginx listens")

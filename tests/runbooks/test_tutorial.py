@@ -7,7 +7,6 @@ import json
 import os
 import re
 import shlex
-import socket
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -26,7 +25,7 @@ from notify.testing.local.process import GuardedProcess
 from notify.testing.sandbox import SandboxClient
 from tests.console.conftest import browser as browser
 from tests.deployment import sms
-from tests.ports import first_of
+from tests.ports import first_of, is_listening
 from tests.runbooks.reading import MANUAL
 from tests.waiting import eventually
 
@@ -203,11 +202,6 @@ def follow_the_comments(up):
         assert email.body.startswith(f"Hello {person.title()},")
         assert sorted(*comments_to(up, person)) == ["Can we ship in May?", "June would also do."]
     return send.partition("\ncomment ")[0]
-
-
-def is_listening(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def test_unsubscribing_from_a_newsletter_stops_only_newsletters(up):

@@ -1,7 +1,6 @@
 """The OTLP collector rotel, which forwards what it has accepted to the test."""
 
 import gzip
-import socket
 import subprocess
 import threading
 from contextlib import ExitStack, contextmanager
@@ -11,6 +10,7 @@ from importlib.resources import files
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 from notify.testing.local.ports import choose
+from tests.ports import is_listening
 from tests.waiting import eventually
 
 
@@ -32,11 +32,6 @@ class Collector:
 
 def attributes(span):
     return {each.key: each.value.string_value or each.value.int_value for each in span.attributes}
-
-
-def _listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 @contextmanager
@@ -69,6 +64,6 @@ def running_collector():
         ]
         agent = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL))
         stack.callback(agent.kill)
-        eventually(lambda: _listens(http), "rotel listens")
+        eventually(lambda: is_listening(http), "rotel listens")
         collector.url = f"http://127.0.0.1:{http}"
         yield collector

@@ -17,6 +17,7 @@ from notify.config.receipts import ReceiptScope
 from notify.providers.receipt_signatures import VendorRequest
 from notify.providers.receipts import read_receipt
 from notify.testing.local.ports import choose
+from tests.ports import is_listening
 from tests.providers.peers import Peer
 from tests.providers.values import failure, sms
 from tests.waiting import eventually
@@ -142,7 +143,7 @@ def kannel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kannel]:
             command = [program, "kannel.conf"]
             process = stack.enter_context(subprocess.Popen(command, cwd=folder, stderr=log))
             stack.callback(process.kill)
-            eventually(lambda port=port: listening(ports[port]), f"the port of {name}")
+            eventually(lambda port=port: is_listening(ports[port]), f"the port of {name}")
         running = Kannel(f"http://127.0.0.1:{ports['sendsms']}", smsc)
 
         def ready() -> bool:
@@ -154,11 +155,6 @@ def kannel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kannel]:
         )
         eventually(ready, "the connection to the SMSC")
         yield running
-
-
-def listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def test_texts_reach_the_smsc_whole_and_in_their_alphabet(kannel: Kannel) -> None:

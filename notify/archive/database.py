@@ -19,7 +19,6 @@ from sqlalchemy import (
     URL,
     BigInteger,
     ColumnElement,
-    Connection,
     Engine,
     Integer,
     Table,
@@ -36,6 +35,7 @@ from sqlalchemy import (
     select,
     update,
 )
+from sqlalchemy import Connection as Connection
 from sqlalchemy.dialects import postgresql
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 

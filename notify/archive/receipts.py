@@ -1,13 +1,13 @@
 """Receipts in SQL: every event is a row, which waits there until its notification has a record.
 
-Receipts and records are written under one lock (``lock_records``). Whichever of the two
-comes second finds the other, however many archivers run. What a receipt changes in Redis is marked
-as due in the same transaction, and the archiver carries it out.
+Receipts and records are written under one lock (``lock_records``), or under that of their
+partition. Whichever of the two comes second finds the other, however many archivers run. What a
+receipt changes in Redis is marked as due in the same transaction, and the archiver carries it out.
 """
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, fields, replace
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
@@ -115,11 +115,13 @@ def match_receipts(connection: Connection, known: _Known) -> list[NotificationRe
     if connection.execute(_ANY_UNMATCHED).first() is None:
         return []
     provider_ids = [provider_id for _, _, provider_id in _ids_by_provider(known)]
+    # Records of two partitions may have the same provider's id, and only one gets its receipt.
+    unmatched = _UNMATCHED.with_for_update()
     waiting = {
         row.identity: receipt_from_row(row)
         for keys, values in ((columns.id, [*known]), (columns.provider_id, provider_ids))
         if values
-        for row in connection.execute(_UNMATCHED.where(among(connection, keys, values)))
+        for row in connection.execute(unmatched.where(among(connection, keys, values)))
     }
     changed, matches = _settle_all(connection, waiting, known)
     if matches:
@@ -127,6 +129,13 @@ def match_receipts(connection: Connection, known: _Known) -> list[NotificationRe
         rows = [{"key": identity, **match._asdict()} for identity, match in matches.items()]
         connection.execute(attach.values(unmatched=False, stray=False), rows)
     return changed
+
+
+def any_unmatched(connection: Connection, identities: Collection[str]) -> bool:
+    if not identities:
+        return False
+    query = _ANY_UNMATCHED.where(among(connection, RECEIPTS.c.identity, identities))
+    return connection.execute(query).first() is not None
 
 
 def _ids_by_provider(known: _Known) -> dict[tuple[str, str | None, str], str]:

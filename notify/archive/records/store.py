@@ -7,9 +7,11 @@ from itertools import product
 from typing import Final
 
 from sqlalchemy import (
+    Connection,
     delete,
     func,
     select,
+    tuple_,
     update,
 )
 
@@ -23,7 +25,14 @@ from notify.archive.records import sums
 from notify.archive.records.rows import STATES, record_from_row
 from notify.archive.records.search import RecordFilter, RecordPage, find_records
 from notify.archive.records.sums import ActivityCount, ApplicationCount, Periods
-from notify.archive.records.writing import delete_records, lock_records, save_receipts, save_records
+from notify.archive.records.turns import write_in_turns
+from notify.archive.records.writing import (
+    delete_records,
+    lock_records,
+    receipts_by_partition,
+    save_receipts,
+    save_records,
+)
 from notify.archive.schema import (
     CALLBACKS,
     DEAD_LETTERS,
@@ -33,6 +42,7 @@ from notify.archive.schema import (
 from notify.core.callbacks import CallbackEvent
 from notify.core.channels import CHANNELS
 from notify.core.consent import OPTED_OUT
+from notify.core.partitions import partition_of
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.settlement import apply_receipt
@@ -50,10 +60,26 @@ class RecordStore(Database):
         with self.writing() as connection:
             return len(save_records(connection, records, self.subscriptions))
 
-    def add_receipts(self, receipts: Iterable[DeliveryReceipt]) -> int:
-        """Save the receipts and apply them in one transaction; return how many were new."""
+    def add_receipts(self, receipts: Iterable[DeliveryReceipt], *, writers: int = 1) -> int:
+        """Save the receipts and apply them; return how many were new.
+
+        That is one transaction, unless there are several ``writers`` on PostgreSQL.
+        """
+        new = 0
+        if writers > 1 and self.dialect == "postgresql":
+            with self.reading() as connection:
+                grouped = receipts_by_partition(connection, [*receipts])
+
+            def save(connection: Connection, partitions: Collection[int]) -> int:
+                own = (each for number in partitions for each in grouped[number])
+                return save_receipts(connection, own, self.subscriptions)
+
+            known = [number for number in grouped if number is not None]
+            new, receipts = sum(write_in_turns(self, known, writers, save)), grouped.get(None, ())
+            if not receipts:
+                return new
         with self.writing() as connection:
-            return save_receipts(connection, receipts, self.subscriptions)
+            return new + save_receipts(connection, receipts, self.subscriptions)
 
     def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
         """Return the receipts of those notifications that have any, oldest first."""
@@ -75,8 +101,13 @@ class RecordStore(Database):
                 found.setdefault(row.id, []).append(apply_receipt(receipt_from_row(row), record))
         return found
 
-    def due_receipts(self, limit: int) -> list[DueReceipt]:
-        """Return receipts whose effects on Redis are pending."""
+    def due_receipts(self, limit: int, after: DueReceipt | None = None) -> list[DueReceipt]:
+        """Return the oldest receipts whose effects on Redis are pending, or those ``after`` one."""
+        order = RECEIPTS.c.received_at, RECEIPTS.c.identity
+        query = select(RECEIPTS).where(RECEIPTS.c.due).order_by(*order).limit(limit)
+        if after:
+            at = micros(after.receipt.received_at)
+            query = query.where(order[0] >= at, tuple_(*order) > (at, after.identity))
         with self.reading() as connection:
             return [
                 DueReceipt(
@@ -85,7 +116,7 @@ class RecordStore(Database):
                     generation=row.generation,
                     receipt=receipt_from_row(row),
                 )
-                for row in connection.execute(select(RECEIPTS).where(RECEIPTS.c.due).limit(limit))
+                for row in connection.execute(query)
             ]
 
     def finish_receipts(self, receipts: Iterable[DueReceipt]) -> None:
@@ -166,7 +197,9 @@ class RecordStore(Database):
         with self.reading() as connection:
             return sums.recent_prefixes(connection)
 
-    def purge(self, before: datetime, stop: Callable[[], bool] = lambda: False) -> int:
+    def purge(
+        self, before: datetime, stop: Callable[[], bool] = lambda: False, *, writers: int = 1
+    ) -> int:
         """Delete the records that last changed before that time, and return their number.
 
         An id stays as long as it has a dead letter, which would otherwise look as if it had never
@@ -183,18 +216,30 @@ class RecordStore(Database):
         )
         # Of the dead states, only a cancelled ``send_at`` has a record but no dead letter.
         states = set(STATES) - set(DEAD_STATES) | {State.CANCELLED}
+        writers = writers if self.dialect == "postgresql" else 1
+        size = PURGE_BATCH * writers  # A page is divided among so many transactions.
         for state, channel in product(states, CHANNELS):
             query = expired.where(columns.state == state, columns.channel == channel)
-            page = query = query.order_by(columns.created_at).limit(PURGE_BATCH)
+            page = query = query.order_by(columns.created_at).limit(size)
             while True:
                 with self.reading() as connection:
                     rows = connection.execute(page).all()
                 if not rows:
                     break
-                with self.writing() as connection:
-                    unchanged = columns.changed_at < micros(before)
-                    deleted += delete_records(connection, [row.id for row in rows], unchanged)
+                deleted += self._delete_unchanged([row.id for row in rows], before, writers)
                 if stop():
                     return deleted
                 page = query.where(columns.created_at >= rows[-1].created_at)
         return deleted
+
+    def _delete_unchanged(self, ids: Sequence[str], before: datetime, writers: int) -> int:
+        unchanged = NOTIFICATIONS.c.changed_at < micros(before)
+        if writers == 1:
+            with self.writing() as connection:
+                return delete_records(connection, ids, unchanged)
+        numbers = {id: partition_of(id) for id in ids}
+
+        def delete_own(connection: Connection, own: Collection[int]) -> int:
+            return delete_records(connection, [id for id in ids if numbers[id] in own], unchanged)
+
+        return sum(write_in_turns(self, {*numbers.values()}, writers, delete_own, numbered=False))

@@ -5,7 +5,7 @@ All of them go through ``_merge``, which decides what is new.
 
 Writers take turns: each locks a counter until it commits, and numbers its changes from that
 counter. The numbers therefore follow the order of the commits, and a reader that continues from the
-last number misses nothing.
+last number misses nothing. ``turns`` keeps that order for several writers at once.
 """
 
 from collections import defaultdict
@@ -25,8 +25,10 @@ from sqlalchemy import (
 )
 
 from notify.archive.callbacks import insert_callbacks
+from notify.archive.columns import clean
 from notify.archive.database import among, insert_rows, update_rows
 from notify.archive.receipts import (
+    any_unmatched,
     insert_receipts,
     match_receipts,
     new_receipts,
@@ -34,6 +36,7 @@ from notify.archive.receipts import (
 )
 from notify.archive.records.rows import (
     CHANGES,
+    MAX_TEXT,
     STATES,
     differ_in_outcome_only,
     get_bookkeeping,
@@ -43,6 +46,7 @@ from notify.archive.records.rows import (
     record_row,
 )
 from notify.archive.records.sums import count_changes, count_failures, new_failures
+from notify.archive.records.turns import NeedsAllPartitions, current_turn, exclude_turns
 from notify.archive.schema import (
     CALLBACKS,
     DEAD_LETTERS,
@@ -52,6 +56,7 @@ from notify.archive.schema import (
     RECEIPTS,
 )
 from notify.archive.subscriptions import Subscriptions
+from notify.core.partitions import partition_of
 from notify.core.receipts import DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import left_its_digest
@@ -64,7 +69,11 @@ def lock_records(connection: Connection) -> int:
     """Keep other writers out until the transaction ends, and return the last change's number.
 
     Call it before locking any dead letter, or a receipt that closes that letter would deadlock.
+    Within a ``WriteTurn``, only that turn's partitions are locked.
     """
+    if turn := current_turn(connection):
+        return turn.change
+    exclude_turns(connection)
     query = select(META.c.value).where(CHANGES).with_for_update()
     return int(connection.execute(query).scalar_one())
 
@@ -116,14 +125,37 @@ def save_receipts(
     if others := {each.provider_id for each in new.values() if each.provider_id and not each.id}:
         theirs = among(connection, columns.provider_id, others), columns.provider_id.is_not(None)
         ids.update(connection.scalars(select(columns.id).where(*theirs)))
+    turn = current_turn(connection)
+    if turn and any(partition_of(id) not in turn.partitions for id in ids):
+        raise NeedsAllPartitions
     stored = _StoredRecords(connection, ids)
-    if settled := insert_receipts(connection, new, stored.known):
+    settled = insert_receipts(connection, new, stored.known)
+    # Without an id, a receipt could miss its record in another partition's transaction.
+    if turn and any_unmatched(connection, [key for key, each in new.items() if not each.id]):
+        raise NeedsAllPartitions
+    if settled:
         # A record that learns its provider's id may have receipts that name only that.
         learned = [e.id for e in settled if _lacks_provider(stored.known[e.id][e.generation])]
         _merge(connection, settled, stored, change, subscriptions)
         if known := {id: stored.known[id] for id in learned}:
             save_records(connection, match_receipts(connection, known), subscriptions)
     return len(new)
+
+
+def receipts_by_partition(
+    connection: Connection, receipts: Collection[DeliveryReceipt]
+) -> dict[int | None, list[DeliveryReceipt]]:
+    """Group receipts by the partitions of their records; None has those that are not known yet."""
+    columns, ids = NOTIFICATIONS.c, {}
+    if named := {clean(e.provider_id, MAX_TEXT) for e in receipts if e.provider_id and not e.id}:
+        theirs = among(connection, columns.provider_id, named), columns.provider_id.is_not(None)
+        query = select(columns.provider_id, columns.id).where(*theirs)
+        ids = {row.provider_id: row.id for row in connection.execute(query)}
+    grouped = defaultdict(list)
+    for each in receipts:
+        id = each.id or ids.get(each.provider_id)
+        grouped[partition_of(id) if id else None].append(each)
+    return grouped
 
 
 def _lacks_provider(record: NotificationRecord) -> bool:
@@ -168,10 +200,15 @@ def _merge(
         change += 1
         numbers[key] = numbers[key][0] if key in numbers else change, change
 
+    if turn := current_turn(connection):
+        turn.advance(change)
+        turn.counted += counted
+        turn.failures += failures
+    else:
+        count_changes(connection, counted)
+        count_failures(connection, failures)
+        connection.execute(update(META).where(CHANGES).values(value=change))
     _write_changes(connection, before, numbers)
-    count_changes(connection, counted)
-    count_failures(connection, failures)
-    connection.execute(update(META).where(CHANGES).values(value=change))
     named = filter(subscriptions.include, counted)
     insert_callbacks(connection, [e for e in named if e.generation == max(known[e.id])])
     return news

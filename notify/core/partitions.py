@@ -1,0 +1,16 @@
+"""The partition of an id. The ledger on a cluster and the archive's writers divide ids alike."""
+
+from hashlib import sha1
+from typing import Final
+
+PARTITIONS: Final = 16
+
+
+def partition_of(id: str) -> int:
+    """Returns a number below ``PARTITIONS``. It is a stored format."""
+    return partition_of_hash(sha1(id.encode(errors="replace"), usedforsecurity=False).digest())
+
+
+def partition_of_hash(id_hash: bytes) -> int:
+    """Like ``partition_of``, from the twelve bytes of the id's SHA-1 that its tombstone has."""
+    return id_hash[11] % PARTITIONS

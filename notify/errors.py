@@ -149,6 +149,21 @@ class LedgerUnavailable(Unavailable):
         self.not_durable = not_durable
 
 
+class ShardUnavailable(LedgerUnavailable):
+    """One shard of the ledger's cluster cannot be used; the others may work.
+
+    ``shard`` is the address of its primary. It is known to have been so for ``seconds``.
+    """
+
+    def __init__(
+        self, shard: str, problem: str = "", *, not_durable: bool = False, seconds: float = 0.0
+    ) -> None:
+        super().__init__(f"Redis shard {shard}: {problem}", not_durable=not_durable)
+        self.shard = shard
+        self.problem = problem
+        self.seconds = seconds
+
+
 class StoreUnavailable(Unavailable):
     """The archive's database cannot be used."""
 

@@ -129,7 +129,9 @@ def sandbox() -> Iterator[Sandbox]:
 
 
 @pytest.fixture
-def deploy(tmp_path: Path, sandbox: Sandbox, vhost: Vhost) -> Iterator[Callable[..., Deployment]]:
+def deploy(
+    tmp_path: Path, sandbox: Sandbox, vhost: Vhost, cluster_url: str | None
+) -> Iterator[Callable[..., Deployment]]:
     """Makes a deployment with options for its configuration."""
     made: list[Deployment] = []
 
@@ -141,6 +143,7 @@ def deploy(tmp_path: Path, sandbox: Sandbox, vhost: Vhost) -> Iterator[Callable[
                 servers=vhost.servers,
                 vhost_url=vhost.url,
                 prefix=f"t{uuid4().hex[:8]}",
+                cluster_url=options.pop("cluster_url", cluster_url),
                 options=options,
             )
         )

@@ -29,7 +29,7 @@ from notify.client import Client
 from notify.config import BrokerSettings, Settings, load_settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.ledger import Ledger, Record, SharedRedis
+from notify.ledger import Ledger, Record, cluster
 from notify.stores import provision
 from notify.testing.local import Servers
 from notify.testing.local.ports import choose
@@ -156,6 +156,7 @@ class Deployment:
     vhost_url: str
     prefix: str
     options: dict[str, Any] = field(default_factory=dict)
+    cluster_url: str | None = None
     processes: list[Process] = field(default_factory=list)
     fork: bool = True
     """False makes each process a new interpreter, for tests of its imports or its memory."""
@@ -184,10 +185,12 @@ class Deployment:
                 text = CHANNEL.format(**values) + provider
                 (config / "channels" / f"{name}.toml").write_text(text)
         self.environ = dict(os.environ) | self.servers.environment() | self._own(config)
+        if self.cluster_url:
+            self.environ["NOTIFY_REDIS_CLUSTER_URL"] = self.cluster_url
         self.settings: Settings = load_settings(environ=self.environ)
         self.declare()
         redis = self.settings.redis
-        self.ledger = Ledger(SharedRedis(redis.url, redis.timeout), prefix=redis.prefix)
+        self.ledger = Ledger(cluster.connect(redis), prefix=redis.prefix)
         self.store = Store(self.settings.archive.url)
 
     def declare(self) -> None:

@@ -5,6 +5,7 @@ each test has its own virtual host on it. A test that stops or disturbs the node
 Redis starts at once, so each pytest process has its own.
 """
 
+import os
 import tempfile
 import threading
 from collections.abc import Iterator
@@ -16,10 +17,14 @@ from pathlib import Path
 import pytest
 
 from notify.errors import Unavailable
+from notify.testing.drill.shards import PrivateCluster
 from notify.testing.local import PrivateServers, Servers, programs, servers_from_environment
 
 # Several nodes share the machine: each gets one scheduler, which is not bound to a processor.
 programs.ERLANG_FLAGS += " +S 1:1 +stbt u"
+
+ON_CLUSTER = bool(os.environ.get("NOTIFY_TEST_CLUSTER"))
+"""Set by ``ops/test --cluster``."""
 
 _ADDRESS = pytest.StashKey[str]()
 
@@ -91,6 +96,19 @@ def redis_url(request: pytest.FixtureRequest) -> str:
     """Redis alone, for tests that need no RabbitMQ."""
     given = servers_from_environment()
     return given.redis_url if given else request.getfixturevalue("_own_redis")[1]
+
+
+@pytest.fixture(scope="session")
+def redis_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PrivateCluster]:
+    """Three primaries without replicas. A test that disturbs one must repair it."""
+    with PrivateCluster(tmp_path_factory.mktemp("cluster"), replicated=False) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="session")
+def cluster_url(request: pytest.FixtureRequest) -> str | None:
+    """Where the ledgers of ``driver`` and ``deployment`` are, if not at ``redis_url``."""
+    return request.getfixturevalue("redis_cluster").url if ON_CLUSTER else None
 
 
 @pytest.fixture

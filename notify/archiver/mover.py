@@ -6,13 +6,18 @@ at worst, two of them save the same batch.
 
 import logging
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from math import ceil
 from typing import Final
 
-from notify.archive.database import Database
+from notify.archive.database import Connection, Database
+from notify.archive.records.turns import write_in_turns
 from notify.archive.records.writing import lock_records, save_records
 from notify.archiver.jobs import Job, repeating
-from notify.ledger.stream import BATCH_SIZE, RecordStream
+from notify.errors import ShardUnavailable
+from notify.ledger.partitions import Partition
+from notify.ledger.stream import BATCH_SIZE, Entries, Lengths, RecordStream
 from notify.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)
@@ -27,32 +32,88 @@ LARGEST_BATCH: Final = _BATCHES * BATCH_SIZE
 # free even while records have a backlog.
 _BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
 
+_Saved = dict[Partition, Entries]
 
-def move_batch(stream: RecordStream, archive: Database) -> int:
-    """Move the oldest records, and return their number. Raises ``Unavailable``."""
-    if len(stream) == 0:
-        return 0
-    with archive.writing() as connection:
+
+def move_batch(stream: RecordStream, archive: Database, writers: int = 1) -> int:
+    """Move the oldest records, and return their number. Raises ``Unavailable``.
+
+    Those of a shard that is unavailable wait. Several ``writers`` need a cluster and PostgreSQL.
+    """
+    lengths, mover = stream.lengths(_log_shard), _Mover(stream, archive, _log_shard)
+    if writers == 1 or archive.dialect != "postgresql" or not any(each.place for each in lengths):
+        return mover.move(lengths) if lengths else 0
+
+    def save(connection: Connection, own: Collection[int]) -> _Saved:
+        return mover.save(connection, {k: v for k, v in lengths.items() if k.number in own})
+
+    numbers = [each.number for each in lengths]
+    return sum(map(mover.remove, write_in_turns(archive, numbers, writers, save)))
+
+
+def move_waiting(stream: RecordStream, archive: Database) -> None:
+    """Move all records that wait now. Raises ``Unavailable``, also for a single shard."""
+
+    def fail(error: ShardUnavailable) -> None:
+        raise error
+
+    for partition, length in stream.lengths().items():
+        for _ in range(0, length, LARGEST_BATCH):
+            _Mover(stream, archive, fail).move({partition: length})
+
+
+@dataclass(frozen=True, slots=True)
+class _Mover:
+    stream: RecordStream
+    archive: Database
+    on_error: Callable[[ShardUnavailable], None]
+
+    def move(self, lengths: Lengths) -> int:
+        with self.archive.writing() as connection:
+            saved = self.save(connection, lengths)
+        return self.remove(saved)
+
+    def save(self, connection: Connection, lengths: Lengths) -> _Saved:
+        """Save one batch, of which each partition has its share."""
         # Reading under the lock keeps us from saving a record that was erased since we read it.
         lock_records(connection)
-        entries = stream.read()
-        for full in range(1, _BATCHES):
-            if len(entries) == full * BATCH_SIZE:
-                entries |= stream.read(after=next(reversed(entries)))
-        records = [record for record in entries.values() if record]
-        save_records(connection, records, archive.subscriptions)
-    if unreadable := len(entries) - len(records):
-        log.error("unreadable records were dropped", extra=recurring(count=unreadable))
-    return stream.remove(entries, dropped=unreadable)
+        read, total = {}, sum(lengths.values())
+        for partition, length in lengths.items():
+            try:
+                read[partition] = self.stream.read(partition, ceil(LARGEST_BATCH * length / total))
+            except ShardUnavailable as error:
+                self.on_error(error)
+        records = (each for entries in read.values() for each in entries.values() if each)
+        save_records(connection, records, self.archive.subscriptions)
+        return read
+
+    def remove(self, saved: _Saved) -> int:
+        removed = 0
+        for partition, entries in saved.items():
+            if unreadable := sum(each is None for each in entries.values()):
+                log.error("unreadable records were dropped", extra=recurring(count=unreadable))
+            try:
+                removed += self.stream.remove(partition, entries)
+            except ShardUnavailable as error:
+                self.on_error(error)
+        return removed
+
+
+def _log_shard(error: ShardUnavailable) -> None:
+    log.error("records wait for their shard", extra=recurring(problem=str(error)))
 
 
 def moving(
-    stream: RecordStream, archive: Database, stop: threading.Event, on_moved: Callable[[int], None]
+    stream: RecordStream,
+    archive: Database,
+    stop: threading.Event,
+    on_moved: Callable[[int], None],
+    writers: int = 1,
 ) -> Job:
     """Return the job, which keeps moving through outages of Redis and of the archive."""
 
     def step() -> bool:
-        moved = move_batch(stream, archive)
+        moved = move_batch(stream, archive, writers)
         on_moved(moved)
         return moved >= LARGEST_BATCH and not stop.wait(_BACKLOG_PAUSE[archive.dialect])
 

@@ -70,8 +70,10 @@ def run_archiver(settings: Settings) -> None:
     metrics.serve(settings, "archiver")
     with Stores(settings, metrics) as stores, announcing_archive(settings, "archiver"):
         stores.database.subscriptions.configured = lambda: callbacks
-        store, publisher = stores.dead_letters, stores.publisher
-        receipts = ReceiptArchive(stores.records, stores.ledger, stores.suppressions, metrics)
+        store, publisher, writers = stores.dead_letters, stores.publisher, settings.archive.writers
+        receipts = ReceiptArchive(
+            stores.records, stores.ledger, stores.suppressions, metrics, writers=writers
+        )
         relay = CallbackRelay(stores.database, publisher, metrics)
         jobs: dict[str, Job] = {
             **consent_jobs(stores.consent_sync, stores.database, stop),
@@ -79,7 +81,7 @@ def run_archiver(settings: Settings) -> None:
             **inbox_jobs(stores, metrics, stop),
             "index of addresses": indexing(stores.people.index, stop),
             "late letters": repeating(LateLetters(stores).step, _ERASURE_SECONDS, stop),
-            "records": moving(stores.stream, store, stop, metrics.records_moved.inc),
+            "records": moving(stores.stream, store, stop, metrics.records_moved.inc, writers),
             "receipts": lambda on_alive: Archiver(
                 settings.broker,
                 receipts,

@@ -73,7 +73,8 @@ def purge(
     if total:
         log.info("purged", extra=event(letters=total))
     records = RecordStore(store)
-    if expired := records.purge(now - timedelta(seconds=settings.keep_sent), stop):
+    before = now - timedelta(seconds=settings.keep_sent)
+    if expired := records.purge(before, stop, writers=settings.writers):
         log.info("purged", extra=event(records=expired))
     if keep_inbox and (items := InboxStore(store).purge(now - timedelta(seconds=keep_inbox), stop)):
         log.info("purged", extra=event(inbox_items=items))

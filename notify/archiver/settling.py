@@ -1,12 +1,14 @@
 """The archiver's work on receipts: stores them, and carries out what follows from them in Redis."""
 
 import logging
+from collections import defaultdict
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from notify.archive.callbacks import add_opt_out_callback
 from notify.archive.columns import clean
+from notify.archive.receipts import DueReceipt
 from notify.archive.records import RecordStore
 from notify.archiver.replies import carry_out_reply
 from notify.core.callbacks import OptOutReason
@@ -14,9 +16,10 @@ from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
 from notify.core.record import State
 from notify.core.replies import REPLY_TYPE, Reply, decode_reply
 from notify.core.settlement import awaiting_run, is_of_recipient, whom_to_suppress
-from notify.errors import MessageError
+from notify.errors import MessageError, ShardUnavailable
 from notify.ledger import Ledger
 from notify.ledger.consent.suppressions import SuppressionList
+from notify.ledger.partitions import Partition
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import ArchiverMetrics, channel_label
 
@@ -51,19 +54,23 @@ class ReceiptArchive:
         ledger: Ledger,
         suppressions: SuppressionList,
         metrics: ArchiverMetrics,
+        *,
+        writers: int = 1,
     ) -> None:
+        self._writers = writers
         self._records = records
         self._ledger = ledger
         self._suppressions = suppressions
         self._metrics = metrics
+        self._passed: DueReceipt | None = None
 
     def create(self) -> None:
         self._records.create()
 
     def add(self, items: Sequence[DeliveryReceipt | Reply | None]) -> int:
-        """Store and apply a batch in one transaction, and return how many events were new."""
+        """Store and apply a batch, and return how many events were new."""
         receipts = [each for each in items if isinstance(each, DeliveryReceipt)]
-        new = self._records.add_receipts(receipts) if receipts else 0
+        new = self._records.add_receipts(receipts, writers=self._writers) if receipts else 0
         self._metrics.receipts_unused.labels("unreadable").inc(items.count(None))
         self._metrics.receipts_unused.labels("repeated").inc(len(receipts) - new)
         for each in receipts:
@@ -77,9 +84,13 @@ class ReceiptArchive:
         return new
 
     def carry_out(self) -> bool:
-        """Apply what is due to the ledger, suppressions and runs; return whether more may be."""
-        due = self._records.due_receipts(_EFFECTS_AT_ONCE)
-        for_runs = []
+        """Apply what is due to the ledger, suppressions and runs; return whether more may be.
+
+        A receipt whose shard is unavailable stays due, and the next call continues after it.
+        """
+        due = self._records.due_receipts(_EFFECTS_AT_ONCE, self._passed)
+        for_runs: dict[Partition, dict[str, tuple[str, str, bool]]] = defaultdict(dict)
+        waiting: dict[str, ShardUnavailable] = {}
         for each in due:
             receipt, generations = each.receipt, self._records.get(each.id)
             record = next((one for one in generations if one.generation == each.generation), None)
@@ -89,10 +100,14 @@ class ReceiptArchive:
             arrived = receipt.state is ReceiptState.DELIVERED and is_of_recipient(receipt, record)
             arrived &= not receipt.part or record.state is State.DELIVERED
             if run := awaiting_run(record):
-                for_runs.append((run, record.id, record.state is State.DELIVERED))
+                mark = run, record.id, record.state is State.DELIVERED
+                for_runs[self._ledger.partitions.of(run)][each.identity] = mark
                 arrived &= record.sent_at is None  # otherwise there is no dead letter to close
-            if arrived and self._ledger.confirm_delivery(record):
-                log.info("dead letter closed by its receipt", extra=fields)
+            try:
+                if arrived and self._ledger.confirm_delivery(record):
+                    log.info("dead letter closed by its receipt", extra=fields)
+            except ShardUnavailable as error:
+                waiting[each.identity] = error
             named = whom_to_suppress(receipt, record)
             if named and self._suppressions.add_for(named, receipt):
                 log.info("recipient suppressed by a receipt", extra=fields)
@@ -100,10 +115,18 @@ class ReceiptArchive:
             own = named is not None and named.recipient_key == record.recipient_key
             if own and receipt.state is ReceiptState.OPTED_OUT:
                 add_opt_out_callback(self._records, record, _opt_out_reason(receipt), receipt.at)
-        self._ledger.runs.note_receipts(for_runs)
-        if due:
-            self._records.finish_receipts(due)
-        return len(due) == _EFFECTS_AT_ONCE
+        for marks in for_runs.values():
+            try:
+                self._ledger.runs.note_receipts(marks.values())
+            except ShardUnavailable as error:
+                waiting |= dict.fromkeys(marks, error)
+        for problem in {str(each) for each in waiting.values()}:
+            log.error("receipts wait for their shard", extra=recurring(problem=problem))
+        if done := [each for each in due if each.identity not in waiting]:
+            self._records.finish_receipts(done)
+        is_full = len(due) == _EFFECTS_AT_ONCE
+        self._passed = due[-1] if is_full and (waiting or self._passed) else None
+        return is_full
 
     def sweep(self, now: datetime | None = None) -> bool:
         """Count the receipts that have found no notification as stray, and delete old strays.

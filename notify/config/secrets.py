@@ -89,10 +89,14 @@ def with_passwords(settings: Settings) -> Settings:
     if redis.sentinel_password_file:
         password = quote(redis.sentinel_password_file.get_secret_value(), safe="")
         redis_url += f"{'&' if '?' in redis_url else '?'}sentinel_password={password}"
+    cluster_url = redis.cluster_url
+    if cluster_url:
+        shared = None if urlsplit(cluster_url).password else redis.password_file
+        cluster_url = _with_password(cluster_url, redis.cluster_password_file or shared)
     database_url = _with_password(archive.url, archive.password_file)
     changed = {
         "broker": broker.model_copy(update={"urls": urls, "management_url": ",".join(management)}),
-        "redis": redis.model_copy(update={"url": redis_url}),
+        "redis": redis.model_copy(update={"url": redis_url, "cluster_url": cluster_url}),
         "archive": archive.model_copy(update={"url": database_url}),
     }
     return settings.model_copy(update=changed)

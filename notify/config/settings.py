@@ -35,6 +35,7 @@ from notify.config.types import (
     CertificateFile,
     Duration,
     HttpUrls,
+    RedisClusterUrl,
     RedisUrl,
     SecretFile,
     Strict,
@@ -140,6 +141,12 @@ class RedisSettings(Strict):
     """The password of the user in url, such as "default"."""
     sentinel_password_file: SecretFile | None = None
     """The password of the sentinels."""
+    cluster_url: RedisClusterUrl = Field(default=None, repr=False)
+    """A Redis or Valkey cluster for the ledger, by some of its nodes:
+    redis://10.0.1.1:6379,10.0.1.2:6379, or rediss for TLS. Everything else stays at url. An
+    existing ledger must be moved there with "notify ledger move"."""
+    cluster_password_file: SecretFile | None = None
+    """The password of the user in cluster_url, if it differs from password_file."""
     prefix: str = Field(default="notify", pattern=r"^[a-z0-9_-]{1,32}$")
     """The prefix of every Redis key."""
     timeout: Duration = 2.0
@@ -174,6 +181,12 @@ class RedisSettings(Strict):
     def _check_sentinels(self) -> Self:
         if self.sentinel_password_file and read_sentinel_url(self.url) is None:
             raise ValueError("sentinel_password_file: url names no sentinels")
+        return self
+
+    @model_validator(mode="after")
+    def _check_cluster(self) -> Self:
+        if self.cluster_password_file and not self.cluster_url:
+            raise ValueError("cluster_password_file: cluster_url is not set")
         return self
 
 
@@ -223,6 +236,9 @@ class ArchiveSettings(Strict):
     keep_less: tuple[KeepLess, ...] = ()
     keep_open: Age = 30 * _DAY
     """Open dead letters are kept at least this long, regardless of keep and keep_most."""
+    writers: Whole = Field(default=1, ge=1, le=16)
+    """How many archivers may write receipts at the same time, and with redis.cluster_url also
+    records. Set it to the number of archivers if one cannot keep up. SQLite has one writer."""
     keep_sent: AgeOrZero = 7 * _DAY
     """How long the record of a sent notification is kept. With 0, workers write no such records:
     only dead letters can be found by recipient, and receipts cannot be used."""

@@ -4,7 +4,7 @@ import re
 import ssl
 from base64 import b64decode
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
 from typing import Annotated, Any, Final, Self
@@ -310,6 +310,7 @@ ProxyUrl = Annotated[
 
 _SENTINEL: Final = "+sentinel"
 _SENTINEL_PORT: Final = 26379
+_REDIS_PORT: Final = 6379
 _SENTINEL_PATH: Final = re.compile(r"/([^/]+)(?:/([0-9]*))?")
 
 
@@ -371,3 +372,43 @@ def _redis_url(value: str) -> str:
 
 
 RedisUrl = Annotated[str, AfterValidator(_redis_url)]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClusterUrl:
+    """The parts of ``redis://user:password@host:6379,host:6379``. ``nodes`` are "host:port"."""
+
+    nodes: tuple[str, ...]
+    url: str = field(repr=False)
+
+    def of_node(self, node: str) -> str:
+        """Returns a plain Redis URL with the same login and options, for any node."""
+        parts = urlsplit(self.url)
+        login, at, _ = parts.netloc.rpartition("@")
+        host, _, port = node.rpartition(":")
+        address = f"[{host}]:{port}" if ":" in host else node
+        return parts._replace(netloc=f"{login}{at}{address}").geturl()
+
+
+def read_cluster_url(url: str) -> ClusterUrl:
+    """Raises ``ValueError``, without quoting the URL."""
+    try:
+        parts = urlsplit(url)
+        hosts = [urlsplit(f"//{host}") for host in parts.netloc.rpartition("@")[2].split(",")]
+        usable = all(each.hostname and each.port != 0 for each in hosts)
+        if not usable or parts.scheme not in ("redis", "rediss"):
+            raise ValueError
+    except ValueError:
+        raise ValueError(
+            "must name some nodes of the cluster, as in redis://host:6379,host:6379"
+        ) from None
+    if parts.path not in ("", "/", "/0"):
+        raise ValueError("must name no database, because a cluster has only one")
+    nodes = tuple(f"{each.hostname}:{each.port or _REDIS_PORT}" for each in hosts)
+    return ClusterUrl(nodes=nodes, url=url)
+
+
+RedisClusterUrl = Annotated[
+    Annotated[str, AfterValidator(lambda url: read_cluster_url(_check_login(url)).url)] | None,
+    BeforeValidator(_empty_as_none),
+]

@@ -43,6 +43,7 @@ RATE_LIMITED: Final = "notify-rate-limited"
 REFUSALS: Final = "notify-refusals"
 REQUEST_HASH: Final = "notify-request-hash"
 HELD: Final = "notify-held"
+REDELIVERED: Final = "notify-redelivered"
 TEMPLATE_FILES: Final = "notify-template-files"
 
 MAX_TEMPLATE_FILES: Final = 96 * 1024
@@ -86,6 +87,8 @@ class Envelope:
     """How many of the latest attempts in a row ended with a rate limit."""
     held: int = 0
     """For how many seconds quiet hours have held it, which do not count as time for retries."""
+    redelivered: bool = False
+    """RabbitMQ had delivered this attempt more than once before it was postponed for its shard."""
     template_files: str = field(default="", repr=False)
     """The packed files of a run's workflow, which a publisher adds to some of its runs."""
 
@@ -204,6 +207,8 @@ def _envelope_headers(envelope: Envelope) -> dict[str, Any]:
         headers |= {RATE_LIMITED: envelope.rate_limited, REFUSALS: envelope.refusals}
     if envelope.held:
         headers[HELD] = envelope.held
+    if envelope.redelivered:
+        headers[REDELIVERED] = True
     if envelope.template_files:
         headers[TEMPLATE_FILES] = envelope.template_files
     return headers
@@ -262,6 +267,7 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
         rate_limited=header_count(headers, RATE_LIMITED),
         refusals=header_count(headers, REFUSALS),
         held=header_count(headers, HELD),
+        redelivered=headers.get(REDELIVERED) is True,
         template_files=files if isinstance(files, str) else "",
     )
 

@@ -35,7 +35,13 @@ from notify.delivery.preferences import PreferenceCheck, with_tenants_sender
 from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import ReceiverBusy, Suppressed
 from notify.delivery.reservation import Reservation
-from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, Unavailable
+from notify.errors import (
+    InvalidNotification,
+    LedgerUnavailable,
+    PublishError,
+    ShardUnavailable,
+    Unavailable,
+)
 from notify.ledger import AttemptRecord, Command, NextStep
 from notify.ledger.consent.suppressions import Suppression, SuppressionList
 from notify.ledger.ledger import (
@@ -168,15 +174,22 @@ class BasePipeline(ABC):
         """
         person = self._preferences.lookup(envelope.notification)
         tenant = self._preferences.tenant_lookup(envelope.notification) if person else None
+        redelivered |= envelope.redelivered
         try:
             if self._problem(envelope.notification):
                 envelope = self._with_current_sender(envelope)
                 if problem := self._problem(envelope.notification):
                     return self.archive(envelope, Reason.INVALID, problem)
+            self.ledger.check_partition(envelope.notification.id)
             reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
             if isinstance(reserved, Postponed):
                 return self.postpone(self._with_current_sender(envelope), reserved)
             claim, reserved = self._claim(envelope, reserved, redelivered, lookups, person, tenant)
+        except ShardUnavailable as error:
+            # The delay grows with the outage, so that a backlog does not keep the workers busy.
+            wait = Postponed(min(error.seconds / 2, self.outage_delay), "shard unavailable")
+            # If the shard comes back without its data, the claim must know of a redelivery.
+            return self.postpone(envelope.evolve(redelivered=redelivered), wait)
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
         if not isinstance(claim, Claimed):

@@ -8,7 +8,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Receipt
 from notify.delivery.claiming import BasePipeline, PauseQueue
 from notify.delivery.health import Availability
-from notify.errors import LedgerUnavailable
+from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import Claimed
 
 
@@ -51,6 +51,8 @@ def deliver_heartbeat(
             receipt=Receipt(provider="heartbeat"),
             retention=terms.retention,
         )
+    except ShardUnavailable:
+        return "dropped"
     except LedgerUnavailable as error:
         raise PauseQueue(str(error)) from error
     return "settled" if recorded else "late"

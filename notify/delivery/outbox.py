@@ -52,6 +52,7 @@ class Outbox:
             following = envelope.evolve(
                 attempt=envelope.attempt + 1,
                 alone=False,
+                redelivered=False,
                 provider=step.provider,
                 # A step that the ledger wrote after a worker's death lacks this count.
                 rate_limited=max(envelope.rate_limited, step.rate_limited),

@@ -6,9 +6,9 @@ A run that has to wait goes to a delay queue, as a retry does, but uses up no re
 
 import time
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from notify.config import ChannelSettings
 from notify.core.local_time import ALL_ZONES
@@ -27,10 +27,12 @@ from notify.delivery.claiming import EXPIRED, PauseQueue, Turn
 from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.tracing import begin_attempt, end_attempt
-from notify.errors import LedgerUnavailable
+from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import AttemptRecord
 from notify.workflows.fan_out import Continuing
-from notify.workflows.router import Router, RunOutcome
+from notify.workflows.router import Reads, Router, RunOutcome
+
+_WAIT_FOR_SHARD: Final = timedelta(seconds=5)
 
 
 class RunPipeline(EvaluatingPipeline):
@@ -67,7 +69,7 @@ class RunPipeline(EvaluatingPipeline):
         elif isinstance(reserved, PermanentFailure) and self._ends_run(envelope, reserved):
             outcome, events = reserved, ()
         else:
-            outcome, events = self.until_durable(lambda: self.router.evaluate(envelope, reads))
+            outcome, events = self.until_durable(lambda: self._evaluate(envelope, reads))
         if isinstance(outcome, Waiting) and self._is_overdue(envelope, started):
             outcome = PermanentFailure(Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after")
         seconds = time.monotonic() - begun
@@ -90,6 +92,15 @@ class RunPipeline(EvaluatingPipeline):
             history = [*events, failed] if failed else events
             return self.close(envelope, claim, outcome, history, messages)
         return self.record_step(envelope, claim, self.next_step(envelope, outcome), events, failed)
+
+    def _evaluate(
+        self, envelope: Envelope, reads: Reads
+    ) -> tuple[RunOutcome, Sequence[AttemptRecord]]:
+        try:
+            return self.router.evaluate(envelope, reads)
+        except ShardUnavailable:
+            # Its messages or its digest are on that shard. Holding the run would occupy the worker.
+            return Waiting(self.now() + _WAIT_FOR_SHARD), ()
 
     def _keep_template(self, envelope: Envelope) -> Envelope:
         """Stores the workflow's files, which other runs may need even if this one is a copy."""

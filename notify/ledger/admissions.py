@@ -26,10 +26,11 @@ from functools import cached_property
 from typing import Any, Final
 
 from notify.config.limits import parse_rate
-from notify.errors import LedgerUnavailable
+from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
 from notify.ledger.cancellations import ID
 from notify.ledger.connection import Command, SharedRedis
+from notify.ledger.partitions import Partition, Partitions
 from notify.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)
@@ -136,15 +137,23 @@ def read_admission(id: str, note: str | None) -> Admission | None:
     )
 
 
+def _keys(partition: Partition, id: str) -> tuple[str, ...]:
+    """Returns the keys of the ledger's record and of the note."""
+    return partition.key(id), *admission_keys(partition.prefix, id)
+
+
 class Admissions:
     """Writes the notes, and counts the rates. Thread-safe.
 
     No method raises: without Redis every id is new and no rate is limited. After a failure, calls
     leave Redis alone until a thread in the background has reached it, so that they do not all wait
-    for a frozen server.
+    for a frozen server. Without a shard, only its own ids are new.
     """
 
-    def __init__(self, redis: SharedRedis, *, prefix: str = "notify") -> None:
+    def __init__(
+        self, redis: SharedRedis, *, prefix: str = "notify", at_home: bool = False
+    ) -> None:
+        self._partitions = Partitions(redis, prefix=prefix, at_home=at_home)
         self._redis = redis
         self._prefix = prefix
         self._probing = threading.Lock()
@@ -156,7 +165,7 @@ class Admissions:
     @cached_property
     def for_test_keys(self) -> "Admissions":
         """Notes that are kept apart from the live ones."""
-        return Admissions(self._redis, prefix=f"{self._prefix}:test")
+        return Admissions(self._redis, prefix=f"{self._prefix}:test", at_home=True)
 
     def take_tokens(self, name: str, count: int, *, rate: float, burst: int) -> Allowance | None:
         """Takes up to ``count`` tokens from an application's bucket, which holds ``burst`` and
@@ -183,15 +192,28 @@ class Admissions:
 
     def reserve(self, admissions: Sequence[tuple[Admission, bool]]) -> list[IdUse]:
         """Returns what is known of each id. A new one is reserved if its flag says so."""
-        commands = []
+        cancelled, commands = f"{self._prefix}:cancelled", []
+        beside = () if self._partitions.cluster else (cancelled,)
         for each, wanted in admissions:
-            keys = *self._keys(each.id), f"{self._prefix}:cancelled"
+            partition = self._partitions.of(each.id)
+            keys = *_keys(partition, each.id), *beside
             note = each.note(IdUse.PENDING) if wanted else ""
             arguments = *each.identity, note, _PENDING_KEPT, f"{ID} {each.id}"
-            commands.append(scripts.RESERVE_ID.command(keys, arguments, IdUse))
-        if not self._execute(commands):
-            return [IdUse.NEW] * len(admissions)
-        return [command.reply for command in commands]
+            commands.append(partition.own(scripts.RESERVE_ID.command(keys, arguments, IdUse)))
+        answered = self._execute(commands)
+        if beside:
+            return [each.reply if answered else IdUse.NEW for each in commands]
+
+        uses = [getattr(each, "reply", IdUse.NEW) for each in commands]
+        lookups = {
+            n: Command[bool]("HEXISTS", cancelled, f"{ID} {admissions[n][0].id}", read_only=True)
+            for n, use in enumerate(uses)
+            if use in (IdUse.ACCEPTED, IdUse.CLAIMED)
+        }
+        if self._execute([*lookups.values()]):
+            for n in (n for n, lookup in lookups.items() if lookup.reply):
+                uses[n] = IdUse.CANCELLED
+        return uses
 
     def settle(self, results: Iterable[tuple[Admission, bool]]) -> None:
         """Notes for each whether it is safely stored. The id of one that is not is free again."""
@@ -199,7 +221,9 @@ class Admissions:
         for each, stored in results:
             note = each.note(IdUse.ACCEPTED) if stored else ""
             arguments = *each.identity, note, max(1, int(each.kept))
-            commands.append(scripts.SETTLE_ID.command(self._keys(each.id), arguments))
+            partition = self._partitions.of(each.id)
+            settle: Command[Any] = scripts.SETTLE_ID.command(_keys(partition, each.id), arguments)
+            commands.append(partition.own(settle))
         self._execute(commands)
 
     def keep_first(self, name: str, value: str, seconds: float, *, prolong: bool = False) -> str:
@@ -231,16 +255,15 @@ class Admissions:
             return []
         return read.reply[: read.reply.index(value)]
 
-    def _keys(self, id: str) -> tuple[str, ...]:
-        """Returns the keys of the ledger's record and of the note."""
-        return f"{self._prefix}:n:{id}", *admission_keys(self._prefix, id)
-
     def _execute(self, commands: Sequence[Command[Any]]) -> bool:
-        """Returns whether the commands have their replies."""
+        """Returns whether all commands have their replies."""
         if not commands or not self.available:
             return False
         try:
-            self._redis.execute(*commands)
+            self._partitions.execute(*commands)
+        except ShardUnavailable as error:
+            log.warning("accepting without a shard", extra=recurring(problem=str(error)))
+            return False
         except LedgerUnavailable as error:
             log.warning("accepting without Redis", extra=recurring(problem=str(error)))
             if self._probing.acquire(blocking=False):

@@ -64,10 +64,10 @@ class Command(Generic[_T]):
 
     Redis may refuse an ``optional`` command without failing the others; it then has no ``reply``. A
     ``read_only`` command is safe to execute twice. In a ``group``, ``args`` are only those that the
-    group does not have.
+    group does not have. For a cluster, ``place`` is a key in the slot of the command's keys.
     """
 
-    __slots__ = ("args", "group", "optional", "parse", "read_only", "reply", "script")
+    __slots__ = ("args", "group", "optional", "parse", "place", "read_only", "reply", "script")
 
     reply: _T
 
@@ -86,6 +86,7 @@ class Command(Generic[_T]):
         self.read_only = read_only
         self.script = script
         self.group = group
+        self.place = ""
 
 
 class Script:
@@ -174,6 +175,18 @@ class OnKey(NamedTuple):
             return [reply] * len(members)
         values = iter(reply)
         return [[next(values) for _ in each.args] for each in members]
+
+
+class Once(NamedTuple):
+    """A command that is sent once for all who ask for it at the same point of a round trip."""
+
+    args: tuple[Any, ...]
+
+    def join(self, members: Sequence[Command[Any]]) -> Sequence[Any]:
+        return self.args
+
+    def split(self, reply: Any, members: Sequence[Command[Any]]) -> Sequence[Any]:
+        return [reply] * len(members)
 
 
 class Trip:

@@ -1,33 +1,31 @@
 """Replaces finished records with tombstones, and deletes the tombstones that have expired.
 
-Besides ``buckets``, the hash ``PREFIX:compacted`` has ``until``, the second in which the last
-tombstone expires, and the archiver's ``cursor``. It outlasts all buckets.
+Besides ``buckets``, a partition's hash ``PREFIX:compacted`` has ``until``, the second in which its
+last tombstone expires. It outlasts all buckets. The one at home has the archiver's ``cursor``.
 """
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final
+from typing import Any, Final
 
 from notify.ledger.commands import Command, Script
 from notify.ledger.connection import SharedRedis
+from notify.ledger.partitions import Partition, Partitions
+from notify.ledger.records import SummaryReads
 from notify.ledger.tombstones import COMPACTED, TOMBSTONE_FUNCTIONS
 
 # A script blocks the server while it runs: a few milliseconds for so many.
 _RECORDS_PER_SCRIPT: Final = 100
 _BUCKETS_PER_SCRIPT: Final = 50
 
-# ARGV: the prefix, then for each record its id, its generation, and until which second the archive
-# keeps it. Returns how many were replaced.
-_COMPACT: Final = Script(
-    TOMBSTONE_FUNCTIONS
-    + """
+STORE_FUNCTIONS: Final = """
 -- Redis packs a hash of up to 128 fields. Few buckets get much above this size.
 local FULL = 64
 -- A record's expiry and the time in the archive come from two readings of the clock.
 local SLACK = 60
-local prefix, now = ARGV[1], tonumber(redis.call('TIME')[1])
-open_directory(prefix)
+local now = tonumber(redis.call('TIME')[1])
 local last = tonumber(redis.call('HGET', directory, 'until')) or 0
 
 local function keep_until(name, second)
@@ -54,19 +52,34 @@ local function split()
   redis.call('HSET', directory, 'buckets', buckets)
 end
 
--- A run's record names its messages, which cancelling and their own checks need until they end.
--- An item of a digest can still be withdrawn.
-local function run_is_over(id, suffixes)
-  if suffixes == '' or redis.call('EXISTS', prefix .. ':digest-of:' .. id) == 1 then
-    return false
+local function store_tombstone(field, value)
+  local expiry = struct.unpack('>I4', value)
+  if buckets == 0 then
+    buckets = 1
+    redis.call('HSET', directory, 'buckets', buckets)
   end
-  for suffix in string.gmatch(suffixes, '[^,]+') do
-    local message = prefix .. ':n:' .. id .. ':' .. suffix
-    local form = redis.call('TYPE', message)['ok']
-    if form == 'hash' or form == 'none' and not read_tombstone(message) then return false end
+  if expiry > last then
+    last = expiry
+    redis.call('HSET', directory, 'until', last)
+    redis.call('EXPIREAT', directory, last + SLACK)
   end
-  return true
+  local bucket = directory .. ':' .. bucket_of(field, buckets)
+  redis.call('HSET', bucket, field, value)
+  keep_until(bucket, expiry)
+  if redis.call('HLEN', bucket) > FULL then split() end
 end
+"""
+"""Lua functions for a script that writes tombstones, after it has called ``open_directory``."""
+
+# KEYS: the marker. ARGV: the prefix, 1 if the runs among the records are known to be over, then for
+# each record its id, its generation, and until which second the archive keeps it. Returns how many
+# were replaced, and then the id and the messages' suffixes of each run that needs that knowledge.
+_COMPACT: Final = Script(
+    TOMBSTONE_FUNCTIONS
+    + "open_directory(ARGV[1])"
+    + STORE_FUNCTIONS
+    + """
+local prefix, runs_are_over, reply = ARGV[1], ARGV[2] == '1', {0}
 
 local function compact(id, archived_generation, archived_until)
   local record = prefix .. ':n:' .. id
@@ -80,39 +93,29 @@ local function compact(id, archived_generation, archived_until)
   -- After a replay that edited the content, there are more hashes than a tombstone holds.
   if #content_hash ~= 32 or #earlier ~= 0 and #earlier ~= 17 then return false end
   local ending = provider == '=skipped' and 2 or provider == '=routed' and 3 or 1
-  if provider == '=cancelled' or ending == 3 and not run_is_over(id, detail) then return false end
+  if provider == '=cancelled' or ending == 3 and detail == '' then return false end
   local left = redis.call('TTL', record)
   if left <= 0 or now + left > archived_until + SLACK then return false end
+  if ending == 3 and not runs_are_over then
+    reply[#reply + 1] = {id, detail}
+    return false
+  end
 
-  local expiry, field = now + left + 2, field_of(id)
-  if buckets == 0 then
-    buckets = 1
-    redis.call('HSET', directory, 'buckets', buckets)
-  end
-  if expiry > last then
-    last = expiry
-    redis.call('HSET', directory, 'until', last)
-    redis.call('EXPIREAT', directory, last + SLACK)
-  end
-  local bucket = directory .. ':' .. bucket_of(field, buckets)
-  local hashes = to_bytes(content_hash .. string.sub(earlier, 1, 16))
-  redis.call('HSET', bucket, field,
-    struct.pack(HEAD, expiry, time, generation, attempt, ending) .. hashes)
-  keep_until(bucket, expiry)
+  local head = struct.pack(HEAD, now + left + 2, time, generation, attempt, ending)
+  store_tombstone(field_of(id), head .. to_bytes(content_hash .. string.sub(earlier, 1, 16)))
   redis.call('DEL', record)
-  if redis.call('HLEN', bucket) > FULL then split() end
   return true
 end
 
-local count = 0
-for i = 2, #ARGV, 3 do
-  if compact(unpack(ARGV, i, i + 2)) then count = count + 1 end
+for i = 3, #ARGV, 3 do
+  if compact(unpack(ARGV, i, i + 2)) then reply[1] = reply[1] + 1 end
 end
-return count
+return reply
 """
 )
 
-# ARGV: the prefix, the first bucket and the number of buckets. Returns how many buckets there are.
+# KEYS: the marker. ARGV: the prefix, the first bucket and the number of buckets.
+# Returns how many buckets there are.
 _SWEEP: Final = Script(
     TOMBSTONE_FUNCTIONS
     + """
@@ -147,43 +150,73 @@ class Compaction:
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
-        self._redis = redis
+        self._partitions = Partitions(redis, prefix=prefix)
         self._prefix = prefix
-        self._key = f"{prefix}:{COMPACTED}"
 
     def compact(self, records: Sequence[Archived]) -> int:
         """Replaces those that nothing needs any more, and returns their number.
 
         A record stays if it would outlast the archive's, from which its status then comes.
         """
-        count = 0
-        for start in range(0, len(records), _RECORDS_PER_SCRIPT):
-            page = records[start : start + _RECORDS_PER_SCRIPT]
-            values = (v for e in page for v in (e.id, e.generation, int(e.until.timestamp())))
-            count += self._redis.run(_COMPACT, (), (self._prefix, *values))
-        return count
+        count, runs = self._compact(records, runs_are_over=False)
+        over = self._runs_that_are_over(runs) if runs else set()
+        return count + self._compact([e for e in records if e.id in over], runs_are_over=True)[0]
 
     def sweep(self) -> Iterator[None]:
         """Deletes the expired tombstones, and yields after each page of buckets."""
-        first = 0
-        while first < self._redis.run(_SWEEP, (), (self._prefix, first, _BUCKETS_PER_SCRIPT)):
-            first += _BUCKETS_PER_SCRIPT
-            yield
+        for each in self._partitions.all:
+            first = 0
+            while first < self._run(each, _SWEEP, first, _BUCKETS_PER_SCRIPT):
+                first += _BUCKETS_PER_SCRIPT
+                yield
 
     def last_expiry(self) -> datetime | None:
         """Returns when the last tombstone expires, or None if there is none."""
-        until = self._get("until")
-        return datetime.fromtimestamp(int(until), UTC) if until else None
+        until = max(map(int, self._get("until", self._partitions.all)), default=0)
+        return datetime.fromtimestamp(until, UTC) if until else None
 
     def cursor(self) -> str | None:
         """Returns what ``note_cursor`` has stored."""
-        return self._get("cursor")
+        return next(iter(self._get("cursor", [self._partitions.home])), None)
 
     def note_cursor(self, cursor: str) -> None:
         """Notes how far the archive's changes have been dealt with."""
-        self._redis.execute(Command("HSET", self._key, "cursor", cursor))
+        self._partitions.execute(Command("HSET", f"{self._prefix}:{COMPACTED}", "cursor", cursor))
 
-    def _get(self, field: str) -> str | None:
-        read = Command[str | None]("HGET", self._key, field, read_only=True)
-        self._redis.execute(read)
-        return read.reply
+    def _compact(
+        self, records: Iterable[Archived], *, runs_are_over: bool
+    ) -> tuple[int, dict[str, list[str]]]:
+        """Returns how many were replaced, and the messages of each run that was left for now."""
+        grouped, count = defaultdict(list), 0
+        runs: dict[str, list[str]] = {}
+        for each in records:
+            grouped[self._partitions.of(each.id)].append(each)
+        for partition, own in grouped.items():
+            for start in range(0, len(own), _RECORDS_PER_SCRIPT):
+                page = own[start : start + _RECORDS_PER_SCRIPT]
+                values = (v for e in page for v in (e.id, e.generation, int(e.until.timestamp())))
+                replaced, *left = self._run(partition, _COMPACT, int(runs_are_over), *values)
+                count += replaced
+                runs |= {id: [f"{id}:{e}" for e in suffixes.split(",")] for id, suffixes in left}
+        return count, runs
+
+    def _runs_that_are_over(self, runs: Mapping[str, Sequence[str]]) -> set[str]:
+        """A run's record names its messages, which cancelling and their own checks need until they
+        end. An item of a digest can still be withdrawn. A run that is over stays so."""
+        messages = SummaryReads(self._partitions, (id for ids in runs.values() for id in ids))
+        items = {id: Command[int]("EXISTS", f"{self._prefix}:digest-of:{id}") for id in runs}
+        self._partitions.execute(*messages.commands, *items.values())
+        ended = {id for id, reply in messages.replies() if reply[0] == "sent"}
+        return {id for id, ids in runs.items() if ended.issuperset(ids) and not items[id].reply}
+
+    def _run(self, partition: Partition, script: Script, *arguments: Any) -> Any:
+        arguments = partition.prefix, *arguments
+        return self._partitions.run(partition, script, [partition.marker], arguments)
+
+    def _get(self, field: str, partitions: Sequence[Partition]) -> list[str]:
+        reads = [
+            each.own(Command[str]("HGET", f"{each.prefix}:{COMPACTED}", field, read_only=True))
+            for each in partitions
+        ]
+        self._partitions.execute(*reads)
+        return [read.reply for read in reads if read.reply]

@@ -39,6 +39,12 @@ _Commands = Sequence[Command[Any]]
 _MAX_CONNECTIONS: Final = 2**31
 _COUNT_REPLICAS_EVERY: Final = 5.0
 _UNENCODABLE: Final = (UnicodeEncodeError, redis.DataError)
+# What the scripts mean when they refuse to work on a partition; see ``moving``.
+_CLOSED: Final = {
+    "moving": "the ledger is being moved; if that was interrupted, repeat notify ledger move",
+    "cluster": "the ledger is on a cluster: set redis.cluster_url",
+    "home": "the ledger is not on the cluster: remove redis.cluster_url, or see notify ledger move",
+}
 
 
 class SharedRedis:
@@ -110,11 +116,14 @@ class SharedRedis:
                     replies[n] = reply
         except redis.RedisError as error:
             raise _unavailable(self.client, error) from error
+        refusal = None
         for command, reply in zip(commands, replies, strict=True):
             if not isinstance(reply, redis.RedisError):
                 command.reply = command.parse(reply)
             elif not command.optional:
-                raise _unavailable(self.client, reply) from reply
+                refusal = refusal or reply
+        if refusal:
+            raise _unavailable(self.client, refusal) from refusal
 
     def _send_shared(self, call: "_PendingCall") -> None:
         if on_loop():
@@ -280,19 +289,13 @@ def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Re
     ``errors`` says what happens to bytes that are not UTF-8, as in ``bytes.decode``.
     """
     found = read_sentinel_url(url)
-    options = parse_url(found.server_url if found else url) | _socket_options(timeout)
+    options = connection_options(found.server_url if found else url, timeout, errors)
     sentinel_login = {key: options.pop(f"sentinel_{key}", None) for key in ("username", "password")}
-    encrypted = options.pop("connection_class", None) is SSLConnection
-    tls = _tls_options(options) if encrypted else {}
-    options |= tls | {
-        "decode_responses": True,
-        "encoding_errors": errors,
-        "max_connections": _MAX_CONNECTIONS,
-    }
     if found is None:
-        kind = SSLConnection if encrypted else redis.Connection
-        client = _Client.from_pool(redis.ConnectionPool(connection_class=kind, **options))
+        client = _Client.from_pool(redis.ConnectionPool(**options))
     else:
+        encrypted = options.pop("connection_class") is SSLConnection
+        tls = {key: value for key, value in options.items() if encrypted and key.startswith("ssl_")}
         # All sentinels are asked within the time for one answer.
         sentinel_options = _socket_options(timeout / len(found.sentinels)) | sentinel_login | tls
         sentinels = MajoritySentinels(
@@ -305,6 +308,18 @@ def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Re
     if errors == "surrogateescape":
         write_without_hiredis(client)
     return client
+
+
+def connection_options(url: str, timeout: float, errors: str = "replace") -> dict[str, Any]:
+    """Returns the arguments of a pool of connections to the server at a plain URL."""
+    options: dict[str, Any] = parse_url(url) | _socket_options(timeout)
+    if options.setdefault("connection_class", redis.Connection) is SSLConnection:
+        options |= _tls_options(options)
+    return options | {
+        "decode_responses": True,
+        "encoding_errors": errors,
+        "max_connections": _MAX_CONNECTIONS,
+    }
 
 
 def _socket_options(timeout: float) -> dict[str, Any]:
@@ -354,6 +369,8 @@ def _unavailable(client: redis.Redis, error: redis.RedisError) -> LedgerUnavaila
     command finds the new primary through DNS or the sentinels.
     """
     text = str(error)
+    if closed := next((each for each in _CLOSED if f"ledger-is-{each}" in text), None):
+        return LedgerUnavailable(f"Redis: {_CLOSED[closed]}")
     # When a script is refused a write, Redis 6 names the reason only in the text.
     if isinstance(error, redis.ReadOnlyError) or "READONLY" in text or "NOREPLICAS" in text:
         client.connection_pool.disconnect(inuse_connections=False)

@@ -11,6 +11,7 @@ from typing import Final
 from notify.core.broadcasts import FanOutProgress
 from notify.ledger.commands import Command, Script
 from notify.ledger.connection import SharedRedis
+from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.scripts import RecordField
 
 # A broadcast that advances is no poison, however many workers have died during its earlier pages.
@@ -27,17 +28,20 @@ class FanOuts:
     """Thread-safe. Methods raise ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
-        self._redis = redis
-        self._prefix = prefix
+        self._partitions = Partitions(redis, prefix=prefix)
 
     def get(self, id: str) -> FanOutProgress | None:
-        stored: Command[str | None] = Command("GET", self._key(id), read_only=True)
-        self._redis.execute(stored)
+        partition = self._partitions.of(id)
+        stored: Command[str | None] = Command("GET", _key(partition, id), read_only=True)
+        self._partitions.execute(partition.own(stored))
         return FanOutProgress.from_dict(json.loads(stored.reply)) if stored.reply else None
 
     def advance(self, id: str, progress: FanOutProgress, *, keep: float) -> None:
-        keys = self._key(id), f"{self._prefix}:n:{id}"
-        self._redis.run(_ADVANCE, keys, (json.dumps(asdict(progress)), max(1, int(keep))))
+        partition = self._partitions.of(id)
+        keys = _key(partition, id), partition.key(id)
+        arguments = json.dumps(asdict(progress)), max(1, int(keep))
+        self._partitions.run(partition, _ADVANCE, keys, arguments)
 
-    def _key(self, id: str) -> str:
-        return f"{self._prefix}:fan-out:{id}"
+
+def _key(partition: Partition, id: str) -> str:
+    return f"{partition.prefix}:fan-out:{id}"

@@ -7,12 +7,13 @@ the next claim returns the step instead of the right to send. ``scripts`` has th
 
 import json
 from base64 import b64encode
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from hashlib import blake2b
-from typing import Any, Final, cast
+from typing import Any, Final, TypeVar
 
 from notify.core.conditions import without_conditions
 from notify.core.copies import encode_copies
@@ -22,7 +23,7 @@ from notify.core.outcomes import Reason, Receipt
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import BROADCAST_LABEL, EVENT, PERSON, ROUTER, RUN_LABEL, EventKind
 from notify.core.status import Progress
-from notify.errors import LedgerUnavailable
+from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
 from notify.ledger.admissions import Admission, admission_keys, read_admission
 from notify.ledger.cancellations import (
@@ -37,42 +38,39 @@ from notify.ledger.cancellations import (
     covering,
     is_own_label,
 )
-from notify.ledger.commands import OnKey
+from notify.ledger.commands import Once, OnKey
 from notify.ledger.compaction import Compaction
 from notify.ledger.connection import (
     Command,
-    Replication,
     Script,
     SharedRedis,
-    appends,
-    eviction_policy,
     translated,
 )
 from notify.ledger.consent.watch import ConsentWatch
 from notify.ledger.digests import Digest, DigestStore
-from notify.ledger.durability import WITHOUT_FILE
+from notify.ledger.health import LedgerHealth, check_servers, read_health
 from notify.ledger.holds import ThrottleHolds
+from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.records import (
     AttemptRecord,
-    LedgerHealth,
     NextStep,
     Record,
     RecordSummary,
-    read_health,
+    SummaryReads,
     read_record,
     read_run_messages,
     read_summary,
 )
 from notify.ledger.runs import Runs
+from notify.ledger.suspensions import Suspensions
 from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import copy_records
+
+_T = TypeVar("_T")
 
 _PROGRESS_KEPT: Final = 7 * 86400
 # A paused worker renews its note every second; that of a dead worker ends after so many.
 _PAUSE_KEPT: Final = 10
-# A script blocks the server while it runs: about a millisecond for so many records.
-_RECORDS_PER_SCRIPT: Final = 200
-_KEYS_PER_SCAN: Final = 500
 _MAX_PROVIDER_ID: Final = 256
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
@@ -185,7 +183,8 @@ class ReplayResult:
 class Ledger:
     """The records of all notifications. Thread-safe. Every method raises ``LedgerUnavailable``.
 
-    A method that takes ``commands`` executes them after its own step, in the same round trip.
+    A method that takes ``commands`` executes them after its own step, in the same round trip. On a
+    cluster, those for home follow in a second one.
     ``replicas`` must have a claim or an outcome before it counts; None means one, if the server
     has any. ``durability`` is the setting of that name.
 
@@ -206,16 +205,15 @@ class Ledger:
         self.digests = DigestStore(redis, prefix=prefix, replicas=replicas)
         self.compaction = Compaction(redis, prefix=prefix)
         self.holds = ThrottleHolds(redis, prefix=prefix)
+        self.partitions = Partitions(redis, prefix=prefix, replicas=replicas)
+        self._suspensions = Suspensions(len(self.partitions.all), self._recover)
         self._redis = redis
-        self._replication = Replication(redis, replicas)
+        self._replicas = replicas
         self._needs_file = durability == "disk"
         self._prefix = prefix
-        self._marker = f"{prefix}:marker"
-        self._stream = f"{prefix}:{scripts.STREAM}"
-        self._max_backlog = max_backlog
+        self._max_backlog = -(-max_backlog // len(self.partitions.all))
         self._cancelled = f"{prefix}:cancelled"
         self._cancellations_met: dict[str, str] = {}
-        self._steps_seen = 0
         self._unanswered: dict[tuple[str, str], Claimed] = {}
 
     # The steps of a delivery.
@@ -236,11 +234,17 @@ class Ledger:
         ``owner`` is a token for this one claim; repeating the claim with it after a lost reply is
         safe. ``redelivered`` says that the broker has handed the message out before. With
         ``may_wait``, nothing is granted while consent has to be restored.
+
+        Cancellations and ``commands`` are read after the claim, never before or beside it. Whoever
+        cancels writes first and then reads the record, so one of the two always sees the other.
         """
         id, notification = envelope.notification.id, envelope.notification
+        partition = self.partitions.of(id)
+        self._suspensions.check(partition)
+        at_home = [self._check_home()] if partition.place else []
         own = selectors(id, notification.template, notification.labels)
         script: Command[list[Any]] = scripts.CLAIM.command(
-            (self._key(id), *admission_keys(self._prefix, id)),
+            (partition.key(id), *admission_keys(partition.prefix, id)),
             (
                 owner,
                 envelope.generation,
@@ -253,16 +257,16 @@ class Ledger:
                 notification.request_hash,
                 _details(envelope),
             ),
-            shared_keys=(self._marker, self.consent.key),
+            shared_keys=(partition.marker,) if at_home else (partition.marker, self.consent.key),
             shared_args=(
                 _ms(terms.lease),
                 terms.on_unknown,
                 _ms(terms.retention),
                 envelope.routing_key,
-                self._steps_seen,
+                partition.steps_seen,
                 provider,
                 terms.first_delay,
-                self.consent.seen,
+                int(self.consent.waiting) if at_home else self.consent.seen,
                 int(may_wait),
             ),
         )
@@ -271,17 +275,29 @@ class Ledger:
         )
         self._unanswered.pop((id, owner), None)
         try:
-            lacking = self._replication.execute(script, cancellations, *commands)
-            position, waiting, *answer = self._note_steps(script.reply)
+            lack = self.partitions.replicate(
+                "a claim", partition.own(script), *at_home, cancellations, *commands
+            )
+            position, waiting, *answer = _note_steps(partition, script.reply)
+            if at_home:
+                position, waiting = at_home[0].reply
             self.consent.note(position, waiting)
             claim = _read_claim(owner, answer)
-            if lacking and isinstance(claim, Claimed):
+            if isinstance(claim, Claimed) and (lack or (at_home and waiting and may_wait)):
                 self.release(id, claim)
-                raise _not_replicated(lacking)
-        except LedgerUnavailable:
-            self._unanswered[id, owner] = Claimed(
+                if lack:
+                    raise lack
+                return AwaitingConsent()
+        except LedgerUnavailable as error:
+            unanswered = Claimed(
                 owner=owner, generation=envelope.generation, attempt=envelope.attempt
             )
+            self._unanswered[id, owner] = unanswered
+            if isinstance(error, ShardUnavailable):
+                self._suspensions.begin(partition, error)
+            elif at_home:  # Home may stay away for longer than the lease.
+                with suppress(LedgerUnavailable):
+                    self.release(id, unanswered)
             raise
         found = any(cancellations.reply) and covering(cancellations.reply, envelope)
         if found and isinstance(claim, Claimed):
@@ -289,6 +305,11 @@ class Ledger:
                 self._cancellations_met[found.selector] = found.to_json()
             return replace(claim, cancelled=str(found))
         return claim
+
+    def check_partition(self, id: str) -> None:
+        """Raises what ``claim`` would, if it is known to fail for an id. This asks no server."""
+        if self._suspensions.causes:
+            self._suspensions.check(self.partitions.of(id))
 
     def known_cancellation(self, envelope: Envelope) -> Cancellation | None:
         """Returns a cancellation that covers the message, if an earlier claim has met it.
@@ -325,11 +346,12 @@ class Ledger:
         Returns False if the claim is no longer the caller's.
         """
         arguments = failed.to_json(), provider, _ms(terms.lease), _ms(terms.retention)
+        partition = self.partitions.of(id)
         step: Command[list[Any]] = scripts.FAIL_OVER.command(
-            (self._key(id), self._marker),
-            (claim.owner, claim.generation, claim.attempt, *arguments, self._steps_seen),
+            (partition.key(id), partition.marker),
+            (claim.owner, claim.generation, claim.attempt, *arguments, partition.steps_seen),
         )
-        return self._run_under_claim(step, commands)
+        return self._run_under_claim(partition, step, commands)
 
     def record_sent(
         self,
@@ -410,13 +432,14 @@ class Ledger:
         retention: float,
         commands: Sequence[Command[Any]],
     ) -> bool:
+        partition = self.partitions.of(id)
         step: Command[list[Any]] = scripts.RECORD.command(
-            (self._key(id),),
+            (partition.key(id),),
             (claim.owner, claim.generation, claim.attempt, *outcome),
-            shared_keys=(self._marker, self._stream),
-            shared_args=(_ms(retention), self._max_backlog, self._steps_seen),
+            shared_keys=(partition.marker, partition.stream),
+            shared_args=(_ms(retention), self._max_backlog, partition.steps_seen),
         )
-        return self._run_under_claim(step, commands)
+        return self._run_under_claim(partition, step, commands)
 
     def _stream_entry(
         self,
@@ -480,7 +503,9 @@ class Ledger:
             _encode(entry) if letter.reason == Reason.CANCELLED else "",
             _ms(kept),
         )
-        return bool(self._redis.run(scripts.END_UNQUEUED, (self._key(id), self._stream), arguments))
+        partition = self.partitions.of(id)
+        keys = partition.key(id), partition.stream
+        return bool(self.partitions.run(partition, scripts.END_UNQUEUED, keys, arguments))
 
     def withdraw(self, id: str, digest: Digest, *, even_if_closed: bool = False) -> bool:
         """Takes a cancelled item out of its digest, and returns whether it is out. Safe to repeat.
@@ -507,14 +532,15 @@ class Ledger:
                 code=digest.id,
             )
             entry, history = _encode(fields), event.to_json()
-        keys = self._key(id), self._stream
-        ended: Command[None] = scripts.RECORD_WITHDRAWN.command(keys, (entry, history))
-        self._replication.confirm(self._prefix, ended)
+        partition = self.partitions.of(id)
+        keys = partition.key(id), partition.stream
+        self.partitions.confirm(partition, scripts.RECORD_WITHDRAWN.command(keys, (entry, history)))
         return True
 
     def reopen_unqueued(self, id: str) -> None:
         """Forgets that ``end_unqueued`` has cancelled a notification, so that it can be sent."""
-        self._replication.confirm(self._prefix, scripts.REOPEN_UNQUEUED.command([self._key(id)]))
+        partition = self.partitions.of(id)
+        self.partitions.confirm(partition, scripts.REOPEN_UNQUEUED.command([partition.key(id)]))
 
     def confirm_delivery(self, record: NotificationRecord) -> bool:
         """Records that a dead letter has arrived after all, as a receipt says.
@@ -523,8 +549,10 @@ class Ledger:
         """
         provider = _provider_parts(record.provider or "", record.provider_id or "")
         arguments = record.generation, provider
-        changed: Command[int] = scripts.CONFIRM_DELIVERY.command([self._key(record.id)], arguments)
-        self._replication.confirm(self._prefix, changed)
+        partition = self.partitions.of(record.id)
+        keys = [partition.key(record.id)]
+        changed: Command[int] = scripts.CONFIRM_DELIVERY.command(keys, arguments)
+        self.partitions.confirm(partition, changed)
         return bool(changed.reply)
 
     def mark_published(self, id: str, generation: int, attempt: int) -> None:
@@ -542,9 +570,23 @@ class Ledger:
         A frozen server executes what it was sent when it thaws. Nothing was sent under such a
         claim; left alone, it would end as an unknown outcome.
         """
+        for partition in self.partitions.all:
+            if partition not in self._suspensions.causes:
+                try:
+                    self._release_unanswered(partition)
+                except ShardUnavailable as error:
+                    self._suspensions.begin(partition, error)
+
+    def _release_unanswered(self, partition: Partition) -> None:
         for (id, owner), claim in self._unanswered.copy().items():
-            self.release(id, claim)
-            self._unanswered.pop((id, owner), None)
+            if self.partitions.of(id) is partition:
+                self.release(id, claim)
+                self._unanswered.pop((id, owner), None)
+
+    def _recover(self, partition: Partition) -> None:
+        """Raises unless a partition takes claims again."""
+        self._probe(partition)
+        self._release_unanswered(partition)
 
     # Reading records.
 
@@ -558,12 +600,9 @@ class Ledger:
 
     def records(self, ids: Collection[str]) -> dict[str, Record]:
         """Returns the records that exist, by id, in one round trip."""
-        reads: dict[str, Command[Record | None]] = {
-            id: scripts.READ.command([self._key(id)], (), partial(read_record, id), read_only=True)
-            for id in ids
-        }
+        reads = {id: self._read_command(id, partial(read_record, id)) for id in ids}
         if reads:
-            self._redis.execute(*reads.values())
+            self.partitions.execute(*reads.values())
         return {id: read.reply for id, read in reads.items() if read.reply}
 
     def progress_of(self, summaries: Mapping[str, RecordSummary]) -> dict[str, Progress]:
@@ -578,10 +617,9 @@ class Ledger:
 
     def admission(self, id: str) -> Admission | None:
         """Returns the HTTP API's note of a notification that no worker has claimed yet."""
-        keys = admission_keys(self._prefix, id)
-        note: Command[str | None] = scripts.READ_NOTE.command(keys, read_only=True)
-        self._redis.execute(note)
-        return read_admission(id, note.reply)
+        partition = self.partitions.of(id)
+        keys = admission_keys(partition.prefix, id)
+        return read_admission(id, self.partitions.run(partition, scripts.READ_NOTE, keys))
 
     def attempts(self, id: str) -> tuple[dict[str, Any], ...]:
         """Returns the failed attempts of a notification, oldest first."""
@@ -595,19 +633,14 @@ class Ledger:
             record = read_record(id, answer)
             return record.attempts if record else ()
 
-        return scripts.READ.command([self._key(id)], (), parse, read_only=True)
+        return self._read_command(id, parse)
 
     def summaries(self, ids: Sequence[str]) -> tuple[dict[str, RecordSummary], int]:
         """Returns summaries of the records that exist, by id, and the server's time in ms."""
-        keys = [self._key(id) for id in ids]
         time: Command[tuple[int, int]] = Command("TIME")
-        chunks: list[Command[list[Any]]] = [
-            scripts.SUMMARIES.command(keys[start : start + _RECORDS_PER_SCRIPT])
-            for start in range(0, len(keys), _RECORDS_PER_SCRIPT)
-        ]
-        self._redis.execute(time, *chunks)
-        replies = zip(ids, (reply for chunk in chunks for reply in chunk.reply), strict=True)
-        summaries = {id: read_summary(reply) for id, reply in replies if reply[0] != "none"}
+        reads = SummaryReads(self.partitions, ids)
+        self.partitions.execute(time, *reads.commands)
+        summaries = {id: read_summary(reply) for id, reply in reads.replies() if reply[0] != "none"}
         seconds, micros = time.reply
         return summaries, seconds * 1000 + micros // 1000
 
@@ -615,15 +648,25 @@ class Ledger:
         """Yields the records with a template or label in pages, many of them empty.
 
         There is no index, so this reads the whole ledger, in steps short enough not to hold up
-        workers. The records have no attempts, and one may come twice.
+        workers. The records have no attempts, and one may come twice. If a shard is unavailable,
+        its error is raised after the pages of all others.
         """
-        cursor, prefix = None, self._key("")
-        while cursor != 0:
-            with translated(self._redis.client):
-                cursor, keys = self._redis.client.scan(cursor or 0, f"{prefix}*", _KEYS_PER_SCAN)
-            found = self._redis.run(scripts.SEARCH, cast("list[str]", keys), [tag(selector)])
-            records = (read_record(key.removeprefix(prefix), reply) for key, *reply in found)
-            yield [*filter(None, records)]
+        partitions, errors = self.partitions, []
+        for own in partitions.by_shard().values():
+            try:
+                for page in partitions.scan(own, "n:*"):
+                    records = (
+                        read_record(key.removeprefix(partition.key("")), reply)
+                        for partition, keys in page.items()
+                        for key, *reply in partitions.run(
+                            partition, scripts.SEARCH, keys, [tag(selector)]
+                        )
+                    )
+                    yield [*filter(None, records)]
+            except ShardUnavailable as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
 
     # What operators do to records.
 
@@ -647,9 +690,10 @@ class Ledger:
                 replay.content_hash,
                 _details(envelope),
             )
-            key = self._key(envelope.notification.id)
-            commands.append(scripts.REPLAY.command([key], arguments, parse))
-        self._redis.execute(*commands)
+            partition = self.partitions.of(envelope.notification.id)
+            key = partition.key(envelope.notification.id)
+            commands.append(partition.own(scripts.REPLAY.command([key], arguments, parse)))
+        self.partitions.execute(*commands)
         return [command.reply for command in commands]
 
     def cancel(self, cancellation: Cancellation) -> None:
@@ -658,7 +702,8 @@ class Ledger:
         The cancellation replaces an earlier one with the same selector.
         """
         arguments = cancellation.selector, cancellation.to_json(), cancellation.kept_until
-        if self._replication.execute(scripts.CANCEL.command([self._cancelled], arguments)):
+        stored: Command[int] = scripts.CANCEL.command([self._cancelled], arguments)
+        if self.partitions.replicate("a cancellation", stored):
             raise LedgerUnavailable(
                 "Redis: the cancellation is in force, but a failover could lose it:"
                 " repeat it when the replicas are back",
@@ -686,13 +731,15 @@ class Ledger:
 
     def forget_admission(self, id: str) -> None:
         """Removes the HTTP API's note of a notification that will never reach a worker."""
-        self._redis.run(scripts.DELETE_NOTE, admission_keys(self._prefix, id))
+        partition = self.partitions.of(id)
+        self.partitions.run(partition, scripts.DELETE_NOTE, admission_keys(partition.prefix, id))
 
     def erase(self, id: str) -> bool:
         """Removes the providers' answers and ids from a record. Returns False if there is none."""
-        keys = self._key(id), *admission_keys(self._prefix, id)
+        partition = self.partitions.of(id)
+        keys = partition.key(id), *admission_keys(partition.prefix, id)
         erased: Command[int] = scripts.ERASE.command(keys)
-        self._replication.confirm(self._prefix, erased)
+        self.partitions.confirm(partition, erased)
         return bool(erased.reply)
 
     # The condition of the ledger, its server and the queues.
@@ -702,57 +749,46 @@ class Ledger:
 
         It is called when the topology is declared, because no notification can be older than that.
         """
-        self._note_steps(self._run(scripts.MARK, "", self._steps_seen))
+        if self.partitions.cluster:
+            self._redis.execute(self._check_home())
+        errors = []
+        for each in self.partitions.all:
+            keys = each.key(""), each.marker
+            try:
+                _note_steps(each, self.partitions.run(each, scripts.MARK, keys, [each.steps_seen]))
+            except ShardUnavailable as error:  # Its first claim creates its marker.
+                errors.append(error)
+        if len(errors) == len(self.partitions.all):
+            raise errors[0]
 
     def health(self) -> LedgerHealth:
-        """Whether keys were lost, and how full the server is."""
-        with translated(self._redis.client):
-            marker = cast("dict[str, str]", self._redis.client.hgetall(self._marker))
-            info, keys = self._redis.client.info(), self._redis.client.dbsize()
-        backlog: Command[int] = Command("XLEN", self._stream, optional=True)
-        self._redis.execute(backlog)
-        return read_health(marker, info, int(keys), getattr(backlog, "reply", 0))
+        """Whether keys were lost, and how full the servers are. It reports a shard that is down."""
+        return read_health(self.partitions, self._replicas)
 
     def check(self) -> list[str]:
-        """What is wrong with the server's settings: it must not evict and must persist.
+        """What is wrong with the servers' settings: they must not evict and must persist.
 
         A managed server lacks its replica after each failover. That passes, so it raises
         ``LedgerUnavailable`` instead.
         """
-        with translated(self._redis.client):
-            policy = eviction_policy(self._redis.client)
-            persists = appends(self._redis.client) if self._needs_file else True
-            if policy is None or persists is None:
-                lacking = "maxmemory-policy" if policy is None else "appendonly"
-                return [
-                    f"Redis: neither INFO nor CONFIG GET tells {lacking}: allow redis.url's user"
-                    " INFO (ACL SETUSER … +info), which workers need"
-                ]
-            wanted, have = self._replication.awaited(), self._replication.connected()
-        problems = []
-        if have < wanted:
-            problems.append(
-                f"Redis: {have} replicas are connected, redis.replicas asks for {wanted}"
-            )
-            if not self._needs_file and policy == "noeviction":
-                raise LedgerUnavailable(problems[0], not_durable=True)
-        if policy != "noeviction":
-            problems.append("Redis: maxmemory-policy must be noeviction, or the ledger is evicted")
-        if not persists:
-            problems.append(
-                f"Redis: appendonly must be yes, or a restart forgets the ledger; {WITHOUT_FILE}"
-            )
-        return problems
+        return check_servers(self.partitions, needs_file=self._needs_file)
 
     def probe(self) -> None:
-        """Raises unless a claim could be written now.
+        """Raises unless a claim could be written now; on a cluster, in at least one partition.
 
         It writes and waits for replicas as a claim does: a server that is full or read-only still
         answers reads, and one whose replicas lag still takes writes.
         """
-        lacking = self._replication.execute(scripts.PROBE.command([f"{self._prefix}:probe"]))
-        if lacking:
-            raise _not_replicated(lacking)
+        if not self.partitions.cluster:
+            self._probe(self.partitions.home)
+        elif lack := self.partitions.replicate("a claim", self._check_home()):
+            raise lack
+        self._suspensions.check_any()
+
+    def _probe(self, partition: Partition) -> None:
+        write: Command[str] = scripts.PROBE.command([partition.probe, partition.marker])
+        if lack := self.partitions.replicate("a claim", partition.own(write)):
+            raise lack
 
     def note_progress(self, queue: str, published: int) -> None:
         """A message published at ``published`` (epoch seconds) has just left ``queue``."""
@@ -809,29 +845,44 @@ class Ledger:
         return command.reply
 
     def close(self) -> None:
+        self._suspensions.close()
         self._redis.close()
-
-    def _key(self, id: str) -> str:
-        return f"{self._prefix}:n:{id}"
 
     def _run(self, script: Script, id: str, *arguments: Any) -> Any:
         """Runs a script on one record and returns its reply."""
-        return self._redis.run(script, (self._key(id), self._marker), arguments)
+        partition = self.partitions.of(id)
+        keys = partition.key(id), partition.marker
+        return self.partitions.run(partition, script, keys, arguments)
 
-    def _run_under_claim(self, step: Command[list[Any]], commands: Sequence[Command[Any]]) -> bool:
+    def _read_command(self, id: str, parse: Callable[[Any], _T]) -> Command[_T]:
+        partition = self.partitions.of(id)
+        return partition.own(scripts.READ.command([partition.key(id)], (), parse, read_only=True))
+
+    def _check_home(self) -> Command[list[int]]:
+        """Returns the command with which a claim on a cluster begins its reads at home."""
+        home = self.partitions.home
+        keys = home.marker, home.probe, self.consent.key
+        command: Command[list[int]] = scripts.CHECK_HOME.command(keys, [self.consent.seen])
+        command.group = Once(command.args)
+        return command
+
+    def _run_under_claim(
+        self, partition: Partition, step: Command[list[Any]], commands: Sequence[Command[Any]]
+    ) -> bool:
         """Runs a script that needs the claim. Returns False if that is no longer the caller's."""
         # The caller repeats the step until the replicas have it, which must not count twice.
         pending = (each for each in commands if each.read_only or not hasattr(each, "reply"))
-        if lacking := self._replication.execute(step, *pending):
-            raise _not_replicated(lacking, "an outcome")
-        return bool(self._note_steps(step.reply)[0] == "ok")
+        if lack := self.partitions.replicate("an outcome", partition.own(step), *pending):
+            raise lack
+        return bool(_note_steps(partition, step.reply)[0] == "ok")
 
-    def _note_steps(self, reply: list[Any]) -> list[Any]:
-        """Remembers the count of steps with which a reply begins, and returns the rest."""
-        steps, *answer = reply
-        # Threads may race here. At worst a lower count is remembered until the next step.
-        self._steps_seen = max(self._steps_seen, steps)
-        return answer
+
+def _note_steps(partition: Partition, reply: list[Any]) -> list[Any]:
+    """Remembers the count of steps with which a reply begins, and returns the rest."""
+    steps, *answer = reply
+    # Threads may race here. At worst a lower count is remembered until the next step.
+    partition.steps_seen = max(partition.steps_seen, steps)
+    return answer
 
 
 def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[str]:
@@ -913,11 +964,6 @@ def _read_claim(owner: str, reply: Sequence[Any]) -> Claim:
         case ["awaiting consent"]:
             return AwaitingConsent()
     return Duplicate()
-
-
-def _not_replicated(lacking: int, what: str = "a claim") -> LedgerUnavailable:
-    problem = f"Redis: {what} did not reach {lacking} more replicas in time"
-    return LedgerUnavailable(problem, not_durable=True)
 
 
 def _ms(seconds: float) -> int:

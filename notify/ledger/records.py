@@ -1,7 +1,7 @@
 """What the ledger stores, as values, and how they are read from the replies of its scripts."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from datetime import UTC, datetime
 from typing import Any, Final, Literal, Self
@@ -10,8 +10,12 @@ from notify.compat.ledger import renamed_step
 from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.status import Progress
-from notify.ledger.connection import online_replicas
-from notify.ledger.scripts import CLOSED, MarkerField, RecordField
+from notify.ledger.commands import Command
+from notify.ledger.partitions import Partitions
+from notify.ledger.scripts import CLOSED, SUMMARIES, RecordField
+
+# A script blocks the server while it runs: about a millisecond for so many records.
+_RECORDS_PER_SCRIPT: Final = 200
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -195,6 +199,23 @@ class RecordSummary:
     hashes: tuple[str, ...] = ()
 
 
+class SummaryReads:
+    """The calls of the script ``SUMMARIES`` for any number of ids."""
+
+    def __init__(self, partitions: Partitions, ids: Iterable[str]) -> None:
+        self._ids: list[str] = []
+        self.commands: list[Command[list[Any]]] = []
+        for partition, own in partitions.group(ids).items():
+            self._ids += own
+            for start in range(0, len(own), _RECORDS_PER_SCRIPT):
+                keys = [*map(partition.key, own[start : start + _RECORDS_PER_SCRIPT])]
+                self.commands.append(partition.own(SUMMARIES.command(keys)))
+
+    def replies(self) -> Iterator[tuple[str, Sequence[Any]]]:
+        """Yields each id with its part of the replies."""
+        return zip(self._ids, (part for each in self.commands for part in each.reply), strict=True)
+
+
 def read_summary(reply: Sequence[Any]) -> RecordSummary:
     """Reads what the script ``SUMMARIES`` replies for a record that exists."""
     if reply[0] == "sent":
@@ -210,49 +231,6 @@ def read_summary(reply: Sequence[Any]) -> RecordSummary:
         attempt=int(attempt),
         lease_until=int(lease_until or 0),
         hashes=(content_hash, *filter(None, (earlier or "").split(","))),
-    )
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class LedgerHealth:
-    """Whether the ledger has lost keys, and how full its server is.
-
-    At most ``at_risk`` deliveries since ``intact_since`` repeated one whose record was lost.
-    ``keys`` counts the whole database, ``evicted`` the keys that the server has dropped since it
-    started. ``backlog`` records wait for the archiver, and ``dropped`` ones never reached it.
-    """
-
-    intact_since: datetime | None
-    at_risk: int
-    used_bytes: int
-    limit_bytes: int
-    keys: int = 0
-    evicted: int = 0
-    replicas: int = 0
-    backlog: int = 0
-    dropped: int = 0
-
-    @property
-    def fill(self) -> float:
-        """Share of the memory limit in use; 0 without a limit."""
-        return self.used_bytes / self.limit_bytes if self.limit_bytes else 0.0
-
-
-def read_health(
-    marker: dict[str, str], info: Mapping[str, Any], keys: int, backlog: int
-) -> LedgerHealth:
-    """Combines the marker, the server's INFO, the number of keys and the stream's length."""
-    intact_since = marker.get(MarkerField.INTACT_SINCE)
-    return LedgerHealth(
-        intact_since=_instant(intact_since) if intact_since else None,
-        at_risk=int(marker.get(MarkerField.AT_RISK, 0)),
-        used_bytes=int(info["used_memory"]),
-        limit_bytes=int(info["maxmemory"]),
-        keys=keys,
-        backlog=backlog,
-        dropped=int(marker.get(MarkerField.DROPPED, 0)),
-        evicted=int(info["evicted_keys"]),
-        replicas=len(online_replicas(info)),
     )
 
 

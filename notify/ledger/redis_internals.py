@@ -1,13 +1,22 @@
-"""The adapter for redis-py's internals: its search for the master, its reads, and its serializer.
+"""The adapter for redis-py's internals: its searches for primaries, its reads, and its serializer.
 
 Each part works around a fault for which redis-py has no option.
 """
 
-from collections.abc import Sequence
+import threading
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import redis
+from redis.cluster import ClusterNode, NodesManager
 from redis.connection import PythonRespSerializer, SSLConnection
+from redis.crc import key_slot
+from redis.exceptions import (
+    ClusterDownError,
+    MovedError,
+    RedisClusterException,
+    SlotNotCoveredError,
+)
 from redis.sentinel import MasterNotFoundError, Sentinel, SentinelManagedConnection
 
 # Longer values are written without being copied into one buffer, as in redis-py.
@@ -68,6 +77,57 @@ class MasterConnection(SentinelManagedConnection):
 
 class EncryptedMasterConnection(MasterConnection, SSLConnection):
     """The same over TLS."""
+
+
+class SlotMap:
+    """redis-py's map of a cluster's slots, first read from ``nodes``, which are "host:port".
+
+    ``RedisCluster`` has the same map, but cannot be created while the first primary is down: it
+    asks that one for the list of commands.
+    """
+
+    def __init__(self, nodes: Sequence[str], options: Mapping[str, Any]) -> None:
+        self._first = [(host, int(port)) for host, _, port in (n.rpartition(":") for n in nodes)]
+        self._options = {k: v for k, v in options.items() if k not in ("host", "port", "retry")}
+        self._manager: Any = None
+        self._creating = threading.Lock()
+
+    def primary_of(self, key: str) -> str | None:
+        """Returns the address of the primary that has a key, without asking any server."""
+        if self._manager is None:
+            return None
+        try:
+            return str(self._manager.get_node_from_slot(key_slot(key.encode())).name)
+        except SlotNotCoveredError:
+            return None
+
+    def refresh(self, suspect: str | None = None) -> None:
+        """Asks the nodes in turn, the ``suspect`` last. Raises the ``RedisError`` of the last."""
+        try:
+            with self._creating:
+                if self._manager is None:
+                    nodes = [ClusterNode(*each) for each in self._first]
+                    self._manager = NodesManager(nodes, from_url=True, **self._options)
+                    return
+            # The first names stay useful if all nodes have got new addresses.
+            self._manager.initialize(self._first, False, suspect)
+        except RedisClusterException as error:
+            cause = error.__cause__
+            if isinstance(cause, RedisClusterException):
+                cause = cause.__context__
+            if isinstance(cause, redis.RedisError):
+                raise cause from None
+            raise redis.ConnectionError from error
+        except IndexError as error:  # No node has a slot yet.
+            raise ClusterDownError("") from error
+
+    def follow(self, moved: MovedError) -> None:
+        if moved.slot_id in self._manager.slots_cache:
+            self._manager.move_slot(moved)
+
+    def close(self) -> None:
+        if self._manager is not None:
+            self._manager.close()
 
 
 def write_without_hiredis(client: redis.Redis) -> None:

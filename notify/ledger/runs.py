@@ -12,12 +12,15 @@ after a crash therefore publishes the same messages. If Redis loses a step, it i
 """
 
 import json
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from functools import partial
 from typing import Any, Final, Self
 
-from notify.ledger.connection import Command, Replication, Script, SharedRedis
+from notify.ledger.connection import Command, Script, SharedRedis
+from notify.ledger.partitions import Partition, Partitions
+from notify.ledger.tombstones import TOMBSTONE_FUNCTIONS
 
 ALWAYS: Final = -1
 """The number of the step that has the messages outside the workflow's steps."""
@@ -43,12 +46,29 @@ _DELETE_ENDED: Final = Script("""
 return redis.call('TYPE', KEYS[2])['ok'] == 'string' and redis.call('DEL', KEYS[1]) or 0
 """)
 
-# Writes one mark to each run that is in progress. ARGV: a field and a value for each key
-_MARK: Final = Script("""
-for i, key in ipairs(KEYS) do
+# Writes one mark to each run that is in progress.
+# KEYS: the runs' hashes, and the marker. ARGV: a field and a value for each run
+_MARK: Final = Script(
+    TOMBSTONE_FUNCTIONS
+    + """
+refuse_if_closed(KEYS[#KEYS])
+for i = 1, #KEYS - 1 do
+  local key = KEYS[i]
   if redis.call('EXISTS', key) == 1 then redis.call('HSET', key, ARGV[2 * i - 1], ARGV[2 * i]) end
 end
-""")
+"""
+)
+
+# KEYS: the runs' hashes, and the marker
+_ERASE: Final = Script(
+    TOMBSTONE_FUNCTIONS
+    + """
+refuse_if_closed(KEYS[#KEYS])
+local erased = 0
+for i = 1, #KEYS - 1 do erased = erased + redis.call('DEL', KEYS[i]) end
+return erased
+"""
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -106,18 +126,18 @@ class Runs:
     """Thread-safe. Every method raises ``LedgerUnavailable``. Writes wait for the replicas."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
-        self._redis = redis
-        self._replication = Replication(redis, replicas)
-        self._prefix = prefix
+        self._partitions = Partitions(redis, prefix=prefix, replicas=replicas)
 
     def get(self, run_id: str) -> RunState:
         command = self.get_command(run_id)
-        self._redis.execute(command)
+        self._partitions.execute(command)
         return command.reply
 
     def get_command(self, run_id: str) -> Command[RunState]:
         """Like ``get``, as a command that shares the round trip of another step."""
-        return Command("HGETALL", self._key(run_id), parse=_read_state, read_only=True)
+        partition = self._partitions.of(run_id)
+        key = _key(partition, run_id)
+        return partition.own(Command("HGETALL", key, parse=_read_state, read_only=True))
 
     def fix(
         self,
@@ -139,8 +159,10 @@ class Runs:
         written = {text: new[name] for name, text in texts.items()}
         marks = _marks_of_success(seen.current) if seen.current else []
         arguments = int(keep), len(marks), *marks, *values
-        command = _FIX.command([self._key(run_id)], arguments, partial(_read_state, known=written))
-        self._replication.confirm(self._prefix, command)
+        partition = self._partitions.of(run_id)
+        parse = partial(_read_state, known=written)
+        command = _FIX.command([_key(partition, run_id)], arguments, parse)
+        self._partitions.confirm(partition, command)
         return command.reply
 
     def note_receipts(self, receipts: Iterable[tuple[str, str, bool]]) -> None:
@@ -153,24 +175,32 @@ class Runs:
 
     def delete_command(self, run_id: str) -> Command[int]:
         """Deletes a run's hash, in the round trip that ends the run, and only if it has ended."""
-        keys = self._key(run_id), f"{self._prefix}:n:{run_id}"
-        return _DELETE_ENDED.command(keys, read_only=True)  # it is safe to repeat
+        partition = self._partitions.of(run_id)
+        keys = _key(partition, run_id), partition.key(run_id)
+        return partition.own(_DELETE_ENDED.command(keys, read_only=True))  # it is safe to repeat
 
     def erase(self, run_ids: Iterable[str]) -> int:
         """Deletes the steps of these runs, which hold addresses. Returns how many runs had any."""
-        commands = [Command[int]("DEL", self._key(each)) for each in run_ids]
-        if commands:
-            self._replication.confirm(self._prefix, *commands)
-        return sum(each.reply for each in commands)
+        erased = 0
+        for partition, own in self._partitions.group(run_ids).items():
+            keys = *(_key(partition, each) for each in own), partition.marker
+            command: Command[int] = _ERASE.command(keys)
+            self._partitions.confirm(partition, command)
+            erased += command.reply
+        return erased
 
     def _mark(self, marks: Sequence[tuple[str, str, int]]) -> None:
-        if marks:
-            keys = [self._key(run) for run, _, _ in marks]
-            arguments = [part for _, name, value in marks for part in (name, value)]
-            self._replication.confirm(self._prefix, _MARK.command(keys, arguments))
+        grouped = defaultdict(list)
+        for mark in marks:
+            grouped[self._partitions.of(mark[0])].append(mark)
+        for partition, own in grouped.items():
+            keys = *(_key(partition, run) for run, _, _ in own), partition.marker
+            arguments = [part for _, name, value in own for part in (name, value)]
+            self._partitions.confirm(partition, _MARK.command(keys, arguments))
 
-    def _key(self, run_id: str) -> str:
-        return f"{self._prefix}:run:{run_id}"
+
+def _key(partition: Partition, run_id: str) -> str:
+    return f"{partition.prefix}:run:{run_id}"
 
 
 def _marks_of_success(step: FixedStep) -> list[str]:

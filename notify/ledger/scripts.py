@@ -18,6 +18,8 @@ The marker is a hash that detects lost keys, as after a flush or a failover to a
 lagged. Every step, or group of steps, increments its counter. Each process passes in the highest
 count that it has seen, so a lower count in Redis means that steps were lost.
 
+Each of the ``partitions`` has a marker and a stream of its own.
+
 Unless a comment lists other keys, a script's keys are the record and the marker. Times are in
 milliseconds, by the Redis server's clock.
 """
@@ -136,7 +138,11 @@ local function add_to_history(json)
   return length
 end
 local function count_step(steps_seen)
-  local steps, seen = redis.call('HINCRBY', marker, $steps, 1), tonumber(steps_seen)
+  local steps, seen = redis.pcall('HINCRBY', marker, $steps, 1), tonumber(steps_seen)
+  if type(steps) ~= 'number' then
+    refuse_if_closed(marker)
+    steps = redis.call('HINCRBY', marker, $steps, 1)
+  end
   if steps == 1 or steps <= seen then
     steps = math.max(steps, seen + 1)
     redis.call('HSET', marker, $steps, steps, $intact_since, now_ms())
@@ -155,6 +161,11 @@ def _script(body: str) -> Script:
     return Script(_lua(body))
 
 
+def _change(body: str) -> Script:
+    """For a script that changes a record without counting a step. A move must not miss that."""
+    return _script("open_directory(string.match(key, '^(.-):n:'))" + body)
+
+
 def _group_script(body: str) -> GroupScript:
     """The marker is the first shared key, and the record is a member's first key."""
     return GroupScript(_lua("marker = KEYS[1]" + body))
@@ -162,6 +173,7 @@ def _group_script(body: str) -> GroupScript:
 
 # Grants the exclusive right to send for the duration of a lease, or says why it is refused.
 # Shared keys: the marker and the hash of ``consent.watch``. A member's: the record and the note's.
+# A shard does not have that hash, and ``consent_seen`` then says whether a loss is known.
 CLAIM: Final = _group_script(
     WATCH_FUNCTIONS
     + """
@@ -171,7 +183,8 @@ local now = now_ms()
 local changed_at, lease_end = string.format('%.0f', now), string.format('%.0f', now + lease)
 local steps = count_step(steps_seen)
 local intact_since = tonumber(redis.call('HGET', marker, $intact_since))
-local consent_position, consent_lost = watch_consent(KEYS[2], consent_seen)
+local consent_position, consent_lost = 0, tonumber(consent_seen)
+if shared_keys == 2 then consent_position, consent_lost = watch_consent(KEYS[2], consent_seen) end
 local must_wait = consent_lost == 1 and may_wait == '1'
 local all_new, has_notes, met = none_exists(1), not none_exists(2, 3), {}
 -- The arguments of the member whose turn it is.
@@ -361,7 +374,7 @@ return replies
 # With a stream entry it gets no dead letter. Without one, this returns 1 until its dead letter is
 # marked as published.
 # KEYS: the record and the stream
-END_UNQUEUED: Final = _script("""
+END_UNQUEUED: Final = _change("""
 local content_hash, request_hash, queue, first_queued, tags, next_step, entry, kept = unpack(ARGV)
 local form = form_of(key)
 if form == 'none' then
@@ -384,7 +397,7 @@ return state == 'dead' and not owner and unpublished and 1 or 0
 """)
 
 # Takes back END_UNQUEUED for a cancelled notification. A record that a worker has written stays.
-REOPEN_UNQUEUED: Final = _script("""
+REOPEN_UNQUEUED: Final = _change("""
 if form_of(key) ~= 'hash' then return end
 local owner, next_step = get($owner, $next_step)
 if not owner and next_step and cjson.decode(next_step).reason == 'cancelled' then
@@ -430,7 +443,7 @@ return 'ok'
 """)
 
 # Opens a new generation for a dead letter. KEYS: the record
-REPLAY: Final = _script("""
+REPLAY: Final = _change("""
 local generation, content_hash, retention, queue, first_queued, archived_attempt,
   archived_hash, details = unpack(ARGV)
 generation = tonumber(generation)
@@ -475,7 +488,7 @@ return {'ok', generation}
 """)
 
 # Marks a dead generation as sent, because a receipt shows that it arrived.
-CONFIRM_DELIVERY: Final = _script("""
+CONFIRM_DELIVERY: Final = _change("""
 local generation, provider_and_id = unpack(ARGV)
 if form_of(key) ~= 'hash' then return 0 end
 local state, its_generation, attempt, content_hash, earlier_hashes, tags = get(
@@ -489,7 +502,7 @@ return 1
 
 # Marks a routed run as cancelled, because it has been taken out of its digest.
 # KEYS: the record and the stream
-RECORD_WITHDRAWN: Final = _script("""
+RECORD_WITHDRAWN: Final = _change("""
 local entry, history = unpack(ARGV)
 if form_of(key) ~= 'string' or compacted then return end
 local sent = get_sent()
@@ -502,7 +515,7 @@ if entry ~= '' then redis.call('XADD', KEYS[2], '*', 'r', entry, 'h', history) e
 # Removes what could identify the recipient: provider responses and ids, the tags and the
 # details. State, generation and hash stay until the record expires, so no stray copy is sent.
 # KEYS: the record and the note's two keys
-ERASE: Final = _script("""
+ERASE: Final = _change("""
 delete_note(KEYS[2], KEYS[3])
 local form = form_of(key)
 if form == 'none' then return 0 end
@@ -584,8 +597,36 @@ return redis.call('EXPIREAT', key, last)
 # ARGV: steps seen
 MARK: Final = _script("return {count_step(ARGV[1])}")
 
-# Tests that Redis accepts writes. KEYS: a key used only for this
-PROBE: Final = Script("return redis.call('SET', KEYS[1], 1, 'EX', 60)")
+# KEYS: the marker
+READ_MARKER: Final = _script("refuse_if_closed(key) return redis.call('HGETALL', key)")
+
+# Tests that Redis accepts writes. KEYS: a key used only for this, and optionally the marker
+PROBE: Final = _script("""
+if marker then refuse_if_closed(marker) end
+return redis.call('SET', key, 1, 'EX', 60)
+""")
+
+# With a cluster, the marker at home is "cluster|TIME": since then, home has lost no keys.
+_HOME: Final = """
+if redis.call('TYPE', key)['ok'] == 'hash' then error('ledger-is-home') end
+local since = string.match(redis.call('GET', key) or '', '^cluster|(%d+)')
+if not since then refuse_if_closed(key) end
+"""
+# Returns that time, and fails unless the ledger is on the cluster. KEYS: home's marker
+READ_HOME: Final = _script(_HOME + "return since")
+
+# Home's part of a claim on a cluster. It writes, so that the replicas' confirmation proves that
+# what is read with it comes from the current primary. It fails like READ_HOME.
+# KEYS: home's marker, a key used only for this, and the hash of ``consent.watch``
+CHECK_HOME: Final = _script(
+    WATCH_FUNCTIONS
+    + _HOME
+    + """
+if not since then redis.call('SET', key, string.format('cluster|%.0f', now_ms())) end
+redis.call('SET', KEYS[2], 1, 'EX', 60)
+return {watch_consent(KEYS[3], ARGV[1])}
+"""
+)
 
 # The HTTP API's scripts; ``admissions`` describes the note.
 
@@ -609,7 +650,7 @@ end
 """
 
 # Returns an ``IdUse``, and reserves a new id unless the pending note is empty.
-# KEYS: the record, the note's two keys and the cancellations
+# KEYS: the record, the note's two keys, and the cancellations unless this is a shard
 RESERVE_ID: Final = _script(
     _REQUEST
     + """
@@ -636,7 +677,7 @@ elseif form == 'hash' then
   -- If RabbitMQ has lost the message, only a new copy can take these further.
   if state == 'sending' or unpublished then use = 'accepted' end
 end
-return redis.call('HEXISTS', KEYS[4], selector) == 1 and 'cancelled' or use
+return KEYS[4] and redis.call('HEXISTS', KEYS[4], selector) == 1 and 'cancelled' or use
 """
 )
 

@@ -1,4 +1,4 @@
-"""The stream in which records wait for the archiver.
+"""The stream in which records wait for the archiver. Each partition has one.
 
 The script ``RECORD`` appends to it in the step that writes the result, so there is never one
 without the other. An entry stays until it is committed to the archive. It needs no consumer group:
@@ -11,7 +11,7 @@ optional fields that are set. ``h`` has the failed attempts, separated by commas
 """
 
 import json
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -21,9 +21,11 @@ from notify.core.record import NotificationRecord, State
 from notify.core.runs import EVENT
 from notify.core.status import CLOSED_STATES
 from notify.core.traces import read_traceparent
-from notify.ledger.connection import SharedRedis, translated
+from notify.errors import ShardUnavailable
+from notify.ledger.connection import Command, SharedRedis
+from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.records import read_attempt
-from notify.ledger.scripts import STREAM, MarkerField
+from notify.ledger.scripts import MarkerField
 
 # Reading so many blocks the server for a few milliseconds.
 BATCH_SIZE: Final = 1000
@@ -31,48 +33,79 @@ BATCH_SIZE: Final = 1000
 _SEARCHED_MS: Final = (-2, 1000)
 _SEARCHED_ENTRIES: Final = 250
 
+Lengths = dict[Partition, int]
+Entries = dict[str, NotificationRecord | None]
+"""Records by the ids of their entries; None for one that cannot be read."""
+
 
 class RecordStream:
     """Reads and removes entries. Thread-safe. Every method raises ``LedgerUnavailable``."""
 
-    def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
-        self._client: Any = redis.client
-        self._key = f"{prefix}:{STREAM}"
-        self._marker = f"{prefix}:marker"
+    def __init__(self, redis: SharedRedis, *, prefix: str, of: Partitions | None = None) -> None:
+        self._partitions = of or Partitions(redis, prefix=prefix)
 
     def __len__(self) -> int:
-        with translated(self._client):
-            return int(self._client.xlen(self._key))
+        return sum(self.lengths().values())
 
-    def read(self, after: str = "0") -> dict[str, NotificationRecord | None]:
-        """Returns the oldest batch by the ids of its entries; None for one that cannot be read."""
-        with translated(self._client):
-            entries = self._client.xrange(self._key, f"({after}", count=BATCH_SIZE)
-        return {id: _decode(id, fields) for id, fields in entries}
+    def lengths(self, on_error: Callable[[ShardUnavailable], None] | None = None) -> Lengths:
+        """Returns the number of entries in each partition that has any.
+
+        With ``on_error``, the partitions of a shard that is unavailable are left out.
+        """
+        reads = {p: p.own(Command[int]("XLEN", p.stream)) for p in self._partitions.all}
+        try:
+            self._partitions.execute(*reads.values())
+        except ShardUnavailable as error:
+            if on_error is None:
+                raise
+            on_error(error)
+        return {each: read.reply for each, read in reads.items() if getattr(read, "reply", 0)}
+
+    def read(self, partition: Partition, limit: int, after: str = "0") -> Entries:
+        """Returns a partition's oldest entries."""
+        entries: Entries = {}
+        while (count := min(BATCH_SIZE, limit - len(entries))) > 0:
+            batch = self._range(partition, f"({next(reversed(entries), after)}", "+", count)
+            entries |= {id: _decode(id, fields) for id, fields in batch}
+            if len(batch) < count:
+                break
+        return entries
 
     def find(self, id: str, at: datetime) -> NotificationRecord | None:
         """Returns the record of a result that the ledger wrote ``at`` a time, if it still waits."""
-        first, last = (round(at.timestamp() * 1000) + each for each in _SEARCHED_MS)
-        with translated(self._client):
-            entries = self._client.xrange(self._key, first, last, count=_SEARCHED_ENTRIES)
+        first, last = (str(round(at.timestamp() * 1000) + each) for each in _SEARCHED_MS)
+        entries = self._range(self._partitions.of(id), first, last, _SEARCHED_ENTRIES)
         start = f"[{json.dumps(id)},"
         own = [each for each in entries if each[1].get("r", "").startswith(start)]
         return _decode(*own[-1]) if own else None
 
     def __iter__(self) -> Iterator[NotificationRecord]:
-        """Yields all records, oldest first."""
-        batch = self.read()
-        while batch:
-            yield from filter(None, batch.values())
-            batch = self.read(after=[*batch][-1]) if len(batch) == BATCH_SIZE else {}
+        """Yields all records; those of a partition oldest first."""
+        for partition in self._partitions.all:
+            batch = self.read(partition, BATCH_SIZE)
+            while batch:
+                yield from filter(None, batch.values())
+                is_full = len(batch) == BATCH_SIZE
+                batch = self.read(partition, BATCH_SIZE, [*batch][-1]) if is_full else {}
 
-    def remove(self, ids: Collection[str], *, dropped: int = 0) -> int:
-        """Removes entries, of which ``dropped`` count as lost. Returns how many were there."""
-        with translated(self._client):
-            removed = int(self._client.xdel(self._key, *ids)) if ids else 0
-            if removed and dropped:
-                self._client.hincrby(self._marker, MarkerField.DROPPED, dropped)
-        return removed
+    def remove(self, partition: Partition, entries: Entries) -> int:
+        """Removes entries, and counts the unreadable as lost. Returns how many were there."""
+
+        def remove(server: SharedRedis) -> int:
+            client: Any = server.client
+            removed = int(client.xdel(partition.stream, *entries))
+            dropped = sum(each is None for each in entries.values())
+            # During a move, the marker is no hash.
+            if removed and dropped and client.type(partition.marker) != "string":
+                client.hincrby(partition.marker, MarkerField.DROPPED, dropped)
+            return removed
+
+        return self._partitions.on_server(partition, remove) if entries else 0
+
+    def _range(self, partition: Partition, first: str, last: str, count: int) -> Any:
+        return self._partitions.on_server(
+            partition, lambda server: server.client.xrange(partition.stream, first, last, count)
+        )
 
 
 def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:

@@ -5,8 +5,8 @@ Redis stores as one packed list. The hash ``PREFIX:compacted`` says how many of 
 there are. Their number grows by linear hashing, one bucket at a time, and a lookup reads one field.
 
     key     PREFIX:compacted:NUMBER
-    field   the first 12 bytes of the id's SHA-1. Bytes 1 to 4 choose the bucket, so the last byte
-            can place a tombstone in a partition independently of that.
+    field   the first 12 bytes of the id's SHA-1. Bytes 1 to 4 choose the bucket, and the last byte
+            the partition.
     value   expiry in seconds (4 bytes), time in milliseconds (6), generation (2), attempt (2),
             state (1), the content's hash (16), and the request hash (8) if there is one
 
@@ -39,7 +39,15 @@ local function bucket_of(field, buckets)
 end
 -- A script reads the number of buckets once. All its records have the same prefix.
 local directory, buckets
-local function open_directory(prefix)
+-- The marker of a partition is a string while the ledger is elsewhere, see ``moving``.
+local function refuse_if_closed(marker)
+  if redis.call('TYPE', marker)['ok'] == 'string' then
+    error('ledger-is-' .. string.match(redis.call('GET', marker), '^%a*'))
+  end
+end
+-- So no script concludes from a closed partition that an id is unknown.
+local function open_directory(prefix, even_if_closed)
+  if not even_if_closed then refuse_if_closed(prefix .. ':marker') end
   directory = prefix .. ':{COMPACTED}'
   buckets = tonumber(redis.call('HGET', directory, 'buckets')) or 0
 end

@@ -8,6 +8,7 @@ notifications that no worker has had yet, only a batch's can be counted.
 import re
 import time
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -22,7 +23,7 @@ from notify.core.notification import ID_PATTERN
 from notify.core.record import State
 from notify.core.runs import PERSON, joined_a_digest
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
-from notify.errors import NotFound, Unavailable, UsageError
+from notify.errors import NotFound, ShardUnavailable, Unavailable, UsageError
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE
 from notify.ledger.digests import Membership
@@ -155,7 +156,10 @@ def cancel(
             f" notify cancel {joined.digest.id}"
         )
     elif search or request.kind == ID:
-        _count_records(ledger, report)
+        try:
+            _count_records(ledger, report)
+        except ShardUnavailable as error:
+            report.notes.append(f"The true numbers may be higher: {error}")
     if report.done:
         end_cancelled(schedules, scheduled, report.cancellation)
         if request.keep_scheduled and report.earlier:
@@ -343,8 +347,9 @@ def _count_records(ledger: Ledger, report: CancelReport) -> None:
     deadline, hour_ago = time.monotonic() + _SEARCH_TIMEOUT, datetime.now(UTC) - timedelta(hours=1)
     seen: set[str] = set()
     report.sent_last_hour = 0
-    if not by_id and ledger.compaction.last_expiry():
-        report.notes.append("Those whose entries have been compacted are not counted as sent.")
+    with suppress(ShardUnavailable):  # The search reports that, after it has read the others.
+        if not by_id and ledger.compaction.last_expiry():
+            report.notes.append("Those whose entries have been compacted are not counted as sent.")
     for page in pages:
         records = {each.id: each for each in page if each and each.id not in seen}
         seen.update(records)

@@ -8,7 +8,7 @@ import logging
 import signal
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from typing import Final
@@ -18,7 +18,8 @@ from notify.broker.topology import archiver_queues, delay_queue, work_queue
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
 from notify.errors import LedgerUnavailable, ManagementUnavailable
-from notify.ledger import Ledger
+from notify.ledger import Ledger, LedgerHealth
+from notify.ledger.health import PartitionHealth, ShardHealth
 from notify.operations.heartbeat import HeartbeatMonitor, Queue
 from notify.operations.queues import backlog, queue_reports
 from notify.stores import Stores
@@ -94,9 +95,9 @@ class Sampler:
         ]
         self._labels = {each[0]: each for each in [*archiver, *work, *delays]}
         self._down_since: dict[str, datetime] = {}
-        self._dropped = 0
-        self._evicted: int | None = None
-        self._intact_since: datetime | None = None
+        # What each server and each partition said at the last sample that it answered.
+        self._evicted: dict[str, int] = {}
+        self._markers: dict[str, PartitionHealth] = {}
 
     @property
     def status(self) -> str:
@@ -135,13 +136,39 @@ class Sampler:
         metrics.consent_lost.set(consent.lost_at is not None)
         waited = time.time() - consent.lost_at.timestamp() if consent.lost_at else 0.0
         metrics.consent_wait.set(max(0.0, waited) if consent.waiting else 0.0)
-        if self._intact_since is not None and intact != self._intact_since:
-            metrics.losses.inc()
-        if self._evicted is not None:
-            metrics.redis_evicted.inc(max(0, health.evicted - self._evicted))
-            metrics.records_dropped.inc(max(0, health.dropped - self._dropped))
-        self._intact_since, self._evicted, self._dropped = intact, health.evicted, health.dropped
+        self._count_losses(health)
+        self._show_shards(health.shards)
         return True
+
+    def _count_losses(self, health: LedgerHealth) -> None:
+        metrics, lost = self._metrics, False
+        whole = PartitionHealth(intact_since=health.intact_since, dropped=health.dropped)
+        for name, now in (health.markers or {"": whole}).items():
+            if before := self._markers.get(name):
+                lost |= before.intact_since not in (None, now.intact_since)
+                metrics.records_dropped.inc(max(0, now.dropped - before.dropped))
+            self._markers[name] = now
+        metrics.losses.inc(lost)
+        servers = {"": health} | {each.name: each.health for each in health.shards if each.health}
+        for name, server in servers.items():
+            before_now = self._evicted.get(name, server.evicted)
+            metrics.redis_evicted.inc(max(0, server.evicted - before_now))
+            self._evicted[name] = server.evicted
+
+    def _show_shards(self, shards: Sequence[ShardHealth]) -> None:
+        """After a failover a shard has another name, and its former one must vanish."""
+        metrics = self._metrics
+        for gauge in metrics.of_shards:
+            gauge.clear()
+        for shard in shards:
+            metrics.shard_up.labels(shard.name).set(not shard.problem)
+            metrics.shard_partitions.labels(shard.name).set(len(shard.partitions))
+            if health := shard.health:
+                intact = health.intact_since
+                metrics.shard_used.labels(shard.name).set(health.used_bytes)
+                metrics.shard_limit.labels(shard.name).set(health.limit_bytes)
+                metrics.shard_replicas.labels(shard.name).set(health.replicas)
+                metrics.shard_intact.labels(shard.name).set(intact.timestamp() if intact else 0)
 
     def _sample_broker(self, redis_up: bool) -> Mapping[Queue, int]:
         metrics = self._metrics
@@ -193,3 +220,4 @@ class Sampler:
         self._log_change("Redis", error)
         self._metrics.redis_up.set(0)
         self._metrics.oldest.clear()
+        self._show_shards(())

@@ -7,6 +7,7 @@ heartbeat is never sent or archived, and counts neither as a notification nor ag
 
 import logging
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -18,7 +19,7 @@ from notify.core.channels import CHANNEL_SPECS, NULL_RECIPIENTS
 from notify.core.heartbeats import HEARTBEAT_ID, HEARTBEAT_RETENTION
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.errors import NotifyError
+from notify.errors import NotifyError, ShardUnavailable
 from notify.ledger import Ledger
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import ExporterMetrics
@@ -75,7 +76,9 @@ class HeartbeatMonitor:
         old. Raises ``LedgerUnavailable``."""
         oldest = self._ledger.now() - timedelta(seconds=HEARTBEAT_RETENTION)
         for id, (queue, published) in list(self._pending.items()):
-            record = self._ledger.record(id)
+            record = None
+            with suppress(ShardUnavailable):
+                record = self._ledger.record(id)
             if record is not None and record.state == "sent":
                 seconds = max(0.0, (record.changed_at - published).total_seconds())
                 self._metrics.heartbeat_seconds.labels(*queue).observe(seconds)

@@ -151,6 +151,13 @@ def ledger_alarms(health: LedgerHealth) -> list[str]:
     alarms = []
     if health.fill > _MEMORY_ALARM:
         alarms.append(f"Redis: {health.fill:.0%} of its memory is used; at 100% nothing is sent")
+    for shard in health.shards:
+        if shard.problem:
+            alarms.append(f"Redis shard {shard.name}: {shard.problem}; its notifications wait")
+        elif shard.health and shard.health.fill > _MEMORY_ALARM:
+            alarms.append(
+                f"Redis shard {shard.name}: {shard.health.fill:.0%} of its memory is used"
+            )
     if health.at_risk and health.intact_since:
         alarms.append(
             f"Redis: keys were lost before {utc(health.intact_since)} UTC; "

@@ -40,6 +40,7 @@ from notify.errors import (
     InvalidNotification,
     NotifyError,
     PublishError,
+    ShardUnavailable,
     Unavailable,
     Unconfirmed,
 )
@@ -54,7 +55,7 @@ from notify.schedules.store import CHUNK, ENDED, QUARANTINED, Entry, Schedules
 from notify.stores.provision import check_redis
 from notify.stores.sharing import announcing_archive
 from notify.stores.waiting import when_available
-from notify.telemetry.logs import event, safe_traceback, set_up_logging
+from notify.telemetry.logs import event, recurring, safe_traceback, set_up_logging
 from notify.telemetry.metrics import BeatMetrics, ProcessMetrics
 from notify.telemetry.port import open_port
 from notify.telemetry.reloading import Reloader, adopt_log
@@ -277,6 +278,8 @@ class Scheduler(SelfLockingScheduler):
                     if outage is None:
                         self._archive(firing)
                         advanced[number] = replace(firing.entry, score=None)
+                except ShardUnavailable as error:
+                    log.error("schedule waits for its shard", extra=recurring(problem=str(error)))
                 except (Unavailable, PublishError) as error:
                     outage = error
         written = self._schedules.write(advanced)

@@ -4,21 +4,25 @@ The ledger's record is written first, and the schedule is removed last. So the i
 state, an interrupted ending can be repeated, and a copy that a beat has just published is dropped.
 """
 
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
+from typing import Final
 
 from notify.client import InternalClient
 from notify.config.channels import SendSettings
 from notify.core.deadletter import DeadLetter, fingerprint, from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.errors import NotifyError
+from notify.errors import NotifyError, ShardUnavailable
 from notify.ledger import Cancellation
 from notify.ledger.cancellations import ID
 from notify.ledger.ledger import selectors
 from notify.schedules.schedule import Schedule, firing_labels, notification
 from notify.schedules.store import Entry, Schedules
+
+_WAIT_FOR_SHARD: Final = 10.0
 
 
 def end_cancelled(
@@ -67,7 +71,10 @@ def without_cancelled(schedules: Schedules, entries: Sequence[Entry]) -> list[En
     in_force, others = _in_force(schedules, entries), []
     for entry in entries:
         if in_force and (cancellation := _covering(entry, in_force)):
-            end_cancelled(schedules, [entry], cancellation)
+            try:
+                end_cancelled(schedules, [entry], cancellation)
+            except ShardUnavailable:  # The other schedules must not wait for that shard.
+                schedules.write([replace(entry, score=time.time() + _WAIT_FOR_SHARD)])
         else:
             others.append(entry)
     return others

@@ -47,7 +47,8 @@ from notify.intake import SendRequest
 from notify.ledger import Ledger
 from notify.ledger.admissions import admission_keys
 from notify.ledger.cancellations import LABEL, SCHEDULE
-from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
+from notify.ledger.cluster import connect
+from notify.ledger.connection import Command, Replication, Script, translated
 from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore
 from notify.ledger.durability import check_can_keep, wait_until_durable
@@ -117,11 +118,11 @@ return done
 """
 )
 # KEYS: the sorted set, the entry, and the two keys of the note that the HTTP API may have made of
-# it. Returns 0 if there was no trace of the entry.
+# it, unless a cluster has that. Returns 0 if there was no trace of the entry.
 _REMOVE: Final = Script(f"""{NOTE_FUNCTIONS}{INDEX_FUNCTIONS}
 unindex(KEYS[2])
 local removed = redis.call('DEL', KEYS[2]) + redis.call('ZREM', KEYS[1], KEYS[2])
-if removed > 0 then delete_note(KEYS[3], KEYS[4]) end
+if removed > 0 and KEYS[3] then delete_note(KEYS[3], KEYS[4]) end
 return removed
 """)
 
@@ -261,9 +262,7 @@ class Schedules:
         self.templates = Templates(settings.templates)
         self.prefix = f"{settings.redis.prefix}:beat:"
         # An entry that is broken must not break reading the others.
-        self._shared = SharedRedis(
-            settings.redis.url, settings.redis.timeout, errors="surrogateescape"
-        )
+        self._shared = connect(settings.redis, errors="surrogateescape")
         self._replication = Replication(self._shared, settings.redis.replicas)
         self.redis: Any = self._shared.client
         self.ledger = Ledger(
@@ -279,7 +278,7 @@ class Schedules:
         )
 
     def close(self) -> None:
-        self.redis.close()
+        self.ledger.close()
 
     def __enter__(self) -> Self:
         return self
@@ -427,7 +426,13 @@ class Schedules:
         """Removes a schedule. Notifications that it has already published are still sent."""
         if name.startswith(":"):  # These are the store's own keys, such as the sorted set.
             raise _not_found(name)
-        note = admission_keys(self.settings.redis.prefix, name)
+        note: tuple[str, ...] = admission_keys(self.settings.redis.prefix, name)
+        if self.ledger.partitions.cluster:
+            # The note goes first: without its schedule, it would pass a repeat off as stored.
+            self._shared.execute(stored := Command[int]("EXISTS", self.prefix + name))
+            if stored.reply:
+                self.ledger.forget_admission(name)
+            note = ()
         removed: Command[int] = _REMOVE.command((self.due_key, self.prefix + name, *note))
         self._replication.confirm(self.settings.redis.prefix, removed)
         if not removed.reply:

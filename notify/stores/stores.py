@@ -9,6 +9,7 @@ from notify.broker import Publisher
 from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.admissions import Admissions
+from notify.ledger.cluster import connect
 from notify.ledger.consent.changes import ChangeLog
 from notify.ledger.consent.endpoints import EndpointStore
 from notify.ledger.consent.erasures import ErasedAddresses
@@ -100,19 +101,19 @@ class Stores:
 
     @_Once
     def redis(self) -> SharedRedis:
-        redis = self.settings.redis
-        return self._opened.enter_context(closing(SharedRedis(redis.url, redis.timeout)))
+        return self._opened.enter_context(closing(connect(self.settings.redis)))
 
     @_Once
     def ledger(self) -> Ledger:
         redis, archive = self.settings.redis, self.settings.archive
-        return Ledger(
+        ledger = Ledger(
             self.redis,
             prefix=redis.prefix,
             replicas=redis.replicas,
             durability=redis.durability,
             max_backlog=archive.max_backlog if archive.keep_sent else 0,
         )
+        return self._opened.enter_context(closing(ledger))
 
     @_Once
     def limits(self) -> Limits:

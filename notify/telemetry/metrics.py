@@ -422,6 +422,32 @@ class ExporterMetrics(ProcessMetrics):
             "notify_ledger_deliveries_at_risk",
             "Upper bound on the sends that may be duplicates since the ledger lost entries",
         )
+        self.shard_up = self._gauge(
+            "notify_ledger_shard_up",
+            "1 while a shard of the ledger's cluster responds and has the required replicas",
+            "shard",
+        )
+        self.shard_partitions = self._gauge(
+            "notify_ledger_shard_partitions", "Partitions of the ledger on a shard", "shard"
+        )
+        self.shard_used = self._gauge(
+            "notify_ledger_shard_memory_used_bytes", "Memory that a shard's primary uses", "shard"
+        )
+        self.shard_limit = self._gauge(
+            "notify_ledger_shard_memory_max_bytes", "Its maxmemory, or 0 if it has none", "shard"
+        )
+        self.shard_replicas = self._gauge(
+            "notify_ledger_shard_replicas", "Connected replicas of a shard", "shard"
+        )
+        self.shard_intact = self._gauge(
+            "notify_ledger_shard_intact_since_timestamp_seconds",
+            "Time since which a shard is known to be complete, or 0 if that is unknown",
+            "shard",
+        )
+        self.of_shards = (
+            *(self.shard_up, self.shard_partitions, self.shard_used),
+            *(self.shard_limit, self.shard_replicas, self.shard_intact),
+        )
         self.consent_lost = self._gauge(
             "notify_consent_lost",
             "1 while Redis is known to lack people or suppressions that the archive has",

@@ -332,7 +332,10 @@ groups:
     rules:
       # A full Redis rejects writes, and nothing is sent without a claim.
       - alert: NotifyRedisMemory
-        expr: max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)) > 0.7 <= 0.9
+        expr: >-
+          max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)
+          or notify_ledger_shard_memory_used_bytes / (notify_ledger_shard_memory_max_bytes > 0))
+          > 0.7 <= 0.9
         for: 5m
         labels: {severity: ticket}
         annotations: &memory
@@ -342,7 +345,10 @@ groups:
             sent.
           runbook_url: "{{ $externalURL }}/user/notify/redis-memory.md"
       - alert: NotifyRedisMemory
-        expr: max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)) > 0.9
+        expr: >-
+          max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)
+          or notify_ledger_shard_memory_used_bytes / (notify_ledger_shard_memory_max_bytes > 0))
+          > 0.9
         for: 1m
         labels: {severity: page}
         annotations: *memory
@@ -366,6 +372,18 @@ groups:
           description: >-
             No exporter can reach Redis. Nothing is sent without a claim, so messages wait in RabbitMQ.
           runbook_url: "{{ $externalURL }}/user/notify/redis-down.md"
+
+      # A failover takes less than this, and the shard then has its new primary's name.
+      - alert: NotifyLedgerShardDown
+        expr: max by (shard) (notify_ledger_shard_up) == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "the ledger's shard {{ $labels.shard }} is down"
+          description: >-
+            A shard of the ledger's cluster does not respond, or lacks its replicas. Its share of the
+            notifications waits in delay queues, and the others are sent.
+          runbook_url: "{{ $externalURL }}/user/notify/shard-down.md"
 
       - alert: NotifyLedgerLostKeys
         expr: sum(increase(notify_ledger_losses_total[1h])) > 0

@@ -145,6 +145,12 @@ _PAIRS: dict[str, Pair] = {
             "notify_exporter_last_look_timestamp_seconds": "0+60x20",
         },
     ),
+    "NotifyLedgerShardDown": Pair(
+        series='notify_ledger_shard_up{shard="10.0.1.2:6379"}',
+        fires="1x10 0x9",
+        silent="1x10 0 1x8",
+        labels=_page(shard="10.0.1.2:6379"),
+    ),
     "NotifyLedgerLostKeys": Pair(
         series="notify_ledger_losses_total", fires="0x10 1x9", silent="1x20", labels=_page()
     ),

@@ -238,6 +238,7 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     rabbitmq_is_in_trouble(stage)
     stage.witness.until("NotifyApiErrors", "NotifyApiSlow", seconds=60)
     stage.see(the_api_is_killed, nobody_leads, nobody_looks)
+    stage.see(no_shard_answers)
     stage.blind.until("NotifyNothingScraped")
     seen = stage.witness.seen | stage.blind.seen
     assert seen.keys() == alerts_of(RULES.read_text()).keys()
@@ -556,3 +557,11 @@ def nobody_looks(stage: Stage) -> list[str]:
     stage.witness.until("NotifyNoLeader")
     stage.kill("exporter")
     return ["NotifyExporterBlind"]
+
+
+def no_shard_answers(stage: Stage) -> list[str]:
+    """The exporter comes back for a deployment whose ledger is on a cluster."""
+    stage.deployment.environ["NOTIFY_REDIS_PREFIX"] = "clustered"
+    stage.deployment.environ["NOTIFY_REDIS_CLUSTER_URL"] = "redis://127.0.0.1:1"
+    stage.start("exporter")
+    return ["NotifyLedgerShardDown"]

@@ -9,6 +9,7 @@ import pytest
 import requests
 
 from notify.archiver.compacting import compact_page
+from notify.ledger import Command
 from notify.stores import Stores
 from tests.deployment import sms
 from tests.waiting import eventually
@@ -26,7 +27,10 @@ def stores(deployment):
 
 
 def is_compacted(stores, id):
-    return not stores.ledger.query("EXISTS", [f"n:{id}"]) and stores.ledger.record(id) is not None
+    partition = stores.ledger.partitions.of(id)
+    stored = partition.own(Command("EXISTS", partition.key(id)))
+    stores.redis.execute(stored)
+    return not stored.reply and stores.ledger.record(id) is not None
 
 
 def rollback_check(deployment):

@@ -16,7 +16,7 @@ from notify.ledger.compaction import Archived
 from notify.ledger.connection import SharedRedis
 from notify.ledger.ledger import Claimed, ClaimTerms, Conflict, Duplicate
 from tests.deployment import sms
-from tests.ledger.conftest import driver, raw  # noqa: F401
+from tests.ledger.conftest import connect, driver, raw  # noqa: F401
 from tests.ledger.driver import ID, RETENTION
 from tests.ledger.test_groups import for_id
 from tests.ledger.test_key_families import admission
@@ -137,6 +137,7 @@ def test_a_skipped_notification_stays_skipped(driver):
 
 
 @pytest.mark.promise
+@pytest.mark.one_redis
 def test_every_id_is_found_while_the_buckets_multiply(driver, binary):
     ids = [f"shop:n:{n}" for n in range(3000)]
     with driver.raw.pipeline() as pipe:
@@ -154,6 +155,7 @@ def test_every_id_is_found_while_the_buckets_multiply(driver, binary):
     assert min(map(binary.ttl, buckets)) > 600
 
 
+@pytest.mark.one_redis
 def test_the_stored_form_stays_and_its_id_is_free_after_the_retention(driver, binary):
     def tombstone(expiry):
         head = struct.pack(">I", expiry) + (1790000000123).to_bytes(6) + bytes([0, 2, 0, 3, 1])

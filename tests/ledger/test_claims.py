@@ -256,6 +256,7 @@ for envelope in envelopes:
 """
 
 
+@pytest.mark.one_redis
 def test_one_of_four_processes_gets_each_claim(driver: LedgerDriver, redis_url: str) -> None:
     first = driver.envelope().first_queued.isoformat()
     processes = [

@@ -107,6 +107,7 @@ def test_a_group_of_reservations_gets_what_they_get_in_turn(limits, priority, lo
     assert {isinstance(each, Granted) for each in together[0]} == {True, False}
 
 
+@pytest.mark.one_redis
 def test_a_broken_record_fails_only_its_own_claim(loop, shared):
     driver = new_driver(shared)
     shared.client.rpush(driver.key, "not a record")
@@ -115,6 +116,7 @@ def test_a_broken_record_fails_only_its_own_claim(loop, shared):
     assert [type(each.result(60)) for each in (before, after)] == [Claimed, Claimed]
 
 
+@pytest.mark.one_redis
 def test_many_claims_are_few_scripts_also_after_redis_has_forgotten_them(loop, primary):  # noqa: F811
     with closing(SharedRedis(primary.url, 30)) as shared:
         driver = new_driver(shared)

@@ -146,6 +146,8 @@ def fill_every_family(stores, driver):
     stores.fan_outs.advance(OWNER, FanOutProgress(), keep=600)
     stores.people.update(PersonUpdate(key=OWNER, fields={"sms": sms().recipient}), by="ada")
     driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
+    driver.raw.set(f"{driver.prefix}:move", "the lock of a move")
+    driver.raw.hset(f"{driver.prefix}:closed", "n", 1)
     driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
 
     limits = LimitSettings.model_validate({"rate": "50/s", "concurrency": 5, "daily": 100})

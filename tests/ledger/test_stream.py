@@ -34,6 +34,7 @@ def test_a_generations_first_retry_and_the_delivery_are_told_once(
     assert str(driver.notification.body) not in stored
 
 
+@pytest.mark.one_redis
 def test_beyond_the_cap_the_oldest_go_and_are_counted(
     driver: LedgerDriver, stream: RecordStream
 ) -> None:

@@ -137,6 +137,7 @@ def test_nothing_is_counted_by_what_is_not_known_before() -> None:
     """Whatever else a label may hold would be a recipient one day."""
     labels = {label for names in declared().values() for label in names}
     assert labels <= {
+        "shard",
         "loop",
         "country",  # one of about 250 codes
         "template",  # only the name of a folder on the worker's host

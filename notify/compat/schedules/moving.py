@@ -106,12 +106,9 @@ class _Move:
     def _list_occurrences(self, tables: ScheduleTables) -> None:
         """Lists those that no worker has claimed. Of a schedule that was changed or removed since,
         the content is not known any more."""
-        records = f"{self._schedules.settings.redis.prefix}:n:"
         for chunk in chunks(tables.recently_fired()):
-            with self._redis.pipeline(transaction=False) as pipe:
-                for each in chunk:
-                    pipe.exists(records + each.ref)
-                waiting = [each for each, has in zip(chunk, pipe.execute(), strict=True) if not has]
+            known, _ = self._schedules.ledger.summaries([each.ref for each in chunk])
+            waiting = [each for each in chunk if each.ref not in known]
             rows = tables.schedules([each.schedule for each in waiting])
             published = {}
             for each in waiting:

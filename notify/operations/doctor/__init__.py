@@ -23,6 +23,7 @@ from notify.operations.doctor import (
     providers,
     rabbitmq,
     redis_server,
+    shards,
 )
 from notify.operations.doctor.checks import (
     Finding,
@@ -138,6 +139,11 @@ def check_servers(settings: Settings, go_live: bool = False) -> Iterator[Finding
 
     yield from server("rabbitmq", rabbitmq.gather, rabbitmq.check, rabbitmq.check_go_live)
     yield from server("redis", redis_server.gather, redis_server.check, redis_server.check_go_live)
+    if settings.redis.cluster_url:
+        try:
+            yield from shards.check(settings, go_live)
+        except Unavailable as error:
+            yield note("ledger-shards", f"not looked at: {error}")
     yield from server("archive", archive.gather, archive.check, archive.check_go_live)
     try:
         yield from consent.check(consent.gather(settings))

@@ -279,6 +279,11 @@ ALL_CHECKS: Final = (
         "unreplicated claims are lost in a failover, which can cause duplicates",
     ),
     Check(
+        "ledger-shards",
+        "shard-down",
+        "while a shard of the ledger is down, its share of the notifications waits",
+    ),
+    Check(
         "redis-records",
         "records-wait",
         "sent notifications cannot be found by recipient yet, and never if their records are"

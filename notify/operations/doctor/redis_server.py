@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from notify.config import Settings
 from notify.config.types import is_loopback, read_sentinel_url, redis_hosts
 from notify.errors import LedgerUnavailable
+from notify.ledger import LedgerHealth
 from notify.ledger.connection import online_replicas, open_redis, translated
 from notify.ledger.durability import WITHOUT_FILE
 from notify.operations.doctor.checks import (
@@ -28,6 +29,7 @@ from notify.schedules.files import count_lost
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 
+FULL_COVERAGE: Final = "cluster-require-full-coverage"
 _OLDEST: Final = (6, 2)
 _WARN_FILL: Final = 0.7
 _CRITICAL_FILL: Final = 0.9
@@ -63,7 +65,13 @@ class RedisFacts:
 
 def gather(settings: Settings) -> RedisFacts:
     """Raises ``LedgerUnavailable``."""
-    with closing(open_redis(settings.redis.url, settings.redis.timeout)) as client:
+    with Stores(settings) as stores:
+        return gather_server(settings, settings.redis.url, stores.ledger.health())
+
+
+def gather_server(settings: Settings, url: str, health: LedgerHealth) -> RedisFacts:
+    """Asks the server at a URL, which may be the primary of a shard."""
+    with closing(open_redis(url, settings.redis.timeout)) as client:
         with translated(client):
             asked = datetime.now(UTC)
             seconds, micros = client.time()
@@ -72,12 +80,11 @@ def gather(settings: Settings) -> RedisFacts:
         try:
             with translated(client):
                 config: Mapping[Any, Any] | None = client.config_get("appendfsync")
+                if info.get("cluster_enabled"):
+                    config = {**(config or {}), **client.config_get(FULL_COVERAGE)}
         except LedgerUnavailable:
             config = None  # Many hosted servers refuse CONFIG.
-    with Stores(settings) as stores:
-        health = stores.ledger.health()
-    url = urlsplit(settings.redis.url)
-    is_local = all(map(is_loopback, redis_hosts(settings.redis.url)))
+    parts, is_local = urlsplit(url), all(map(is_loopback, redis_hosts(url)))
     return RedisFacts(
         version=tuple(map(int, re.findall(r"\d+", str(info.get("redis_version", "0"))))),
         info=info,
@@ -88,9 +95,9 @@ def gather(settings: Settings) -> RedisFacts:
         max_backlog=settings.archive.max_backlog,
         dropped=health.dropped,
         skew=clock_skew(asked, datetime.fromtimestamp(seconds + micros / 1e6, UTC), answered),
-        unlocked=_allows_anonymous(settings.redis.url, settings.redis.timeout),
-        exposed=not is_local and not (url.password and url.scheme.startswith("rediss")),
-        sentinels=read_sentinel_url(settings.redis.url) is not None,
+        unlocked=_allows_anonymous(url, settings.redis.timeout),
+        exposed=not is_local and not (parts.password and parts.scheme.startswith("rediss")),
+        sentinels=read_sentinel_url(url) is not None,
         needs_file=settings.redis.durability == "disk",
     )
 

@@ -11,7 +11,7 @@ from notify.archive import Erasure, Mention, PrivacyStore
 from notify.archive.database import chunks
 from notify.archive.erasing import is_record_of
 from notify.archive.letters import ArchivedLetter
-from notify.archiver.mover import move_batch
+from notify.archiver.mover import move_waiting
 from notify.broker.management import Management
 from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS
@@ -24,8 +24,7 @@ from notify.core.runs import PERSON
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import Record
 from notify.ledger.consent.suppressions import Suppression
-from notify.ledger.rewriting import rewrite_append_only_file
-from notify.ledger.stream import BATCH_SIZE
+from notify.ledger.rewriting import rewrite_append_only_files
 from notify.operations.lookup.dead_letters import export_facts
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.story import copy_status
@@ -348,8 +347,7 @@ class PersonalData:
         schedules, copies = erase_schedules(person, self._schedules)
         self._erase_suppressions(person, actor)
         # What still waits in Redis would bring the person back, so it is moved first.
-        for _ in range(0, len(self._stream), BATCH_SIZE):
-            move_batch(self._stream, self.archive)
+        move_waiting(self._stream, self.archive)
         notifications, letters, records = self._erase_addressed(person)
         records += self._erase_in_ledger(theirs.values())
         counts = {
@@ -374,7 +372,7 @@ class PersonalData:
         redis_file: str | None = "only notify privacy erase rewrites it"
         left = []
         if report.searched:
-            redis_file = rewrite_append_only_file(self._stores.redis)
+            redis_file = rewrite_append_only_files(self._ledger.partitions)
             naming = (each for each in self._schedules.entries() if may_name(person, each))
             left = [f"schedule {each.name} {schedule_remark(person, each)}" for each in naming]
         if others and not mentions:

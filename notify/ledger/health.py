@@ -1,0 +1,197 @@
+"""The condition of the ledger and its servers: lost keys, memory, replicas and settings."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import Any
+
+from notify.errors import LedgerUnavailable, ShardUnavailable
+from notify.ledger import scripts
+from notify.ledger.connection import (
+    Command,
+    SharedRedis,
+    appends,
+    eviction_policy,
+    online_replicas,
+)
+from notify.ledger.durability import WITHOUT_FILE
+from notify.ledger.partitions import Partition, Partitions
+from notify.ledger.scripts import MarkerField
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PartitionHealth:
+    """The fields of ``LedgerHealth`` that each partition has."""
+
+    intact_since: datetime | None
+    at_risk: int = 0
+    backlog: int = 0
+    dropped: int = 0
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ShardHealth:
+    """A shard of the cluster. With a ``problem``, the notifications of its partitions wait."""
+
+    name: str
+    """The address of its primary."""
+    partitions: tuple[int, ...]
+    problem: str = ""
+    health: "LedgerHealth | None" = None
+    """None if it does not answer."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LedgerHealth:
+    """Whether the ledger has lost keys, and how full its server is.
+
+    At most ``at_risk`` deliveries since ``intact_since`` repeated one whose record was lost.
+    ``keys`` counts the whole database, ``evicted`` the keys that the server has dropped since it
+    started. ``backlog`` records wait for the archiver, and ``dropped`` ones never reached it.
+
+    With a cluster, the server is that of ``redis.url``, and the rest covers the ``shards`` that
+    answer.
+    """
+
+    intact_since: datetime | None
+    at_risk: int
+    used_bytes: int
+    limit_bytes: int
+    keys: int = 0
+    evicted: int = 0
+    replicas: int = 0
+    backlog: int = 0
+    dropped: int = 0
+    shards: tuple[ShardHealth, ...] = ()
+    markers: Mapping[str, PartitionHealth] = field(default_factory=dict)
+    """With a cluster: what each partition says, and home, by their prefixes."""
+
+    @property
+    def fill(self) -> float:
+        """Share of the memory limit in use; 0 without a limit."""
+        return self.used_bytes / self.limit_bytes if self.limit_bytes else 0.0
+
+
+def read_health(partitions: Partitions, replicas: int | None) -> LedgerHealth:
+    """Raises ``LedgerUnavailable``, but not for a shard. Each must have so many ``replicas``."""
+    home = partitions.home
+    if not partitions.cluster:
+        return _server_health(partitions, home, [_partition_health(partitions, home)])
+    since = partitions.run(home, scripts.READ_HOME, [home.marker])
+    markers, shards = {home.prefix: PartitionHealth(intact_since=_instant(since))}, []
+    for name, own in partitions.by_shard().items():
+        shard = ShardHealth(name=name, partitions=tuple(each.number for each in own))
+        try:
+            found = {each.prefix: _partition_health(partitions, each) for each in own}
+            health = _server_health(partitions, own[0], [*found.values()])
+        except ShardUnavailable as error:
+            shards.append(replace(shard, problem=error.problem))
+            continue
+        markers |= found
+        lacks = health.replicas < (replicas or 0)
+        problem = _too_few(health.replicas, replicas or 0) if lacks else ""
+        shards.append(replace(shard, health=health, problem=problem))
+    whole = _server_health(partitions, home, [*markers.values()])
+    return replace(whole, shards=tuple(shards), markers=markers)
+
+
+def _partition_health(partitions: Partitions, partition: Partition) -> PartitionHealth:
+    read: Command[list[str]] = scripts.READ_MARKER.command([partition.marker], read_only=True)
+    backlog: Command[int] = Command("XLEN", partition.stream, optional=True)
+    partitions.execute(partition.own(read), partition.own(backlog))
+    marker = dict(zip(read.reply[::2], read.reply[1::2], strict=True))
+    return PartitionHealth(
+        intact_since=_instant(marker.get(MarkerField.INTACT_SINCE)),
+        at_risk=int(marker.get(MarkerField.AT_RISK, 0)),
+        backlog=getattr(backlog, "reply", 0),
+        dropped=int(marker.get(MarkerField.DROPPED, 0)),
+    )
+
+
+def _server_health(
+    partitions: Partitions, at: Partition, found: Sequence[PartitionHealth]
+) -> LedgerHealth:
+    def ask(server: SharedRedis) -> tuple[Any, Any]:
+        return server.client.info(), server.client.dbsize()
+
+    info, keys = partitions.on_server(at, ask)
+    return LedgerHealth(
+        intact_since=_latest(each.intact_since for each in found),
+        at_risk=sum(each.at_risk for each in found),
+        backlog=sum(each.backlog for each in found),
+        dropped=sum(each.dropped for each in found),
+        used_bytes=int(info["used_memory"]),
+        limit_bytes=int(info["maxmemory"]),
+        keys=int(keys),
+        evicted=int(info["evicted_keys"]),
+        replicas=len(online_replicas(info)),
+    )
+
+
+def check_servers(partitions: Partitions, *, needs_file: bool) -> list[str]:
+    """Returns what is wrong with the servers' settings. Raises ``LedgerUnavailable``.
+
+    A process must be able to start while a shard is down or lacks its replicas, so such a shard
+    counts only if there is no other.
+    """
+
+    def check_home(server: SharedRedis) -> list[str]:
+        problems = check_settings(server, needs_file)
+        if problems and problems[0].startswith("neither"):
+            return problems
+        replication = partitions.replication(server)
+        wanted, have = replication.awaited(), replication.connected()
+        if have < wanted and not (needs_file or problems):
+            raise LedgerUnavailable(f"Redis: {_too_few(have, wanted)}", not_durable=True)
+        return [_too_few(have, wanted), *problems] if have < wanted else problems
+
+    home = partitions.home
+    problems = [f"Redis: {each}" for each in partitions.on_server(home, check_home)]
+    if problems or not partitions.cluster:
+        if not problems:
+            partitions.run(home, scripts.READ_MARKER, [home.marker])
+        return problems
+    shards, errors = partitions.by_shard(), []
+    for name, (first, *_) in shards.items():
+        try:
+            partitions.run(first, scripts.READ_MARKER, [first.marker])
+            found = partitions.on_server(first, lambda server: check_settings(server, needs_file))
+        except ShardUnavailable as error:
+            errors.append(error)
+        else:
+            problems += [str(ShardUnavailable(name, each)) for each in found]
+    if len(errors) == len(shards):
+        raise errors[0]
+    return problems
+
+
+def check_settings(server: SharedRedis, needs_file: bool) -> list[str]:
+    """Returns the problems of one server. Raises the errors of redis-py."""
+    policy = eviction_policy(server.client)
+    persists = appends(server.client) if needs_file else True
+    if policy is None or persists is None:
+        lacking = "maxmemory-policy" if policy is None else "appendonly"
+        return [
+            f"neither INFO nor CONFIG GET tells {lacking}: allow redis.url's user"
+            " INFO (ACL SETUSER … +info), which workers need"
+        ]
+    problems = []
+    if policy != "noeviction":
+        problems.append("maxmemory-policy must be noeviction, or the ledger is evicted")
+    if not persists:
+        problems.append(f"appendonly must be yes, or a restart forgets the ledger; {WITHOUT_FILE}")
+    return problems
+
+
+def _too_few(have: int, wanted: int) -> str:
+    return f"{have} replicas are connected, redis.replicas asks for {wanted}"
+
+
+def _latest(times: Iterable[datetime | None]) -> datetime | None:
+    """Returns None if one of them is unknown."""
+    listed = [*times]
+    return None if None in listed else max(filter(None, listed))
+
+
+def _instant(ms: str | None) -> datetime | None:
+    return datetime.fromtimestamp(float(ms) / 1000, UTC) if ms else None

@@ -83,6 +83,7 @@ NOTIFY_NOT_RUN: Final = {
     ("up",): _INSTALLED,
     ("archiver",): "runs until it is stopped: tests/archive",
     ("dead", "copy"): "needs a PostgreSQL: tests/archive/test_copying.py",
+    ("ledger", "move"): "needs a cluster: tests/shards/test_deployment.py",
     ("drill",): "takes minutes: tests/drill",
     ("providers", "receipts"): "needs a public URL: tests/web/test_receipt_intake.py",
     ("providers", "verify-webhook"): "needs a webhook that came: tests/cli/test_webhook_verify.py",

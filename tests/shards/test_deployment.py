@@ -1,0 +1,63 @@
+"""Real workers while a shard is down, and around a move."""
+
+import pytest
+
+from notify.core.message import Envelope
+from tests.deployment import sms
+from tests.shards.conftest import id_in, shard_down
+from tests.waiting import eventually
+
+pytestmark = [
+    *(pytest.mark.broker, pytest.mark.redis, pytest.mark.promise),
+    pytest.mark.xdist_group("shards"),
+]
+
+
+def received(deployment):
+    return sorted(each.id for each in deployment.sandbox.received())
+
+
+def test_only_the_notifications_of_a_shard_that_is_down_wait(deploy, redis_cluster):
+    deployment = deploy(cluster_url=redis_cluster.url)
+    waiting = [id_in(deployment.ledger, 0, f"a{n}") for n in range(10)]
+    others = [id_in(deployment.ledger, 15, f"b{n}") for n in range(10)]
+    repeated = id_in(deployment.ledger, 1, "c")
+    with shard_down(redis_cluster, 0) as name:
+        worker = deployment.worker()
+        deployment.send(*(sms(id=id) for id in [*waiting, *others]))
+        # As a worker has postponed it after a redelivery.
+        deployment.publish_raw(Envelope(notification=sms(id=repeated), redelivered=True))
+        deployment.until_logged(worker, f'"id":"{repeated}"')
+        for id in others:
+            deployment.until_sent(id)
+        assert received(deployment) == sorted(others)
+        assert name in worker.text()
+        assert '"paused"' not in worker.text()
+        assert f"Redis shard {name}" in deployment.cli("queues").stdout
+        # It comes back without its data.
+        redis_cluster.erase_files(name)
+
+    eventually(lambda: len(received(deployment)) == 20, "the others")
+    assert deployment.until_settled(repeated).step.detail == "last: ledger_lost"
+    assert received(deployment) == sorted(waiting + others)
+
+
+def test_a_moved_ledger_sends_no_id_again(deploy, redis_cluster):
+    deployment = deploy(cluster_url=None)
+    assert "cluster_url is not set" in deployment.cli("ledger", "move", "--to", "cluster").stderr
+    worker = deployment.worker()
+    deployment.send(sms(id="before"))
+    deployment.until_sent("before")
+    deployment.environ["NOTIFY_REDIS_CLUSTER_URL"] = redis_cluster.url
+    move = "ledger", "move", "--to", "cluster"
+    assert "add --yes" in deployment.cli(*move).stdout
+    assert "stop all workers" in deployment.cli(*move, "--yes").stderr
+    assert "notify ledger move" in deployment.run("worker", "sms", "normal").stderr
+
+    worker.stop()
+    deployment.send(sms(id="before"), sms(id="meanwhile"))
+    eventually(lambda: "on the cluster" in deployment.cli(*move, "--yes").stdout, "the move")
+    worker = deployment.worker()
+    deployment.until_logged(worker, '"outcome":"duplicate"')
+    deployment.until_logged(worker, '"event":"delivered"')
+    assert received(deployment) == ["before", "meanwhile"]

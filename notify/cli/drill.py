@@ -55,6 +55,11 @@ _DEMO = "demo"
 @click.option("--seed", type=int, help="Repeat the faults of the run with this seed.")
 @click.option("--archive", help="In outage-replay, use the empty database at this URL.")
 @click.option(
+    "--cluster",
+    is_flag=True,
+    help="Keep the ledger on a private Redis Cluster. A kill of Redis also strikes one primary.",
+)
+@click.option(
     "--stay", is_flag=True, help="After the demo, keep everything running, including the console."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
@@ -76,6 +81,7 @@ def drill(
     outage: float | None,
     seed: int | None,
     archive: str | None,
+    cluster: bool,
     stay: bool,
     as_json: bool,
     data: Path,
@@ -118,10 +124,15 @@ def drill(
     notifications must flow again within 30 s of the kill and 90 s of the partition. It takes four
     minutes, needs root, iproute2 and PostgreSQL, and does not change this machine's network.
 
+    shard-loss keeps the ledger on a Redis Cluster with three primaries and their replicas, and runs
+    three archivers on PostgreSQL. It kills a primary, cuts another off, moves slots and kills
+    archivers. Meanwhile it cancels, opts out and follows changed_after. It allows no duplicates or
+    unknown outcomes, and needs what host-loss needs.
+
     demo injects no faults. It shows the main features in under a minute.
     """
     if name == _DEMO:
-        own = {"--count": count, "--rate": rate, "--archive": archive}
+        own = {"--count": count, "--rate": rate, "--archive": archive, "--cluster": cluster or None}
         _refuse(own | {"--every": every, "--outage": outage, "--seed": seed}, name)
         if stay and as_json:
             raise click.UsageError("give either --stay or --json")
@@ -135,7 +146,7 @@ def drill(
     if chosen.broadcast:
         _refuse({"--every": every, "--rate": rate}, name)
     if chosen.three_hosts:
-        _refuse({"--count": count, "--every": every}, name)
+        _refuse({"--count": count, "--every": every, "--cluster": cluster or None}, name)
         if rate is not None and not HOST_LOSS_RATE <= rate <= _MAX_HOST_LOSS_RATE:
             # With less traffic, the ordinary gap between two arrivals would look like a stall.
             raise click.UsageError(
@@ -155,6 +166,7 @@ def drill(
         run=f"{int(time.time()):x}",
         outage=lasts,
         archive=archive or "",
+        cluster=cluster,
     )
     run = run_people_drill if chosen.people else run_drill
     run = run_broadcast_drill if chosen.broadcast else run

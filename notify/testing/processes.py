@@ -16,7 +16,7 @@ from notify.broker.topology import DEAD, work_queue
 from notify.config import WORKERS, Settings
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import Unavailable
-from notify.ledger.connection import translated
+from notify.ledger.connection import Command, translated
 from notify.stores import Stores
 from notify.stores.provision import declare_all
 from notify.testing.local import Servers, servers_from_environment
@@ -35,7 +35,8 @@ _OF_GIVEN_SERVERS: Final = (
     *("NOTIFY_BROKER_MANAGEMENT_PASSWORD", "NOTIFY_BROKER_MANAGEMENT_PASSWORD_FILE"),
     *("NOTIFY_REDIS_PASSWORD", "NOTIFY_REDIS_PASSWORD_FILE"),
     *("NOTIFY_REDIS_SENTINEL_PASSWORD", "NOTIFY_REDIS_SENTINEL_PASSWORD_FILE"),
-    *("NOTIFY_REDIS_DURABILITY", "NOTIFY_REDIS_REPLICAS"),
+    *("NOTIFY_REDIS_CLUSTER_PASSWORD", "NOTIFY_REDIS_CLUSTER_PASSWORD_FILE"),
+    *("NOTIFY_REDIS_CLUSTER_URL", "NOTIFY_REDIS_DURABILITY", "NOTIFY_REDIS_REPLICAS"),
 )
 
 
@@ -197,6 +198,10 @@ def own_virtual_host(settings: Settings) -> Iterator[None]:
         redis = stores.redis
         for key in redis.client.scan_iter(f"{settings.redis.prefix}:*", count=1000):
             redis.client.unlink(key)
+        partitions = stores.ledger.partitions
+        for own in partitions.by_shard().values() if partitions.cluster else ():
+            for page in partitions.scan(own, "*"):
+                partitions.execute(*(e.own(Command("UNLINK", *keys)) for e, keys in page.items()))
     api = Management(settings.broker)
     api.delete_virtual_host()
     declare_all(settings)

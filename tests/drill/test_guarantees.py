@@ -4,7 +4,7 @@ import inspect
 from pathlib import Path
 
 from notify.testing.drill.plan import DRILLS
-from tests.drill import test_drills, test_host_loss, test_noisy, test_outage_replay
+from tests.drill import test_drills, test_host_loss, test_noisy, test_outage_replay, test_shards
 
 GUARANTEES = Path(__file__).parents[2] / "ops/guides/guarantees.md"
 
@@ -14,7 +14,7 @@ def test_each_cited_drill_is_run_by_a_promise_test():
     cited = {name for name in DRILLS for line in table if f"`{name}`" in line}
     promises = [
         inspect.getsource(test)
-        for module in (test_drills, test_host_loss, test_noisy, test_outage_replay)
+        for module in (test_drills, test_host_loss, test_noisy, test_outage_replay, test_shards)
         for _, test in inspect.getmembers(module, inspect.isfunction)
         if {"drill", "promise"} <= {mark.name for mark in getattr(test, "pytestmark", ())}
     ]

@@ -23,6 +23,7 @@ there is in flight only when its worker or Redis was killed.
 
 A host that is killed or cut off takes workers and Redis's primary with it. Only that instant counts
 (``fault.struck`` in place of ``fault.until``): nothing is excused while it is away or returns.
+The loss of a shard excuses nothing at all: its workers live, and its replica has every claim.
 
 *Unknown* is the number of notifications archived as ``unknown_outcome`` plus the number of
 deliveries beyond the first. The drill passes only when
@@ -221,7 +222,8 @@ def take_record_account(evidence: Evidence, records: Iterable[tuple[str, State]]
     for letter in evidence.letters:
         if letter.id is not None:
             unknown = letter.unanswered or letter.reason == Reason.UNKNOWN_OUTCOME
-            allowed.setdefault(letter.id, set()).add(State.UNKNOWN if unknown else State.FAILED)
+            ended = State.CANCELLED if letter.reason == Reason.CANCELLED else State.FAILED
+            allowed.setdefault(letter.id, set()).add(State.UNKNOWN if unknown else ended)
     archived = {letter.id for letter in evidence.letters}
     kills = [fault for fault in evidence.faults if fault.kind is FaultKind.REDIS_KILL]
     before = evidence.longest_delay + SETTLING + LATE_LOG

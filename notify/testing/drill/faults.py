@@ -15,6 +15,7 @@ from notify.testing.drill.disk import SmallDisk
 from notify.testing.drill.failover import ManagedRedis
 from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import NEEDS_PRIVATE_SERVERS, Fault, FaultKind, PlannedFault
+from notify.testing.drill.shards import ShardFaults
 from notify.testing.drill.traffic import (
     BUSY,
     MISBEHAVIOURS,
@@ -32,6 +33,7 @@ from notify.testing.sandbox import ACCEPT, EVERYONE, Answer, Received, Sandbox
 
 API: Final = "api"
 ARCHIVER: Final = "archiver"
+ARCHIVERS: Final = (ARCHIVER, "archiver-2", "archiver-3")
 BEATS: Final = ("beat-1", "beat-2")
 # The pause after a repair, so that the next fault finds something flowing.
 _RECOVERY_SECONDS: Final = 3.0
@@ -56,13 +58,15 @@ class FaultInjector:
         disk: SmallDisk | None,
         application: SampleApplication | None,
         managed: ManagedRedis | None = None,
+        shards: ShardFaults | None = None,
+        archivers: Sequence[str] = (ARCHIVER,),
     ) -> None:
         self._processes = processes
         self._gateways = gateways
         self._application = application
         self._victims: dict[FaultKind, Sequence[str]] = {
             FaultKind.WORKER_KILL: workers,
-            FaultKind.ARCHIVER_KILL: (ARCHIVER,),
+            FaultKind.ARCHIVER_KILL: archivers,
             FaultKind.API_KILL: (API,),
             FaultKind.BEAT_KILL: BEATS,
         }
@@ -85,6 +89,17 @@ class FaultInjector:
             }
         if managed is not None:
             self._actions[FaultKind.REDIS_FAILOVER] = (managed.fail_over, managed.add_replica)
+        if servers is not None and shards is not None:
+            kill, start = self._actions[FaultKind.REDIS_KILL]
+            self._actions |= {
+                FaultKind.REDIS_KILL: (
+                    lambda: [each() for each in (kill, shards.kill)],
+                    lambda: [each() for each in (start, shards.restart)],
+                ),
+                FaultKind.SHARD_KILL: (shards.kill, shards.restart_after_failover),
+                FaultKind.SHARD_CUT: (shards.cut_off, shards.reconnect_after_failover),
+                FaultKind.SLOT_MOVE: (lambda: None, shards.swap_slots),
+            }
         if disk is not None:
             self._actions[FaultKind.DISK_FULL] = (disk.fill, disk.clear)
 

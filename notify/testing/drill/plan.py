@@ -19,6 +19,9 @@ class FaultKind(StrEnum):
     BROKER_KILL = "broker-kill"
     REDIS_KILL = "redis-kill"
     REDIS_FAILOVER = "redis-failover"
+    SHARD_KILL = "shard-kill"
+    SHARD_CUT = "shard-cut"
+    SLOT_MOVE = "slot-move"
     GATEWAY_BUSY = "gateway-busy"
     GATEWAY_RESET = "gateway-reset"
     GATEWAY_CLOSED = "gateway-closed"
@@ -55,6 +58,9 @@ NEEDS_PRIVATE_SERVERS: Final = {
     FaultKind.BROKER_KILL,
     FaultKind.REDIS_KILL,
     FaultKind.REDIS_FAILOVER,
+    FaultKind.SHARD_KILL,
+    FaultKind.SHARD_CUT,
+    FaultKind.SLOT_MOVE,
 }
 
 
@@ -133,6 +139,14 @@ class Drill:
         return FaultKind.REDIS_FAILOVER in self.kinds
 
     @property
+    def loses_shards(self) -> bool:
+        """Whether a cluster and PostgreSQL run in a private network, with several archivers.
+
+        Notifications are also cancelled and opted out of, and the archive's changes are checked.
+        """
+        return FaultKind.SHARD_CUT in self.kinds
+
+    @property
     def three_hosts(self) -> bool:
         """Whether the drill runs on three hosts, with the settings that Notify ships."""
         return not self.kinds.isdisjoint(RECOVERY_LIMITS)
@@ -209,6 +223,12 @@ DRILLS: Final[Mapping[str, Drill]] = {
         failing=0.03,
         max_p99=max(RECOVERY_LIMITS.values()),
     ),
+    "shard-loss": Drill(
+        recurring=(FaultKind.ARCHIVER_KILL,),
+        every=5.0,
+        once={0.05: FaultKind.SHARD_KILL, 0.35: FaultKind.SHARD_CUT, 0.7: FaultKind.SLOT_MOVE},
+        failing=0.05,
+    ),
     "people": _people(FaultKind.REDIS_KILL),
     "people-failover": _people(FaultKind.REDIS_FAILOVER),
     "broadcast": Drill(
@@ -247,7 +267,8 @@ class DrillPlan:
 
     ``outage`` is how long the first provider is away, where the drill has such an outage.
     ``rate`` is that of the replay, where the drill has one. ``archive`` is the URL of an empty
-    database, instead of one below the drill's own directory.
+    database, instead of one below the drill's own directory. With ``cluster``, the ledger is on a
+    private Redis Cluster.
     """
 
     name: str
@@ -258,6 +279,7 @@ class DrillPlan:
     run: str
     outage: float = OUTAGE
     archive: str = ""
+    cluster: bool = False
 
     @property
     def drill(self) -> Drill:

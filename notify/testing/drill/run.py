@@ -1,7 +1,7 @@
 """Runs a drill: publish while things break, wait until the queues are empty, count."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from pathlib import Path
@@ -42,6 +42,7 @@ from notify.testing.drill.settling import (
     wait_until_settled,
 )
 from notify.testing.drill.site import RECORD, SPARE_RECORD, DrillSite, start_site, start_three_hosts
+from notify.testing.drill.stopping import Stop, Stopper, sent_after_stop
 from notify.testing.drill.traffic import (
     LONGEST_DELAY,
     URGENT_RATE,
@@ -150,6 +151,9 @@ class _DrillRun:
             publish(items[1::2], application=site.application)
         else:
             publish(items, TrafficScheduler if plan.drill.scheduled else TrafficPublisher)
+        self._stopper = None
+        if plan.drill.loses_shards:
+            self._stopper = Stopper(site.settings, items, self._publishers[0].confirmed)
         self._replay: ReplayReport | None = None
         self._begun = time.time()
         self.settled = False
@@ -175,7 +179,7 @@ class _DrillRun:
             for publisher in self._publishers:
                 publisher.start()
                 running.callback(publisher.stop)
-            for thread in self._fault_threads:
+            for thread in self._threads():
                 thread.start()
                 running.callback(thread.stop)
             if hosts:
@@ -273,6 +277,8 @@ class _DrillRun:
 
     def _check_records(self, items: Sequence[TrafficItem], evidence: Evidence) -> RecordAccount:
         records, _ = self._changes("0")
+        if self._stopper:
+            return self._check_stops(evidence, records, self._stopper.stops)
         if not self._plan.drill.receipts:
             return take_record_account(evidence, records)
         with Stores(self._site.settings) as stores:
@@ -291,6 +297,27 @@ class _DrillRun:
             open_letters={letter.id for letter in evidence.letters},
         )
 
+    def _check_stops(
+        self, evidence: Evidence, records: list[tuple[str, State]], stops: Mapping[str, Stop]
+    ) -> RecordAccount:
+        """Also checks that following the archive's changes has shown each record's final state."""
+        account = take_record_account(evidence, records)
+        self._states.update(self._changes(self._last_change)[0])
+        deadline = max(each.send.deadline for each in self._site.settings.channels.values())
+        wrong = {
+            "sent after a cancellation or an opt-out": sent_after_stop(
+                stops, evidence.arrivals, deadline
+            ),
+            "missed by changed_after": [id for id, end in records if self._states.get(id) != end],
+        }
+        return RecordAccount(
+            counts={**account.counts, "cancelled or opted out": len(stops)},
+            wrong={**account.wrong, **{what: ids for what, ids in wrong.items() if ids}},
+        )
+
+    def _threads(self) -> list[FaultThread | Stopper]:
+        return [*self._fault_threads, *([self._stopper] if self._stopper else [])]
+
     def _changes(self, after: str) -> tuple[list[tuple[str, State]], str]:
         """Return id and state of the records that changed after a cursor, and the next cursor."""
         records, after = changed_records(self._records, self._plan.application, after)
@@ -299,7 +326,7 @@ class _DrillRun:
     def _poll(self) -> DrillProgress:
         """Show and return the progress; raise the error of a thread that failed."""
         errors = [each.error for each in self._publishers]
-        errors += [each.error for each in self._fault_threads]
+        errors += [each.error for each in self._threads()]
         for error in filter(None, errors):
             raise error
 

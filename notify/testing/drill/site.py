@@ -8,7 +8,7 @@ import json
 import os
 import shutil
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,14 +23,30 @@ from notify.stores import provision
 from notify.testing.application import SampleApplication, free_address
 from notify.testing.drill.disk import SmallDisk
 from notify.testing.drill.failover import ManagedRedis
-from notify.testing.drill.faults import API, ARCHIVER, BEATS, DrillGateways, FaultInjector
+from notify.testing.drill.faults import (
+    API,
+    ARCHIVER,
+    ARCHIVERS,
+    BEATS,
+    DrillGateways,
+    FaultInjector,
+)
 from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.people_traffic import CONFIG_FILES
 from notify.testing.drill.plan import Drill, DrillPlan, FaultKind
+from notify.testing.drill.shards import ADDRESSES, PrivateCluster, ShardFaults
 from notify.testing.drill.traffic import TrafficItem
 from notify.testing.local import PrivateServers, servers_from_environment
-from notify.testing.local.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS, RABBITMQ_ADVANCED_SETTINGS
-from notify.testing.local.network import BRIDGE_ADDRESS
+from notify.testing.local.cluster import (
+    ARCHIVE_URL,
+    FIRST_HOST,
+    HOSTS,
+    RABBITMQ_ADVANCED_SETTINGS,
+    ClusterPrograms,
+)
+from notify.testing.local.network import BRIDGE_ADDRESS, PrivateNetwork
+from notify.testing.local.process import ServerProcess
+from notify.testing.local.servers import lock_directory
 from notify.testing.processes import (
     ARCHIVE_PASSWORD,
     Supervisor,
@@ -46,6 +62,8 @@ SPARE_RECORD: Final = "received-spare.jsonl"
 NAMESPACE: Final = "notify-drill"
 
 _CONCURRENCY: Final = 8
+# Seconds of silence after which the cluster replaces a primary.
+_NODE_TIMEOUT: Final = 4.0
 # Longer than any outage of a drill.
 _GIVE_UP: Final = "30m"
 
@@ -160,7 +178,15 @@ def start_site(
         )
 
     with ExitStack() as stack:
-        private = managed = None
+        private = managed = network = cluster = None
+        if plan.drill.loses_shards:
+            network = stack.enter_context(PrivateNetwork(ADDRESSES))
+            stack.enter_context(_postgresql(directory / "servers" / "archive"))
+        if plan.cluster or network:
+            announce("Redis Cluster: starting three primaries with their replicas")
+            folder = directory / "servers" / "cluster"
+            cluster = PrivateCluster(folder, node_timeout=_NODE_TIMEOUT, network=network)
+            stack.enter_context(cluster)
         if servers is None:
             # Otherwise a run that falls due while RabbitMQ starts would wait three minutes more.
             advanced = RABBITMQ_ADVANCED_SETTINGS if plan.drill.people else ""
@@ -187,6 +213,11 @@ def start_site(
             environ["NOTIFY_SPARE_HTTP"] = gateways.spare.http_url
             environ["NOTIFY_SPARE_SMTP_PORT"] = str(gateways.spare.smtp_port)
         environ["NOTIFY_CONFIG"] = str((directory / "config").absolute())
+        if cluster is not None:
+            environ["NOTIFY_REDIS_CLUSTER_URL"] = cluster.url
+        if plan.drill.loses_shards:
+            environ["NOTIFY_ARCHIVE_URL"] = ARCHIVE_URL
+            environ["NOTIFY_ARCHIVE_WRITERS"] = str(len(ARCHIVERS))
         if plan.archive:
             environ["NOTIFY_ARCHIVE_URL"] = plan.archive
             environ |= {name: os.environ[name] for name in ARCHIVE_PASSWORD if name in os.environ}
@@ -227,6 +258,8 @@ def start_site(
             disk=disk,
             application=application,
             managed=managed,
+            shards=ShardFaults(cluster) if cluster else None,
+            archivers=_archivers(plan.drill),
         )
         yield DrillSite(
             settings=settings,
@@ -278,6 +311,20 @@ def start_three_hosts(
             )
 
 
+@contextmanager
+def _postgresql(directory: Path) -> Iterator[None]:
+    """Runs an empty server for ``ARCHIVE_URL``. The calling thread is in a private network."""
+    with lock_directory(directory) as lock:
+        shutil.rmtree(directory / "postgresql", ignore_errors=True)
+        server = ServerProcess(ClusterPrograms(directory).postgres(), lock)
+        try:
+            server.start()
+            server.wait_until_ready()
+            yield
+        finally:
+            server.stop(kill=True)
+
+
 def _clear_directory(directory: Path) -> None:
     """Delete what the last drill left, except for accounts and servers."""
     for part in ("log", "config"):
@@ -297,10 +344,14 @@ def _workers(drill: Drill) -> list[str]:
     return [f"{channel}-{worker}" for channel in drill.channels for worker in WORKERS]
 
 
+def _archivers(drill: Drill) -> Sequence[str]:
+    return ARCHIVERS if drill.loses_shards else (ARCHIVER,)
+
+
 def _commands(plan: DrillPlan, disk: SmallDisk | None) -> Mapping[str, list[str]]:
     """The workers and the archiver; the API and two beats where the drill uses them."""
     wanted = {name: notify("worker", name) for name in _workers(plan.drill)}
-    wanted[ARCHIVER] = notify(ARCHIVER)
+    wanted |= dict.fromkeys(_archivers(plan.drill), notify(ARCHIVER))
     if plan.drill.uses_api:
         wanted[API] = notify(API)
     if plan.drill.scheduled:

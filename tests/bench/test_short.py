@@ -18,7 +18,7 @@ GROUPS = {
     "broadcasting": ("broadcast", "events"),
     "storing": ("schedules", "console", "inbox", "people"),
     "mailing": ("signed", "render"),
-    "settling": ("receipts", "archive"),
+    "settling": ("receipts", "archive", "scale"),
     "sizes": ("memory", "storage", "growth", "streams"),
 }
 

@@ -43,7 +43,7 @@ _APPLICATION: Final = "shop"
 _KEPT: Final = timedelta(days=7)
 
 
-def _records(
+def new_records(
     count: int, *, expired: bool = False, callback: str | None = None
 ) -> list[NotificationRecord]:
     start = datetime.now(UTC) - 2 * _KEPT * expired
@@ -80,10 +80,10 @@ class Archiving:
         archive.subscriptions.configured = lambda: callbacks
 
     def records(self, _number: int) -> Run:
-        return self._measure(partial(self._add, _records(self._count)))
+        return self._measure(partial(self._add, new_records(self._count)))
 
     def receipts(self, callback: str | None, _number: int) -> Run:
-        records = _records(self._count, callback=callback)
+        records = new_records(self._count, callback=callback)
         self._add(records)
         now, size = datetime.now(UTC), RECEIPT_OPTIONS.batch_size
         receipt = partial(
@@ -99,13 +99,13 @@ class Archiving:
         return run
 
     def purge(self, _number: int) -> Run:
-        self._add(_records(self._count, expired=True))
+        self._add(new_records(self._count, expired=True))
         return self._measure(self._purge)
 
     def contest(self, _number: int) -> Run:
         """A writer with an endless backlog takes turns with the purge."""
-        self._add(_records(self._count, expired=True))
-        backlog = [_records(LARGEST_BATCH) for _ in range(2 + 2 * self._count // LARGEST_BATCH)]
+        self._add(new_records(self._count, expired=True))
+        backlog = [new_records(LARGEST_BATCH) for _ in range(2 + 2 * self._count // LARGEST_BATCH)]
         written, began = 0, time.monotonic()
         with ThreadPoolExecutor(1) as pool:
             purging = pool.submit(self._purge)

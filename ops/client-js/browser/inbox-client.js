@@ -34,9 +34,6 @@ const RETRY_MS = 2000;
 const STALE_MS = 300_000;
 const EMPTY = { items: [], hasMore: false, loading: true, error: null };
 
-/** @param {number} size */
-export const isPageSize = (size) => Number.isInteger(size) && size >= 1 && size <= MOST_AT_ONCE;
-
 export class InboxError extends Error {
   name = "InboxError";
 
@@ -79,7 +76,7 @@ export class InboxClient {
    */
   constructor({ getUrl, pageSize = 20, pollSeconds = 30 }) {
     if (typeof getUrl !== "function") throw new TypeError("getUrl must be a function");
-    if (!isPageSize(pageSize)) {
+    if (!(Number.isInteger(pageSize) && pageSize >= 1 && pageSize <= MOST_AT_ONCE)) {
       throw new RangeError(`The page size must be a whole number from 1 to ${MOST_AT_ONCE}`);
     }
     if (!(pollSeconds >= 1 && pollSeconds <= 86_400)) {

@@ -2,7 +2,7 @@
 //
 // It parses no markup and has no inline style, so it runs under a strict Content Security Policy.
 
-import { InboxClient, isPageSize } from "./inbox-client.js";
+import { InboxClient } from "./inbox-client.js";
 import { STYLE } from "./inbox-style.js";
 
 /** @import { GetUrl, InboxItem, InboxState, InboxView } from "./inbox-client.js" */
@@ -251,7 +251,7 @@ export class NotifyInbox extends Base {
       this.#failedChange = undefined;
       this.#client.reload(getUrl);
     } else {
-      this.#client = new InboxClient({ getUrl, pageSize: this.#pageSize() });
+      this.#client = this.#newClient(getUrl);
       this.#unsubscribe = this.#client.subscribe((state) => {
         this.#render();
         if (state.error) console.warn(`<notify-inbox>: ${state.error.message}`);
@@ -261,11 +261,15 @@ export class NotifyInbox extends Base {
     this.#render();
   }
 
-  #pageSize() {
-    const size = Number(this.getAttribute("page-size") ?? 20);
-    if (isPageSize(size)) return size;
-    console.warn("<notify-inbox>: page-size must be a whole number from 1 to 100");
-    return undefined;
+  /** @param {GetUrl} getUrl */
+  #newClient(getUrl) {
+    try {
+      return new InboxClient({ getUrl, pageSize: Number(this.getAttribute("page-size") ?? 20) });
+    } catch (error) {
+      if (!(error instanceof RangeError)) throw error;
+      console.warn("<notify-inbox>: page-size must be a whole number from 1 to 100");
+      return new InboxClient({ getUrl });
+    }
   }
 
   /**

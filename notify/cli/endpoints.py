@@ -162,7 +162,7 @@ def send(
 @by_option
 @pass_context
 def test(context: Context, tenant: str, id: str) -> None:
-    """Send an example event to one endpoint, and print the delivery's id."""
+    """Send an example event, and print the delivery's id."""
     endpoint = _endpoints(context).stored(tenant, id)
     operations.require_enabled(endpoint, context.stores)
     with InternalClient(context.settings) as client:
@@ -175,7 +175,7 @@ def test(context: Context, tenant: str, id: str) -> None:
 @json_option
 @pass_context
 def deliveries(context: Context, tenant: str, id: str, limit: int, as_json: bool) -> None:
-    """List an endpoint's recent deliveries, with their response codes."""
+    """List recent deliveries, with their response codes."""
     endpoint = _endpoints(context).stored(tenant, id)
     found, _ = operations.list_deliveries(endpoint, context.stores, limit=limit)
     columns = ("id", "type", "state", "code", "reason", "changed_at")
@@ -202,5 +202,8 @@ def resend(context: Context, tenant: str, id: str, since: str, as_json: bool) ->
 @by_option
 @pass_context
 def encrypt_again(context: Context) -> None:
-    """Encrypt every endpoint with the current key, after a rotation of encryption.key_file."""
+    """Encrypt every endpoint with the current key.
+
+    Run it after a rotation of encryption.key_file.
+    """
     echo(f"{_endpoints(context).encrypt_again()} encrypted with the current key")

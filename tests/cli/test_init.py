@@ -9,6 +9,7 @@ from notify.config import load_settings, shipped
 from tests.deployment import ROOT
 
 LINKS_SECRET = Path("secrets/links-secret")
+ENCRYPTION_KEY = Path("secrets/encryption-key")
 
 
 @pytest.fixture
@@ -28,7 +29,7 @@ def test_it_writes_a_valid_configuration_and_never_overwrites(notify):
     assert notify("init").code == 0
     assert "templates are valid" in notify("config", "check").out
     written = files(Path("config"))
-    del written[LINKS_SECRET]
+    del written[LINKS_SECRET], written[ENCRYPTION_KEY]
     assert written == {name: (ROOT / "config" / name).read_bytes() for name in written}
 
     Path("config/notify.toml").write_text("# Mine\n")
@@ -55,6 +56,20 @@ def test_it_creates_a_private_random_secret_for_the_commented_links(notify):
     assert load_settings("config", {}).links.secret_file.get_secret_value() == secret.strip()
 
 
+def test_it_creates_a_private_random_encryption_key_and_keeps_it(notify):
+    notify("init")
+    notify("init", "other")
+    path = "config" / ENCRYPTION_KEY
+    key = path.read_text()
+    assert key not in {
+        ("other" / ENCRYPTION_KEY).read_text(),
+        ("config" / LINKS_SECRET).read_text(),
+    }
+    assert path.stat().st_mode & 0o777 == 0o600
+    notify("init")
+    assert path.read_text() == key
+
+
 def test_it_copies_everything_but_keys_users_and_secrets(notify, tmp_path, monkeypatch):
     source = shutil.copytree(ROOT / "config", tmp_path / "checkout")
     private = {Path("api-keys.toml"), Path("console-users.toml"), Path("secrets/token")}
@@ -63,7 +78,8 @@ def test_it_copies_everything_but_keys_users_and_secrets(notify, tmp_path, monke
         (source / name).write_text("private")
     monkeypatch.setattr(shipped, "shipped_config", lambda: source)
     notify("init")
-    assert files(Path("config")).keys() == files(source).keys() - private | {LINKS_SECRET}
+    generated = {LINKS_SECRET, ENCRYPTION_KEY}
+    assert files(Path("config")).keys() == files(source).keys() - private | generated
 
 
 @pytest.mark.parametrize(

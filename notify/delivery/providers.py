@@ -56,6 +56,8 @@ _FAILOVER_WAIT: Final = 1.0
 # Timers are no more exact. At a high rate, the slots of one round trip are microseconds apart, and
 # a timer for each would cost several turns of the loop.
 _SHORTEST_WAIT: Final = 0.001
+# The reservations of one round trip get successive slots, so some wait even far below the limit.
+_SCARCE_WAIT: Final = 0.01
 
 
 class NoProvider(Exception):
@@ -78,7 +80,7 @@ class _Slots:
 
     def __init__(self) -> None:
         self.lock = Lock()
-        # Slots count as scarce until one is granted without a wait.
+        # Slots count as scarce until one is granted with hardly a wait.
         self.scarce = True
 
 
@@ -459,7 +461,7 @@ class Providers:
                 lease=self._lease,
                 unless=self._suppression_key(notification),
             )
-            slots.scarce = not isinstance(answer, Granted) or answer.wait > 0
+            slots.scarce = not isinstance(answer, Granted) or answer.wait > _SCARCE_WAIT
             if isinstance(answer, Granted):
                 return answer
             if answer.reason == "suppressed":

@@ -435,8 +435,10 @@ def test_one_thread_at_a_time_asks_for_the_next_slot(limited: Bench) -> None:
     assert most == 1
 
 
-def test_while_there_are_slots_to_spare_nobody_waits_for_another_to_ask(limited: Bench) -> None:
+@pytest.mark.parametrize("wait", [0, 0.002], ids=["first of its round trip", "later in it"])
+def test_while_there_are_slots_to_spare_nobody_waits_for_another_to_ask(limited, wait):
     asking = threading.Barrier(8, timeout=20)
+    limited.limits.answers["a"] = [granted(wait)]
     limited.providers.reserve(TEXT)
 
     def reserve(*_: Any, **__: Any) -> Granted:

@@ -228,7 +228,7 @@ def make_celery_worker(
         # has made, the other warns of a control queue that outlives a connection on purpose.
         warnings.filterwarnings("ignore", category=CPendingDeprecationWarning)
         warnings.filterwarnings("ignore", category=UserWarning, module="kombu.pidbox")
-        tune_garbage_collector()
+        tune_garbage_collector(sum(queue.concurrency for queue in queues))
         log.info("ready", extra=event(queue=", ".join(q.name for q in queues), pid=os.getpid()))
         tell_ready()
 

@@ -6,6 +6,7 @@ the next claim returns the step instead of the right to send. ``scripts`` has th
 """
 
 import json
+import re
 from base64 import b64encode
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -72,6 +73,7 @@ _PROGRESS_KEPT: Final = 7 * 86400
 # A paused worker renews its note every second; that of a dead worker ends after so many.
 _PAUSE_KEPT: Final = 10
 _MAX_PROVIDER_ID: Final = 256
+_UNSAFE: Final = re.compile(r"[^ -~]|[|%]")
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
@@ -942,8 +944,7 @@ def _around_time(claim: Claimed, content_hash: str, ending: str) -> tuple[str, s
 def _provider_parts(provider: str, provider_id: str) -> str:
     """Returns these two parts of a sent record."""
     # A provider's id is free text: what would break the format, or bloat it, is left out.
-    safe = "".join(c for c in provider_id if c.isascii() and c.isprintable() and c not in "|%")
-    return f"{provider[:32]}|{safe[:45]}"
+    return f"{provider[:32]}|{_UNSAFE.sub('', provider_id)[:45]}"
 
 
 def _read_claim(owner: str, reply: Sequence[Any]) -> Claim:

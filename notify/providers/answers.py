@@ -7,13 +7,15 @@ provider means "perhaps", its table can say ``outcome = "unknown"``. A refusal t
 not list is permanent, unless the profile sets ``retry_unlisted``.
 """
 
+from __future__ import annotations
+
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from xml.etree import ElementTree
 
 from notify.config.profiles import REASONS, CodeRule, ResponseSpec
@@ -27,7 +29,9 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.core.untrusted_json import read_json
-from notify.providers.http import Response
+
+if TYPE_CHECKING:  # The API reads receipts with this module, and need not load libcurl.
+    from notify.providers.http import Response
 
 PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")
 # Numeric codes that arrive as strings.

@@ -35,7 +35,6 @@ from notify.providers.answers import (
 from notify.providers.receipt_events import has_values, split_events
 from notify.providers.receipt_signatures import CHECKS, VendorRequest
 from notify.providers.smtp_reports import judge_report
-from notify.providers.sns import open_message
 from notify.recipients import hash_recipient
 
 _GENERATION: Final = re.compile(r"[1-9][0-9]{0,8}")
@@ -103,6 +102,9 @@ def read_events(request: VendorRequest, provider: AnyProvider, spec: ReceiptSpec
     except ValueError:
         raise InvalidInput(f"the body cannot be read as {spec.format}") from None
     if spec.format == "sns" and isinstance(provider, ProfileProvider | SmtpProvider):
+        # Imported here: it is all that the API needs libcurl for.
+        from notify.providers.sns import open_message
+
         event = open_message(content, provider, request.received_at)
         content = [event] if isinstance(event, dict) else []
     return split_events(content, spec)

@@ -52,7 +52,7 @@ from notify.schedules.firing import RETRY_AFTER, Firing, publish
 from notify.schedules.planning import plan
 from notify.schedules.redbeat_internals import SelfLockingScheduler, use_client
 from notify.schedules.store import CHUNK, ENDED, QUARANTINED, Entry, Schedules
-from notify.stores.provision import check_redis
+from notify.stores.redis_check import check_redis
 from notify.stores.sharing import announcing_archive
 from notify.stores.waiting import when_available
 from notify.telemetry.logs import event, recurring, safe_traceback, set_up_logging

@@ -7,8 +7,8 @@ from notify.broker import declare, reach, topology
 from notify.broker.management import Management
 from notify.broker.topology import Topology
 from notify.config import Settings
-from notify.config.platform import waits_for_servers
-from notify.errors import ConfigError, LedgerUnavailable
+from notify.errors import LedgerUnavailable
+from notify.stores.redis_check import check_redis
 from notify.stores.stores import Stores
 
 
@@ -48,13 +48,3 @@ def check_services(settings: Settings, queues: Sequence[tuple[str, str]]) -> Set
     broker = reach(broker)
     check_redis(settings)
     return settings.model_copy(update={"broker": broker})
-
-
-def check_redis(settings: Settings) -> None:
-    """Raises ``ConfigError`` if Redis would lose data, and ``LedgerUnavailable``."""
-    with Stores(settings) as stores:
-        if problems := stores.ledger.check():
-            if waits_for_servers():
-                # Replicas that have yet to connect are worth waiting for.
-                stores.ledger.probe()
-            raise ConfigError(problems)

@@ -80,3 +80,12 @@ def test_an_exporter_loads_no_archive(telling: Deployment) -> None:
     found = loaded(exporter)
     assert {"prometheus_client", "notify.operations.heartbeat"} <= found
     assert found & {"alembic", "celery", "jinja2", "phonenumbers", "rich", "sqlalchemy"} == set()
+
+
+def test_beat_loads_no_http_client(telling: Deployment) -> None:
+    beat = telling.start("beat")
+    telling.until_logged(beat, '"event":"ready"')
+    assert beat.stop() == 0
+    found = loaded(beat)
+    assert "redbeat" in found
+    assert found & {"pycurl", "requests"} == set()

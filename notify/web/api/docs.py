@@ -8,7 +8,6 @@ from typing import Any, Final
 from fastapi import APIRouter, FastAPI, Request
 from fastapi.responses import HTMLResponse, JSONResponse
 from jinja2 import Environment, PackageLoader
-from markdown_it import MarkdownIt
 from markupsafe import Markup
 
 from notify.web.api.prefix import PREFIX_HEADER, path_prefix
@@ -42,6 +41,8 @@ def show_reference(request: Request) -> HTMLResponse:
 
 @cache
 def _page(app: FastAPI) -> str:
+    from markdown_it import MarkdownIt  # Most API processes never show this page.
+
     markdown = MarkdownIt("commonmark", {"html": False})
     environment = Environment(loader=PackageLoader("notify.web.api", "."), autoescape=True)
     environment.filters |= {

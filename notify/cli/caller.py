@@ -217,8 +217,8 @@ class Caller:
 
 
 def split_privileges(account: str) -> Caller:
-    """Turns this root process into ``account`` for good, and leaves the caller's permissions with
-    a child process. Raises ``UsageError`` if either account does not exist."""
+    """Permanently turns this root process into ``account``, and leaves the caller's permissions
+    with a child process. Raises ``UsageError`` if either account does not exist."""
     try:
         service = pwd.getpwnam(account)
         person = pwd.getpwuid(int(os.environ.get("SUDO_UID", "0")))

@@ -60,7 +60,7 @@ def providers(click_context: click.Context, as_json: bool) -> None:
 
 
 def _add_mode_command(name: str, mode: Mode, help: str) -> None:
-    """Adds a command that changes whether a provider is used, for good or for a while."""
+    """Adds a command that changes whether a provider is used, permanently or for a while."""
 
     @providers.command(name, help=help)
     @click.argument("channel")

@@ -47,7 +47,9 @@ _RESERVED: Final = re.compile(r"schedule|heartbeat|status|endpoint-disabled|file
 
 def _check_name(name: str) -> str:
     if not _NAME.fullmatch(name):
-        raise ValueError("must be 1 to 32 lower-case letters, digits, '_' or '-', a letter first")
+        raise ValueError(
+            "must be 1 to 32 lower-case letters, digits, '_' or '-', beginning with a letter"
+        )
     if _RESERVED.fullmatch(name):
         raise ValueError("is reserved for Notify's own notifications")
     return name

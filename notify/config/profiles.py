@@ -117,7 +117,7 @@ Status = Annotated[Whole, Field(ge=200, le=599)]
 
 def _scalar(value: Any) -> Any:
     if not isinstance(value, bool | int | float | str) or value != value:
-        raise ValueError("must be a text, a number, true or false")
+        raise ValueError("must be a string, a number, true or false")
     return value
 
 
@@ -301,7 +301,7 @@ def _texts(key: str, value: Any) -> Iterator[tuple[str, str]]:
                 yield key, str(name)
             yield from _texts(f"{key}.{name}", item)
     elif isinstance(value, date | time):
-        raise ValueError(f"{key}: JSON has no dates and times: write it as a text, in quotes")
+        raise ValueError(f"{key}: JSON has no dates and times: write it as a string, in quotes")
     elif isinstance(value, float) and not isfinite(value):
         raise ValueError(f"{key}: JSON has no such number")
 

@@ -174,7 +174,7 @@ def _read_headers(headers: Any) -> dict[str, str]:
     if headers is None:
         return {}
     if not isinstance(headers, Mapping) or len(headers) > MAX_HEADERS:
-        raise InvalidNotification("headers", f"must be at most {MAX_HEADERS} names with texts")
+        raise InvalidNotification("headers", f"must map at most {MAX_HEADERS} names to strings")
     for name, value in headers.items():
         if not isinstance(name, str) or not _HEADER_NAME.fullmatch(name):
             problem = "a name must be X- followed by at most 62 letters, digits, '-' or '_'"
@@ -182,7 +182,7 @@ def _read_headers(headers: Any) -> dict[str, str]:
         if _RESERVED_HEADER.fullmatch(name.replace("_", "-")):
             raise InvalidNotification("headers", f"{name} is reserved for Notify or mail services")
         if not isinstance(value, str) or not value.strip() or len(value) > MAX_HEADER_VALUE:
-            problem = f"{name} must be a text of 1 to {MAX_HEADER_VALUE} characters"
+            problem = f"{name} must be a string of 1 to {MAX_HEADER_VALUE} characters"
             raise InvalidNotification("headers", problem)
         if has_unsafe_characters(value) or "=?" in value:
             problem = f"{name} must be one line of plain text, without control characters or '=?'"

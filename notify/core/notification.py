@@ -545,7 +545,7 @@ def _check_data(data: Any) -> int:
 def _check_labels(labels: Any) -> None:
     # A message has the labels of its run, to which a batch or a replay may have added some.
     if not isinstance(labels, Mapping) or len(labels.keys() - _UNCOUNTED_LABELS) > MAX_LABELS:
-        raise InvalidNotification("labels", f"must be at most {MAX_LABELS} names with texts")
+        raise InvalidNotification("labels", f"must map at most {MAX_LABELS} names to strings")
     for name, value in labels.items():
         if not isinstance(name, str) or not _LABEL.fullmatch(name):
             raise InvalidNotification("labels", "a name has characters other than A-Z a-z 0-9 _.-")

@@ -245,7 +245,7 @@ class RemoteControl(CeleryControl):
 
 
 class Worker(CeleryWorker):
-    """Stops on SIGTERM and SIGINT: what is in flight is finished, the rest handed back."""
+    """Stops on SIGTERM and SIGINT: what is in flight is finished, the rest requeued."""
 
     stopping: Flag
 

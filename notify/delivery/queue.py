@@ -81,7 +81,7 @@ class WorkQueue:
                 own = own_envelope(ledger, headers, notification)
                 envelope = own or decode_published(headers, notification, published)
         except LedgerUnavailable as error:
-            return Settlement("requeue", "handed back", str(error))
+            return Settlement("requeue", "requeued", str(error))
         except MessageError as error:
             log.warning("message refused", extra=event(problem=str(error)))
             return Settlement("reject", "is not a notification")
@@ -99,12 +99,12 @@ class WorkQueue:
             log.warning("requeued", extra=fields)
             self.pipeline.metrics.handed_back.labels(*envelope.queue).inc()
             pause = str(reason) if isinstance(reason, PauseQueue) else ""
-            return Settlement("requeue", "handed back", pause)
+            return Settlement("requeue", "requeued", pause)
         except Exception as error:
             # The error's message is left out, because it may quote the notification.
             fields = event(id=id, error=safe_traceback(error), trace_id=trace_id(envelope.trace))
             log.error("unexpected error", extra=fields)
-            return Settlement("reject", "broken")
+            return Settlement("reject", "unexpected error")
         finally:
             self.handling -= 1
 

@@ -8,7 +8,7 @@ Code that a greenlet runs must follow two rules:
 
 - It passes every blocking call to ``in_thread``, or all deliveries stand still.
 - It holds no lock of ``threading`` while it may park, or the next greenlet that wants the lock
-  blocks the loop for good. Redis, HTTP and logging all park.
+  blocks the loop forever. Redis, HTTP and logging all park.
 
 ``runner`` has the loop itself. Only the worker imports it, and with it asyncio.
 """

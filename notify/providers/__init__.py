@@ -47,7 +47,7 @@ class Provider(Protocol):
         """Make one attempt that ends within ``deadline`` seconds, everything included.
 
         Raises ``TemporaryFailure`` if the message was surely not taken,
-        ``PermanentFailure`` if it was refused for good, and ``UnknownOutcome`` if it may
+        ``PermanentFailure`` if it was refused permanently, and ``UnknownOutcome`` if it may
         or may not have arrived.
         """
         ...

@@ -1,8 +1,8 @@
-"""``notify drill demo``: the main job told as a story, counted where the messages arrive.
+"""``notify drill demo``: shows the main features, and counts the messages where they arrive.
 
-The demo publishes the notifications of ``demo.csv`` and a batch, and a shop sends texts through the
+The demo publishes the notifications of ``demo.csv`` and a batch, and a shop sends SMS through the
 HTTP API. One is retried, some are archived, one of those is replayed, and a schedule fires.
-Receipts say which texts arrived, and the shop is called back. ``demo_people`` adds workflows for
+Receipts say which SMS arrived, and the shop gets callbacks. ``demo_people`` adds workflows for
 three people. At the end every notification must be accounted for.
 """
 
@@ -101,6 +101,18 @@ NAMESPACE = "notify-demo"
 _SCHEDULE = "demo-reminder"
 _SETTLE_SECONDS = 45.0
 _NEWEST = 6
+# The tables' headings for those keys of the JSON output that are not shown as they are.
+_HEADINGS = {
+    "answered": "response",
+    "after s": "seconds",
+    "texts delivered, by receipt": "SMS delivered, by receipt",
+    "texts undelivered, by receipt": "SMS undelivered, by receipt",
+    "archived": "dead letters",
+    "records that say the same": "records with the right status",
+    "runs for people, finished": "workflow runs finished",
+    "their messages, at the sandbox": "workflow messages received",
+    "comments in a digest, each once": "comments in the digest, each once",
+}
 
 
 def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> bool:
@@ -152,14 +164,17 @@ def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> b
             adds_up = story.play()
         if not stay:
             screen.print(
-                "\nWith --stay it goes on running, and you can look around in the console."
+                "\nWith --stay, Notify keeps running, and you can explore the web console."
             )
             return adds_up
         before = signal.signal(signal.SIGTERM, signal.default_int_handler)
         stack.callback(signal.signal, signal.SIGTERM, before)
         with suppress(KeyboardInterrupt):
             screen.print(write_instructions(directory, environ, shop))
-            screen.print(f"Ask it why {MISTYPED} got no text, and send that to +491709999401.")
+            screen.print(
+                f"In the console, find out why {MISTYPED} got no SMS,"
+                " and send it again to +491709999401."
+            )
             while True:
                 signal.pause()
         return adds_up
@@ -197,7 +212,7 @@ class _Demo:
         self._replay()
         self._show_until(lambda: self._all_settled() and self.people.is_settled())
         account, times = self._account(), self._latencies()
-        self.screen.announce("all settled: each notification has its record")
+        self.screen.announce("finished: every notification has a record")
         self.screen.finish(account, times, self._attempts())
         return bool(account["adds up"])
 
@@ -208,7 +223,9 @@ class _Demo:
         self.sandbox.script(BOUNCING, refusal, then=refusal)
         wrong_number = Answer(status=400, body='{"error": "no_such_number"}')
         self.sandbox.script(MISTYPED, then=wrong_number)
-        self.screen.announce("gateways: one answers 503 twice, one has closed, one mailbox is gone")
+        self.screen.announce(
+            "sandbox: will return 503 twice, and refuse a webhook, a mailbox and a phone number"
+        )
 
     def _plan_occurrence(self) -> None:
         at = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=5)
@@ -231,7 +248,7 @@ class _Demo:
             planned = notification_of(schedule, at, schedules.templates)
         # How late it is counts from the instant for which it is planned.
         self.published[planned.id] = planned.evolve(created_at=at)
-        self.screen.announce(f"schedule: one text planned for {at:%H:%M:%S} UTC")
+        self.screen.announce(f"schedule: one SMS is due at {at:%H:%M:%S} UTC")
 
     def _publish(self) -> None:
         begun = time.monotonic()
@@ -266,7 +283,7 @@ class _Demo:
         ]
         self.published |= {mail.id: mail for mail in mails}
         batch = run_batch(self.settings, "newsletter", mails)
-        self.screen.announce(f"batch: {batch.sent} mails, in a queue where they hold up no other")
+        self.screen.announce(f"batch: {batch.sent} emails published to the bulk queue")
 
     def _send_as_shop(self) -> None:
         for order, number in enumerate(_CUSTOMERS, 1):
@@ -280,13 +297,13 @@ class _Demo:
             self.published[text.id] = text
             if error := self.shop.send(text).error:
                 raise error
-        self.screen.announce(f"API: a shop has sent {len(_CUSTOMERS)} texts over HTTP")
+        self.screen.announce(f"API: a shop sent {len(_CUSTOMERS)} SMS over HTTP")
 
     def _show_until(self, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + _SETTLE_SECONDS
         while not condition():
             if time.monotonic() > deadline:
-                raise Unavailable("not everything was settled in time; see the logs")
+                raise Unavailable("not all notifications finished in time; see the logs")
             time.sleep(0.1)
             self._show()
         self._show()
@@ -318,17 +335,17 @@ class _Demo:
                 if self.store.get(id):
                     meaning += " after all, which closes its dead letter"
                 self.screen.announce(f"receipt: {id} is {receipt.state}{meaning}")
-            self.screen.announce(f"callback: the shop is told that {id} is {state}")
+            self.screen.announce(f"callback: sent to the shop, with the status {state} for {id}")
         elif item.answered == "reset":
-            self.screen.announce(f"sms: the gateway hung up; nobody knows whether it has {item.id}")
+            self.screen.announce(f"sms: the provider disconnected, so {item.id} is unknown")
         elif not item.accepted:
-            result = f"attempt {item.attempt_no} was answered {item.answered}"
+            result = f"attempt {item.attempt_no} failed with {item.answered}"
             self.screen.announce(f"{item.channel}: {result}; {self._next_step(item)}")
         elif item.attempt_no > 1:
             self.screen.announce(f"{item.channel}: attempt {item.attempt_no} was accepted")
         elif item.id.startswith("schedule:"):
             late = (item.at - self.published[item.id].created_at.timestamp()) * 1000
-            self.screen.announce(f"schedule: fired and sent {late:.0f} ms after its instant")
+            self.screen.announce(f"schedule: fired and sent {late:.0f} ms after its due time")
 
     def _next_step(self, item: Received) -> str:
         """The next step as the ledger has it, a moment after the answer."""
@@ -337,11 +354,11 @@ class _Demo:
         deadline = time.monotonic() + _SETTLE_SECONDS
         while (record := self.ledger.record(id)) is None or record.step is None:
             if time.monotonic() > deadline:
-                raise Unavailable("an attempt was not settled in time; see the logs")
+                raise Unavailable("an attempt was not recorded in time; see the logs")
             time.sleep(0.01)
         if record.step.do == "dead":
-            return "permanent, so it goes to the archive"
-        return f"the next in {record.step.seconds} s, waiting in RabbitMQ"
+            return "a permanent failure, so it is a dead letter"
+        return f"retrying in {record.step.seconds} s"
 
     def _all_settled(self) -> bool:
         """Whether each record has its last state, and the shop knows those of its texts."""
@@ -369,7 +386,8 @@ class _Demo:
     def _replay(self) -> None:
         row = self.store.get(self._id_of(CLOSED))[0]
         self.screen.announce(
-            f"archive: dead letter {row.seq} is {row.letter.reason}; endpoint reopened"
+            f"archive: dead letter {row.seq} has the reason {row.letter.reason};"
+            " its endpoint works again"
         )
         self.sandbox.script(CLOSED)
         replays = Replays.using(self.stores)
@@ -473,7 +491,7 @@ class _DemoScreen:
         self._events.append({"at": round(at, 1), "text": text})
         topic, colon, rest = legible(text).partition(":")
         line = Text.assemble((f"{at:5.1f} s  ", "dim"), (topic + colon, "bold"), rest)
-        self._console.print(line)
+        self._console.print(line, soft_wrap=True)
 
     def print(self, text: str) -> None:
         """Text as it is, so that it can be pasted."""
@@ -493,7 +511,7 @@ class _DemoScreen:
             newest.add_row(item.channel, excerpt, f"{took:.0f} ms")
         totals = (
             f"published {len(published)}   sent {len(accepted)}   "
-            f"failed attempts {len(received) - len(accepted)}   in the archive {archived}"
+            f"failed attempts {len(received) - len(accepted)}   dead letters {archived}"
         )
         self._live.update(Group(newest, Text(totals, style="bold")))
 
@@ -515,26 +533,24 @@ class _DemoScreen:
             sys.stdout.write(json.dumps(facts, indent=2) + "\n")
             return
         self._console.print()
-        self._console.print(_table("the gateway that was busy", backoff))
-        self._console.print(_table("from publish to gateway, first attempts", latencies))
-        table = Table(
-            title="the account", title_justify="left", title_style="bold", show_header=False
-        )
-        for name, value in account.items():
+        self._console.print(_table("Retries with backoff", backoff))
+        self._console.print(_table("From publishing to the provider, first attempts", latencies))
+        table = Table(title="Totals", title_justify="left", title_style="bold", show_header=False)
+        for key, value in account.items():
+            name = _HEADINGS.get(key, key)
             if isinstance(value, bool):
                 table.add_row(name, Text("yes", "green") if value else Text("NO", "red"))
             else:
                 table.add_row(name, str(value))
         self._console.print(table)
-        self._console.print("published = sent (at the sandbox) + archived (still open)")
+        self._console.print("published = sent (counted at the sandbox) + open dead letters")
 
 
 def _table(title: str, rows: Sequence[Mapping[str, Any]]) -> Table:
     table = Table(title=title, title_justify="left", title_style="bold")
     for name in rows[0] if rows else ():
-        table.add_column(
-            name, justify="right" if name not in ("channel", "priority", "provider") else "left"
-        )
+        is_text = name in ("channel", "priority", "provider")
+        table.add_column(_HEADINGS.get(name, name), justify="left" if is_text else "right")
     for row in rows:
         table.add_row(*(str(value) for value in row.values()))
     return table

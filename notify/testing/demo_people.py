@@ -121,19 +121,19 @@ class PeopleStory:
     def narrate(self, item: Received) -> None:
         """Announces a request to the sandbox."""
         if item.recipient == _LIVE_DEVICE:
-            self._announce("push: Chen's phone has it")
+            self._announce("push: sent to Chen's phone")
         elif item.recipient == _DEAD_DEVICE:
-            self._announce(f"push: Apple answers {item.answered} for Chen's old tablet")
+            self._announce(f"push: APNs returned {item.answered} for Chen's old tablet")
         elif item.id == f"{_LOGIN}:email":
             self._announce("fallback: Bo's SMS was not delivered, so the code went by email")
         elif str(item.id).startswith(_EDIT):
             watcher = item.recipient.partition("@")[0].title()
-            self._announce(f"broadcast: {watcher} watches doc:7, and hears of Boris's edit")
+            self._announce(f"broadcast: emailed {watcher}, who watches doc:7, about Boris's edit")
         elif item.recipient == _READER:
-            self._announce(f'digest: Ada has one email, "{item.subject}"')
+            self._announce(f'digest: Ada got one email, "{item.subject}"')
         elif item.id == f"{_PARCEL}:email":
-            self._announce(f"push: dead tokens are removed; Chen has {self._devices()} device left")
-            self._announce(f"inbox: Chen has {self._unread()} unread item, so the email follows")
+            self._announce(f"push: dead token removed; Chen has {self._devices()} device left")
+            self._announce(f"inbox: Chen has {self._unread()} unread item, so an email was sent")
 
     def is_settled(self) -> bool:
         """Whether each person has their last message, and the archive knows the end of each run."""

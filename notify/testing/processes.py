@@ -85,7 +85,7 @@ class Supervisor:
         self.stop()
 
     def stop(self, *, kill: bool = False) -> None:
-        """End all processes for good, in order or by SIGKILL. Repeating it changes nothing."""
+        """End all processes without a restart, in order or by SIGKILL. Safe to repeat."""
         self._stopping.set()
         self._watcher.join()
         if kill:

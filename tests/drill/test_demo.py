@@ -40,23 +40,24 @@ def test_the_demo_tells_the_whole_story_adds_up_and_leaves_something_to_see(
 
     monkeypatch.setattr(signal, "pause", look_around)
     arguments = ["demo", "--stay", "--data", str(tmp_path)]
-    done = invoke_drill(arguments, env={"COLUMNS": "120"}, catch_exceptions=False)
+    done = invoke_drill(arguments, env={"COLUMNS": "80"}, catch_exceptions=False)
     assert done.exit_code == 0, done.output
     for event in (
         "sms: attempt 3 was accepted",
+        "email: attempt 1 failed with 550 5.1.1 No such user; a permanent failure, so it is a dead",
         "replay: sent again",
         "schedule: fired",
         "receipt: shop:order-2 is undelivered",
         "receipt: shop:order-3 is delivered after all",
-        "callback: the shop is told that shop:order-1 is delivered",
+        "callback: sent to the shop, with the status delivered for shop:order-1",
         "fallback: Bo's SMS was not delivered, so the code went by email",
-        "digest: Ada has one email",
-        "push: Chen's phone has it",
-        "push: dead tokens are removed; Chen has 1 device left",
-        "inbox: Chen has 1 unread item, so the email follows",
+        "digest: Ada got one email",
+        "push: sent to Chen's phone",
+        "push: dead token removed; Chen has 1 device left",
+        "inbox: Chen has 1 unread item, so an email was sent",
         "The console: http://127.0.0.1:",
     ):
         assert event in done.output
-    for row in (r"archived\W+2 ", r"lost\W+0 ", r"each once\W+5 ", r"adds up\W+yes"):
+    for row in (r"dead letters\W+2 ", r"lost\W+0 ", r"each once\W+5 ", r"adds up\W+yes"):
         assert re.search(row, done.output), done.output
     assert [path for path, text in SCREENS.items() if text not in pages[path]] == []

@@ -35,7 +35,7 @@ def test_it_is_patient_while_messages_are_left_or_nobody_knows() -> None:
         )
 
 
-def test_news_begin_the_silence_anew() -> None:
+def test_activity_resets_the_idle_timer() -> None:
     now = 0.0
     settling = QuietTimer(clock=lambda: now)
     assert not settling.over(DrillProgress(count=10, published=10, sent=8, archived=1, left=0))

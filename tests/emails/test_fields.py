@@ -84,7 +84,7 @@ def test_copies_are_read_as_people_write_them(given, stored):
         ("headers", {"X-A": " "}, "1 to 900"),
         ("headers", {"X-A": 7}, "1 to 900"),
         ("headers", {"X-A": "1", "x-a": "2"}, "differ only in case"),
-        ("headers", [("X-A", "secret")], "names with texts"),
+        ("headers", [("X-A", "secret")], "names to strings"),
     ],
 )
 def test_a_bad_value_is_refused_without_being_quoted(field, value, problem):

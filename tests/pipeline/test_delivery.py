@@ -68,7 +68,7 @@ def test_retries_wait_in_delay_queues_and_no_worker_holds_the_message(
 def test_a_permanent_failure_is_archived_with_its_attempts_and_replayed(
     deployment: Deployment,
 ) -> None:
-    """The first attempt fails for a while, the second for good; the replay is generation 2."""
+    """The first attempt fails temporarily, the second permanently; the replay is generation 2."""
     deployment.sandbox.script("+491701234567", Answer(status=500), Answer(status=400))
     deployment.worker()
     deployment.archiver()

@@ -175,7 +175,7 @@ BROKEN = [
      "channels/sms.toml: providers.0.answers.codes.0.status: "),
     (TEXTS, SMS + "answers.success = []", "channels/sms.toml: providers.0.answers.success: must"),
     (TEXTS, SMS + "answers.success = [nan]",
-     "channels/sms.toml: providers.0.answers.success.0: must be a text, a number, true or false"),
+     "channels/sms.toml: providers.0.answers.success.0: must be a string, a number, true or false"),
     (HOOKS, WEBHOOK + "allow = ['10.0.0.1/8']", HOOK + "allow.0: must be a network such as"),
     (HOOKS, WEBHOOK + "allow = '127.0.0.0/8, intranet'", HOOK + "allow.1: must be a network"),
     (HOOKS, WEBHOOK + "allow = ['::/0']", HOOK + "allow.0: must not cover all addresses"),

@@ -73,7 +73,7 @@ def test_every_reason_leads_to_a_runbook(reason: Reason) -> None:
         ("550 5.1.1 at RCPT", "5.1.1", "there is no such mailbox"),
         ("452 4.2.2 mailbox is over quota", "4.2.2", "the mailbox is full (temporary)"),
         ("5.7.999 policy", "5.7.999", "rejected for policy or security reasons"),
-        # What is tried again is not said to be for good.
+        # A failure that is retried is not called permanent.
         ("552 5.2.2 at RCPT", "5.2.2", "the mailbox is full"),
         (
             "554 5.7.1 at RCPT",

@@ -94,7 +94,7 @@ def test_those_with_a_match_come_first_and_alone() -> None:
     assert not accepts(dingtalk, hook("https://example.com/"))
 
 
-def test_the_settings_say_it() -> None:
+def test_a_providers_own_match_replaces_that_of_its_profile() -> None:
     webhook = described("plain", name="w")
     robot = described("dingtalk")
     other = described("dingtalk", match=[{"host": "a.b"}])

@@ -121,7 +121,7 @@ def test_an_exception_is_logged_by_kind_and_place_without_its_message(
     try:
         raise ValueError(SECRET)
     except ValueError:
-        log.exception("delivery is broken", extra=event(id="a-1"))
+        log.exception("unexpected error", extra=event(id="a-1"))
     written = output.getvalue()
     assert written.count("\n") == 1
     assert "ValueError at test_telemetry.py:" in written
@@ -192,13 +192,13 @@ def test_a_cause_is_logged_once_a_minute_with_a_count(logs: Callable[..., io.Str
             ("celery", f"Cannot connect.\nTrying again ({second})\n", None),
             (log.name, "away", recurring(server="a", pause=second)),
             (log.name, "away", recurring(server="b")),
-            (log.name, "handed back", event(id="a-1")),
+            (log.name, "requeued", event(id="a-1")),
         ):
             record = log.makeRecord(name, logging.ERROR, "", 0, message, (), None, extra=extra)
             record.created = second
             log.handle(record)
     lines = [line[21:] for line in output.getvalue().splitlines()]
-    assert lines.count("handed back id=a-1") == 35
+    assert lines.count("requeued id=a-1") == 35
     assert [line for line in lines if "id=" not in line] == [
         "Cannot connect. Trying again (0)",
         "away server=a pause=0",
@@ -249,8 +249,8 @@ def test_the_journal_gets_priority_text_and_fields(
         }
 
         journal.close()
-        log.warning("handed back", extra=event(id="a-1"))
-        assert path.read_text() == "<4>handed back id=a-1\n"
+        log.warning("requeued", extra=event(id="a-1"))
+        assert path.read_text() == "<4>requeued id=a-1\n"
 
 
 class Slow(io.StringIO):

@@ -183,7 +183,7 @@ class FaultThread:
         self.faults.append(fault)
         if fault.until > fault.struck:
             self._not_before = time.monotonic() + _RECOVERY_SECONDS
-            self._announce(f"{planned.kind}: in order again after {fault.until - fault.at:.1f} s")
+            self._announce(f"{planned.kind}: recovered after {fault.until - fault.at:.1f} s")
 
 
 class DrillGateways:

@@ -96,7 +96,7 @@ class DrillHosts:
         for host in HOSTS:
             self._start_processes(host)
         self._wait_for_consumers()
-        self._announce("hosts: every queue has a consumer on each")
+        self._announce("hosts: every queue has a consumer on each host")
 
     def stop(self) -> None:
         """Stop Notify's processes in order; the servers go on."""

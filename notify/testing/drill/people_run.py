@@ -162,7 +162,7 @@ class _PeopleDrill:
         finally:
             publisher.stop()
         self._changes.stop_editing()
-        announce("faults: enough; waiting until all is settled")
+        announce("faults: finished; waiting for the last notifications")
 
     def _poll_until_published(self, count: float) -> None:
         while self.poll().published < count:

@@ -104,7 +104,7 @@ class Drill:
     once: Mapping[float, FaultKind] = field(default_factory=dict)
     """Faults that are injected once, by the share of the publishing time that has passed."""
     refused: float = 0.05
-    """The share of recipients that the gateways refuse for good."""
+    """The share of recipients that the gateways refuse permanently."""
     failing: float = 0.0
     """The share of recipients whose first attempt fails."""
     spare: bool = False

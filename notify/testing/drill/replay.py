@@ -88,15 +88,15 @@ def replay(
     called again and again meanwhile; it may raise.
     """
     died = _run_json(site, "dead", "count", "--by", "reason")["counts"]
-    announce(f"person: counts {died}")
+    announce(f"operator: counts {died}")
     (first,) = _run_json(site, "dead", "list", "--reason", _REPLAYED, "--limit", "1")[
         "dead_letters"
     ]
     (letter,) = _run_json(site, "dead", "show", str(first["seq"]))
-    announce(f"person: reads of letter {first['seq']}: {letter['means']}")
+    announce(f"operator: reads dead letter {first['seq']}: {letter['means']}")
     command = (*_COMMAND, "--rate", f"{rate:g}")
     found = int(_run_json(site, *command)["ready"])
-    announce(f"person: {found} would be sent again; replays them at {rate:g} a second")
+    announce(f"operator: {found} would be sent again; replays them at {rate:g} a second")
 
     with closing(BatchStore(site.settings.archive.url)) as batches:
 

@@ -191,7 +191,7 @@ class _DrillRun:
                 time.sleep(POLL_SECONDS)
             for publisher in self._publishers:
                 publisher.finish()
-        self._screen.announce("faults: enough; waiting until all is settled")
+        self._screen.announce("faults: finished; waiting for the last notifications")
         if plan.drill.receipts:
             # Callbacks wait for the archiver in SQL, where no queue shows them.
             wait_until_consumed(self._site.settings)

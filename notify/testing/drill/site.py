@@ -249,7 +249,7 @@ def start_site(
         wait_until_consumed(settings)
         if application is not None:
             application.wait_for_api()
-        announce("processes: all queues have their consumer")
+        announce("processes: every queue has a consumer")
         injector = FaultInjector(
             processes=processes,
             gateways=gateways,

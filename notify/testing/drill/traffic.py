@@ -204,7 +204,7 @@ def delays(seed: int) -> Iterator[float]:
 
 
 def refusal(item: TrafficItem, delay: float) -> Answer:
-    """Return the answer with which the item's gateway refuses it for good."""
+    """Return the answer with which the item's gateway refuses it permanently."""
     if item.channel == "email":
         return Answer(delay=delay, smtp_stage="rcpt", smtp_reply="550 5.1.1 no such user")
     return Answer(delay=delay, status=410 if item.channel == "webhook" else 400)

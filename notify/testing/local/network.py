@@ -64,7 +64,7 @@ class PrivateNetwork:
             _ip(f"link set dev to-{address} master eth0 up")
 
     def unplug(self, address: str) -> None:
-        """Remove a host from the network for good; its processes are not touched."""
+        """Permanently remove a host from the network; its processes are not touched."""
         with self.on_host(BRIDGE_ADDRESS):
             _ip(f"link delete dev to-{address}")
 

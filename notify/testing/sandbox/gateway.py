@@ -129,7 +129,7 @@ class _GatewayHandler(BaseHTTPRequestHandler):
             elif path.startswith("/push/") and self.command == "POST":
                 self._receive_push(path.removeprefix("/push/"))
             else:
-                raise _BadRequest(HTTPStatus.NOT_FOUND, "texts go to /sms, webhooks to /hook/NAME")
+                raise _BadRequest(HTTPStatus.NOT_FOUND, "SMS go to /sms, webhooks to /hook/NAME")
         except _BadRequest as refusal:
             self.send_error(refusal.status, str(refusal))
         except InvalidInput as error:

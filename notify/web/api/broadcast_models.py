@@ -54,13 +54,13 @@ class NewBroadcast(_Request):
     """The name of a workflow."""
     variables: Variables = Field(default_factory=dict)
     topics: _TopicNames = Field(default_factory=list)
-    """Whoever follows one of these when the broadcast is due gets one run."""
+    """Each person who follows one of these topics when the broadcast is due gets one run."""
     people: _PeopleIds = Field(default_factory=list)
     """The ids of further people."""
     exclude: _PeopleIds = Field(default_factory=list)
     """The ids of people who get nothing, even if they are in `people`."""
     priority: Priority | None = None
-    """A broadcast to more than 500 people uses the `bulk` queues, whatever this says."""
+    """A broadcast to more than 500 people uses the `bulk` queues, regardless of its priority."""
     tenant: TenantId | None = None
     language: str | None = None
     """Replaces each person's own language."""
@@ -83,7 +83,7 @@ class BroadcastSummary(_Answer):
     state: State
     """`sending` until all its runs are published, and then `routed`."""
     explanation: str
-    """The state in words, for people."""
+    """A human-readable explanation of the state."""
     template: str | None
     tenant: str | None
     send_at: datetime | None

@@ -45,7 +45,7 @@ def send_broadcast(
     new: NewBroadcast, key: _Key, services: ServicesDep, request: Request, response: Response
 ) -> AcceptedNotification:
     """Sends a workflow to many people, each of whom gets one run. It returns after one confirm from
-    RabbitMQ, however many they are.
+    RabbitMQ, regardless of the size of the audience.
 
     Give an id, and retry the request after a timeout or a retryable problem. If the key has a rate,
     each run counts towards it, and the runs are published no faster.
@@ -82,7 +82,7 @@ def get_broadcast(id: NotificationId, key: _ReaderKey, services: ServicesDep) ->
 @router.delete(
     "/{id:notification_id}",
     status_code=204,
-    response_description="Nothing more of it will be sent.",
+    response_description="The broadcast is cancelled.",
     responses=_PROBLEMS,
 )
 def stop_broadcast(id: NotificationId, key: _Key, services: ServicesDep) -> None:

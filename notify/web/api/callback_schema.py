@@ -106,7 +106,7 @@ class DisabledEndpoint(BaseModel):
     model_config = ConfigDict(use_attribute_docstrings=True)
 
     id: str
-    """The delivery whose failure has led to it."""
+    """The delivery whose failure caused the endpoint to be disabled."""
     state: Literal["endpoint_disabled"]
     sequence: Literal[0]
     at: datetime

@@ -37,7 +37,7 @@ class _Category(_Answer):
     title: str
     description: str | None
     required: bool
-    """Whether nobody can switch it off."""
+    """If true, people cannot switch the category off."""
 
 
 class CategorySummary(_Category):
@@ -52,8 +52,9 @@ class CategoryList(_Answer):
 class ChannelPreference(_Answer):
     enabled: bool
     source: ChoiceSource
-    """What has decided it: a `required` category, the `person`'s general choice, their choice for
-    the tenant (`person_for_tenant`), the `tenant`'s default, or the category's `default`."""
+    """Where the setting comes from: a `required` category, the `person`'s general choice, their
+    choice for the tenant (`person_for_tenant`), the `tenant`'s default, or the category's
+    `default`."""
     reachable: bool
     """False if the person has stored addresses or devices, but none on this channel."""
 

@@ -17,9 +17,11 @@ _Profile = Literal["discord", "google-chat", "mattermost", "slack", "teams"]
 class NewEndpoint(_Request):
     url: str = Field(examples=["https://acme.example/hook"])
     events: _Patterns = Field(default_factory=list, examples=[["invoice.*"]])
-    """The types that it gets. `invoice.*` is every type that begins so. Without any, all."""
+    """The event types that the endpoint receives, by default all. `invoice.*` matches every type
+    that begins with `invoice.`."""
     secret: str | None = None
-    """One to import: 24 to 64 bytes in base64, perhaps after `whsec_`. By default a new one."""
+    """An existing secret to import: 24 to 64 bytes in base64, with or without the prefix `whsec_`.
+    By default, Notify generates one."""
     profile: _Profile | None = None
     """Posts each event to this chat service, instead of sending it signed."""
     id: str | None = None
@@ -27,7 +29,7 @@ class NewEndpoint(_Request):
 
 
 class EndpointChanges(_Request):
-    """What is left out stays as it is."""
+    """The fields to change. Omitted fields keep their values."""
 
     url: str | None = None
     events: _Patterns | None = None
@@ -53,7 +55,7 @@ class EndpointSummary(_Answer):
     disabled_at: datetime | None
     created_at: datetime
     secret: str | None
-    """Set only in the response that has made it."""
+    """Returned only when the secret is created or rotated."""
 
 
 class EndpointList(_Answer):

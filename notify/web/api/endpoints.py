@@ -99,8 +99,8 @@ def get_endpoint(
 def update_endpoint(
     id: _Tenant, endpoint: _Endpoint, changes: EndpointChanges, key: _Key, services: ServicesDep
 ) -> EndpointSummary:
-    """Changes an endpoint. Retries use the new URL. Disabling it makes them failures, which can be
-    resent after it is enabled."""
+    """Changes an endpoint. Retries use the new URL. While it is disabled, its waiting deliveries
+    fail; they can be resent after it is enabled."""
     with _endpoints(key, services) as endpoints:
         return EndpointSummary(**asdict(endpoints.update(id, endpoint, **dict(changes))))
 

@@ -104,7 +104,7 @@ class Problem(_Answer):
     title: str
     status: int
     detail: str
-    """What happened and what to do, for people."""
+    """A human-readable explanation of what happened and what to do."""
     retryable: bool
     """Whether the same request can succeed later. With the same id, repeating it is always safe."""
     id: str | None = None
@@ -122,7 +122,7 @@ class NewAttachment(_Request):
     content: str
     """The file's bytes in base64."""
     type: str | None = Field(default=None, examples=["application/pdf"])
-    """The media type, without parameters. By default it follows from `filename`."""
+    """The media type, with or without parameters. By default it follows from `filename`."""
     inline: bool = False
     """For an image that `html` shows as `cid:FILENAME`."""
 
@@ -296,7 +296,7 @@ class NotificationSummary(_Answer):
 
 
 class AttemptSummary(_Answer):
-    """One attempt to hand it to a provider."""
+    """One attempt to send the notification through a provider."""
 
     at: datetime | None = None
     provider: str | None = None
@@ -335,7 +335,7 @@ class RunEventSummary(_Answer):
     kind: str = Field(examples=["started", "message", "held", "passed", "digest", "item", "note"])
     """Later versions may add kinds."""
     text: str = Field(examples=["held for quiet hours until 07:00 Europe/Berlin"])
-    """What happened, for people. For a message, what became of it."""
+    """A human-readable description of the event, or of the message's outcome."""
     id: str | None = None
     """The message, digest or item that it is about, which can be looked up like any other id."""
     channel: str | None = None
@@ -363,7 +363,7 @@ class NotificationStatus(NotificationSummary):
     """The status of a notification, with its attempts and receipt."""
 
     explanation: str
-    """The state in words, for people."""
+    """A human-readable explanation of the state."""
     attempts: list[AttemptSummary]
     receipt: ReceiptSummary | None = None
     """The receipt that decided the state, or else the latest."""
@@ -469,8 +469,8 @@ class NewSuppression(_Request):
     channel: Channel
     recipient: RecipientText
     reason: str = Field(default="requested", pattern=r"^[A-Za-z][A-Za-z _-]{0,31}$")
-    """A word for operators, such as `unsubscribed`. Applications cannot remove a suppression whose
-    reason is `opted_out`, or mentions STOP, a complaint, spam or abuse."""
+    """A short note for operators, such as `unsubscribed`. Applications cannot remove a suppression
+    whose reason is `opted_out`, or mentions STOP, a complaint, spam or abuse."""
     scope: SuppressionScope = "all"
     """`optional` is for email: it stops neither urgent email nor that of required categories."""
 

@@ -45,7 +45,7 @@ class PersonFields(_GivenAddresses):
     name: str | None = Field(default=None, examples=["Ada Lovelace"])
     """Up to 128 characters, which templates use as `person.name`."""
     properties: _Properties = Field(default=None, examples=[{"plan": "pro"}])
-    """Up to 20 numbers, booleans or texts of 256 characters, which templates use as
+    """Up to 20 numbers, booleans or strings of up to 256 characters, which templates use as
     `person.properties.NAME`."""
     language: str | None = Field(default=None, examples=["pt-BR"])
     zone: str | None = Field(default=None, examples=["Europe/Berlin"])
@@ -87,7 +87,7 @@ class TenantFields(_Request):
 
 class DeviceAddress(_Request):
     address: str = Field(examples=["android:TOKEN"])
-    """A recipient of the channel `push`. To remove a device, its `key` will do."""
+    """A recipient of the channel `push`. To remove a device, you can give its `key` instead."""
 
 
 class StoredDevice(_Answer):

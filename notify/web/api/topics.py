@@ -87,7 +87,7 @@ def change_subscribers(
 ) -> ChangedSubscribers:
     """Subscribes and unsubscribes people, who need not be stored. It is safe to repeat.
 
-    What waits for somebody only because of this topic is dropped when they leave it.
+    When a person unsubscribes, waiting messages that came only through this topic are dropped.
     """
     if len(request.add) + len(request.remove) > MAX_LISTED:
         raise InvalidNotification("remove", f"add and remove may have {MAX_LISTED} ids together")

@@ -160,7 +160,8 @@ def get_notification(
 @router.delete(
     "",
     status_code=204,
-    response_description="What has not been sent yet will not be.",
+    summary="Cancel By Label",
+    response_description="The matching notifications that were not sent yet are cancelled.",
     responses=documented(["ledger-unavailable"]),
 )
 def cancel_labelled(
@@ -194,7 +195,7 @@ def cancel_notification(
     services: ServicesDep,
     withdraw: Annotated[
         bool,
-        Query(description="Also deletes its inbox item, for which it is never too late."),
+        Query(description="Also deletes its inbox item, even after it was sent."),
     ] = False,
 ) -> None:
     """Cancels a notification that is scheduled, queued or waiting, or is in an open digest.

@@ -15,6 +15,7 @@ _MANUAL: Final = "ops/guides/README"
 _RUNBOOKS: Final = "ops/runbooks/README"
 _LINK: Final = re.compile(r"\[([^]]+)\]\(([^):#]+)\.md\)")
 _FIRST_CELL: Final = re.compile(rf"^\| {_LINK.pattern}", re.MULTILINE)
+_NAMED_BLOCK: Final = re.compile(r"^```(\w+) (\S+)$", re.MULTILINE)
 
 project = html_title = "Notify"
 extensions = ["myst_parser"]
@@ -63,10 +64,16 @@ def _add_navigation(_app: Any, page: str, source: list[str]) -> None:
         source[0] += _tree(f"/{name}" for name in sorted(linked) if name.startswith("ops/runbooks"))
 
 
+def _show_file_names(_app: Any, _page: str, source: list[str]) -> None:
+    """Makes a caption of the name after a block's language, which Markdown would drop."""
+    source[0] = _NAMED_BLOCK.sub(r'```{code-block} \1\n:caption: "`\2`"\n', source[0])
+
+
 def _add_front_page(app: Any, _error: Exception | None) -> None:
     Path(app.outdir, "index.html").write_bytes(Path(app.outdir, f"{root_doc}.html").read_bytes())
 
 
 def setup(app: Any) -> None:
     app.connect("source-read", _add_navigation)
+    app.connect("source-read", _show_file_names)
     app.connect("build-finished", _add_front_page)

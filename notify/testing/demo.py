@@ -357,7 +357,7 @@ class _Demo:
                 raise Unavailable("an attempt was not recorded in time; see the logs")
             time.sleep(0.01)
         if record.step.do == "dead":
-            return "a permanent failure, so it is a dead letter"
+            return "not retried, so it is a dead letter"
         return f"retrying in {record.step.seconds} s"
 
     def _all_settled(self) -> bool:

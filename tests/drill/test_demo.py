@@ -44,7 +44,7 @@ def test_the_demo_tells_the_whole_story_adds_up_and_leaves_something_to_see(
     assert done.exit_code == 0, done.output
     for event in (
         "sms: attempt 3 was accepted",
-        "email: attempt 1 failed with 550 5.1.1 No such user; a permanent failure, so it is a dead",
+        "email: attempt 1 failed with 550 5.1.1 No such user; not retried, so it is a dead letter",
         "replay: sent again",
         "schedule: fired",
         "receipt: shop:order-2 is undelivered",

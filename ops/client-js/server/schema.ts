@@ -31,7 +31,7 @@ export interface paths {
          */
         post: operations["send_notification"];
         /**
-         * Cancel Labelled
+         * Cancel By Label
          * @description Cancels the application's notifications with this label that are scheduled, queued or
          *     waiting, or are in an open digest. Those that it sends afterwards are not affected.
          */
@@ -443,8 +443,8 @@ export interface paths {
         head?: never;
         /**
          * Update Endpoint
-         * @description Changes an endpoint. Retries use the new URL. Disabling it makes them failures, which can be
-         *     resent after it is enabled.
+         * @description Changes an endpoint. Retries use the new URL. While it is disabled, its waiting deliveries
+         *     fail; they can be resent after it is enabled.
          */
         patch: operations["update_endpoint"];
         trace?: never;
@@ -588,7 +588,7 @@ export interface paths {
          * Change Subscribers
          * @description Subscribes and unsubscribes people, who need not be stored. It is safe to repeat.
          *
-         *     What waits for somebody only because of this topic is dropped when they leave it.
+         *     When a person unsubscribes, waiting messages that came only through this topic are dropped.
          */
         post: operations["change_subscribers"];
         delete?: never;
@@ -650,7 +650,7 @@ export interface paths {
         /**
          * Send Broadcast
          * @description Sends a workflow to many people, each of whom gets one run. It returns after one confirm from
-         *     RabbitMQ, however many they are.
+         *     RabbitMQ, regardless of the size of the audience.
          *
          *     Give an id, and retry the request after a timeout or a retryable problem. If the key has a rate,
          *     each run counts towards it, and the runs are published no faster.
@@ -959,7 +959,7 @@ export interface components {
         };
         /**
          * AttemptSummary
-         * @description One attempt to hand it to a provider.
+         * @description One attempt to send the notification through a provider.
          */
         AttemptSummary: {
             /** At */
@@ -1016,7 +1016,7 @@ export interface components {
             state: components["schemas"]["State"];
             /**
              * Explanation
-             * @description The state in words, for people.
+             * @description A human-readable explanation of the state.
              */
             explanation: string;
             /** Template */
@@ -1098,7 +1098,7 @@ export interface components {
             description: string | null;
             /**
              * Required
-             * @description Whether nobody can switch it off.
+             * @description If true, people cannot switch the category off.
              */
             required: boolean;
             /** Channels */
@@ -1116,7 +1116,7 @@ export interface components {
             description: string | null;
             /**
              * Required
-             * @description Whether nobody can switch it off.
+             * @description If true, people cannot switch the category off.
              */
             required: boolean;
             /**
@@ -1151,8 +1151,9 @@ export interface components {
             /** Enabled */
             enabled: boolean;
             /**
-             * @description What has decided it: a `required` category, the `person`'s general choice, their choice for
-             *     the tenant (`person_for_tenant`), the `tenant`'s default, or the category's `default`.
+             * @description Where the setting comes from: a `required` category, the `person`'s general choice, their
+             *     choice for the tenant (`person_for_tenant`), the `tenant`'s default, or the category's
+             *     `default`.
              */
             source: components["schemas"]["ChoiceSource"];
             /**
@@ -1249,7 +1250,7 @@ export interface components {
         DeviceAddress: {
             /**
              * Address
-             * @description A recipient of the channel `push`. To remove a device, its `key` will do.
+             * @description A recipient of the channel `push`. To remove a device, you can give its `key` instead.
              * @example android:TOKEN
              */
             address: string;
@@ -1261,7 +1262,7 @@ export interface components {
         DisabledEndpoint: {
             /**
              * Id
-             * @description The delivery whose failure has led to it.
+             * @description The delivery whose failure caused the endpoint to be disabled.
              */
             id: string;
             /**
@@ -1315,7 +1316,7 @@ export interface components {
         };
         /**
          * EndpointChanges
-         * @description What is left out stays as it is.
+         * @description The fields to change. Omitted fields keep their values.
          */
         EndpointChanges: {
             /** Url */
@@ -1369,7 +1370,7 @@ export interface components {
             created_at: string;
             /**
              * Secret
-             * @description Set only in the response that has made it.
+             * @description Returned only when the secret is created or rotated.
              */
             secret: string | null;
         };
@@ -1516,7 +1517,7 @@ export interface components {
             content: string;
             /**
              * Type
-             * @description The media type, without parameters. By default it follows from `filename`.
+             * @description The media type, with or without parameters. By default it follows from `filename`.
              * @example application/pdf
              */
             type?: string | null;
@@ -1756,7 +1757,7 @@ export interface components {
             };
             /**
              * Topics
-             * @description Whoever follows one of these when the broadcast is due gets one run.
+             * @description Each person who follows one of these topics when the broadcast is due gets one run.
              */
             topics?: string[];
             /**
@@ -1769,7 +1770,7 @@ export interface components {
              * @description The ids of people who get nothing, even if they are in `people`.
              */
             exclude?: string[];
-            /** @description A broadcast to more than 500 people uses the `bulk` queues, whatever this says. */
+            /** @description A broadcast to more than 500 people uses the `bulk` queues, regardless of its priority. */
             priority?: components["schemas"]["Priority"] | null;
             /** Tenant */
             tenant?: string | null;
@@ -1815,7 +1816,8 @@ export interface components {
             url: string;
             /**
              * Events
-             * @description The types that it gets. `invoice.*` is every type that begins so. Without any, all.
+             * @description The event types that the endpoint receives, by default all. `invoice.*` matches every type
+             *     that begins with `invoice.`.
              * @example [
              *       "invoice.*"
              *     ]
@@ -1823,7 +1825,8 @@ export interface components {
             events?: string[];
             /**
              * Secret
-             * @description One to import: 24 to 64 bytes in base64, perhaps after `whsec_`. By default a new one.
+             * @description An existing secret to import: 24 to 64 bytes in base64, with or without the prefix `whsec_`.
+             *     By default, Notify generates one.
              */
             secret?: string | null;
             /**
@@ -2073,8 +2076,8 @@ export interface components {
             recipient: string;
             /**
              * Reason
-             * @description A word for operators, such as `unsubscribed`. Applications cannot remove a suppression whose
-             *     reason is `opted_out`, or mentions STOP, a complaint, spam or abuse.
+             * @description A short note for operators, such as `unsubscribed`. Applications cannot remove a suppression
+             *     whose reason is `opted_out`, or mentions STOP, a complaint, spam or abuse.
              * @default requested
              */
             reason?: string;
@@ -2207,7 +2210,7 @@ export interface components {
             tenant?: string | null;
             /**
              * Explanation
-             * @description The state in words, for people.
+             * @description A human-readable explanation of the state.
              */
             explanation: string;
             /** Attempts */
@@ -2393,7 +2396,7 @@ export interface components {
             name?: string | null;
             /**
              * Properties
-             * @description Up to 20 numbers, booleans or texts of 256 characters, which templates use as
+             * @description Up to 20 numbers, booleans or strings of up to 256 characters, which templates use as
              *     `person.properties.NAME`.
              * @example {
              *       "plan": "pro"
@@ -2450,7 +2453,7 @@ export interface components {
             name?: string | null;
             /**
              * Properties
-             * @description Up to 20 numbers, booleans or texts of 256 characters, which templates use as
+             * @description Up to 20 numbers, booleans or strings of up to 256 characters, which templates use as
              *     `person.properties.NAME`.
              * @example {
              *       "plan": "pro"
@@ -2547,7 +2550,7 @@ export interface components {
             status: number;
             /**
              * Detail
-             * @description What happened and what to do, for people.
+             * @description A human-readable explanation of what happened and what to do.
              */
             detail: string;
             /**
@@ -2658,7 +2661,7 @@ export interface components {
             kind: string;
             /**
              * Text
-             * @description What happened, for people. For a message, what became of it.
+             * @description A human-readable description of the event, or of the message's outcome.
              * @example held for quiet hours until 07:00 Europe/Berlin
              */
             text: string;
@@ -3326,7 +3329,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description What has not been sent yet will not be. */
+            /** @description The matching notifications that were not sent yet are cancelled. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -3796,7 +3799,7 @@ export interface operations {
     cancel_notification: {
         parameters: {
             query?: {
-                /** @description Also deletes its inbox item, for which it is never too late. */
+                /** @description Also deletes its inbox item, even after it was sent. */
                 withdraw?: boolean;
             };
             header?: never;
@@ -7097,7 +7100,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Nothing more of it will be sent. */
+            /** @description The broadcast is cancelled. */
             204: {
                 headers: {
                     [name: string]: unknown;

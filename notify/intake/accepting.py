@@ -21,6 +21,7 @@ from notify.errors import (
     LedgerUnavailable,
     NotifyError,
     RateExceeded,
+    ShardUnavailable,
 )
 from notify.intake.broadcasts import accepted_from
 from notify.intake.building import build, prepare
@@ -173,8 +174,8 @@ def accept(
     if key.rate and rate_limited and not key.test:
         allowance = _take_tokens(new, key.name, key.rate, admissions)
     if not key.test:
-        allowed = [each for each in new if each.error is None]
-        _publish([each for each in allowed if each.schedule is None] + repeats, publish)
+        allowed = [each for each in new if each.error is None] + repeats
+        _publish([each for each in allowed if each.schedule is None], publish)
         _schedule([each for each in allowed if each.schedule is not None], scheduler)
     admissions.settle((each.admission, each.error is None) for each in new)
     for follower, first in followers:
@@ -187,8 +188,8 @@ def _reserve(
 ) -> tuple[list[Submission], list[Submission], list[tuple[Submission, Submission]]]:
     """Reserves the ids, and sorts out what is left to do.
 
-    Returns the submissions that are not known to be stored; the repeats to publish again; and the
-    repeats within this call, each with the first submission, whose result it shares.
+    Returns the submissions that are not known to be stored; the repeats to publish or schedule
+    again; and the repeats within this call, each with the first submission, whose result it shares.
     """
     first: dict[str, Submission] = {}
     new, repeats, followers = [], [], []
@@ -202,7 +203,8 @@ def _reserve(
             continue
         elif use == IdUse.ACCEPTED:
             # The worker drops the second copy. So no note in Redis can lose a notification.
-            if each.admission.send_at is None:
+            may_be_lost = each.schedule is not None and admissions.may_outlast_schedules
+            if each.admission.send_at is None or may_be_lost:
                 repeats.append(each)
         elif use == IdUse.PENDING and each.id in first:
             followers.append((each, first[each.id]))
@@ -238,6 +240,8 @@ def _schedule(submissions: Sequence[Submission], scheduler: OnceScheduler) -> No
                 scheduler.put_once(each.schedule, each.admission.at)
             except IdReused:
                 each.error = IdReused(_REUSED)
+            except ShardUnavailable as error:
+                each.error = error
         if any(each.error is None for each in submissions):
             scheduler.wait_for_disk()
     except LedgerUnavailable as error:

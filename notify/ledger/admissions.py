@@ -162,6 +162,11 @@ class Admissions:
     def available(self) -> bool:
         return not self._probing.locked()
 
+    @property
+    def may_outlast_schedules(self) -> bool:
+        """Whether the notes are on other servers than the schedules, which can be lost alone."""
+        return self._partitions.cluster is not None
+
     @cached_property
     def for_test_keys(self) -> "Admissions":
         """Notes that are kept apart from the live ones."""

@@ -1,16 +1,24 @@
-"""Real workers while a shard is down, and around a move."""
+"""Real workers and the API while a shard is down, after a loss, and around a move."""
 
 import pytest
 
 from notify.core.message import Envelope
+from notify.stores import Stores
 from tests.deployment import sms
 from tests.shards.conftest import id_in, shard_down
 from tests.waiting import eventually
+from tests.web.calling import LATER, NUMBER, TEXT, Application
 
 pytestmark = [
     *(pytest.mark.broker, pytest.mark.redis, pytest.mark.promise),
     pytest.mark.xdist_group("shards"),
 ]
+
+
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch):
+    """On a busy machine, a shard that is only slow must not count as down."""
+    monkeypatch.setenv("NOTIFY_REDIS_TIMEOUT", "30s")
 
 
 def received(deployment):
@@ -40,6 +48,31 @@ def test_only_the_notifications_of_a_shard_that_is_down_wait(deploy, redis_clust
     eventually(lambda: len(received(deployment)) == 20, "the others")
     assert deployment.until_settled(repeated).step.detail == "last: ledger_lost"
     assert received(deployment) == sorted(waiting + others)
+
+
+def test_a_send_at_has_its_schedule_at_home_and_its_note_on_a_shard(deploy, redis_cluster):
+    deployment = deploy(cluster_url=redis_cluster.url)
+    shop = Application(deployment.api_url, deployment.api_key("shop"))
+    deployment.api()
+    ids = [f"n{n}" for n in range(100)]
+    early, down, up = (
+        next(id for id in ids if deployment.ledger.partitions.of(f"shop:{id}").number == n)
+        for n in (0, 1, 15)
+    )
+    assert shop.send(early, send_at=LATER).status_code == 202
+    with Stores(deployment.settings) as stores:
+        stores.redis.client.delete(*stores.redis.client.keys(f"{deployment.prefix}:beat:*"))
+    for _ in range(2):
+        assert shop.send(early, send_at=LATER).json()["duplicate"]
+        assert shop.state(early) == "scheduled"
+
+    erase = "privacy", "erase", NUMBER, "--yes"
+    with shard_down(redis_cluster, 0) as name:
+        results = shop.batch(*(TEXT | {"id": id, "send_at": LATER} for id in (down, up))).json()
+        assert [each.get("state") for each in results["results"]] == [None, "scheduled"]
+        assert name in deployment.cli(*erase).stderr
+    assert deployment.cli(*erase).returncode == 0
+    assert deployment.ledger.admission(f"shop:{early}") is None
 
 
 def test_a_moved_ledger_sends_no_id_again(deploy, redis_cluster):

@@ -35,10 +35,11 @@ def erase_schedules(person: DataSubject, schedules: Schedules) -> tuple[int, int
     removed = changed = 0
     while entries := schedules_of(person, schedules, search=False):
         theirs = [each for each in entries if _is_only_to(person, each)]
-        # Writing an entry without a score removes it.
-        removed += sum(schedules.write(replace(each, score=None) for each in theirs))
+        # The notes go first: after a failure, only their schedules lead to them.
         for each in theirs:
             schedules.ledger.forget_admission(each.name)
+        # Writing an entry without a score removes it.
+        removed += sum(schedules.write(replace(each, score=None) for each in theirs))
         copied = (each for each in entries if not _is_only_to(person, each))
         changed += sum(
             schedules.write(replace(e, schedule=_without_copy(person, e)) for e in copied)

@@ -109,10 +109,10 @@ class Cluster:
             raise errors[0]
 
     def close(self) -> None:
+        """A connection that a thread still uses is closed when its call ends."""
         self._closed.set()
-        self._map.close()
         for server in self._servers.copy().values():
-            server.close()
+            server.client.connection_pool.disconnect(inuse_connections=False)
 
     def _execute_on(self, shard: str, commands: list[Command[Any]], redirections: int) -> None:
         were_new = len(unanswered(commands)) == len(commands)
@@ -141,6 +141,9 @@ class Cluster:
                 self._watch()
             failure = ShardUnavailable(shard, problem, not_durable=error.not_durable)
             raise failure.lasting_if(error.lasting) from cause
+        finally:
+            if self._closed.is_set():
+                self.close()
 
     def _server(self, shard: str) -> SharedRedis:
         return self._servers.get(shard) or self._servers.setdefault(
@@ -175,6 +178,8 @@ class Cluster:
                 if self._is_over(shard, outage.key):
                     del self._outages[shard]
             self._closed.wait(_LOOK_EVERY if self._outages else 0)
+        if self._closed.is_set():
+            self.close()
 
     def _is_over(self, shard: str, key: str) -> bool:
         if (self._map.primary_of(key) or NO_SHARD) != shard:
@@ -221,5 +226,8 @@ def unanswered(commands: Iterable[Command[Any]]) -> list[Command[Any]]:
 
 
 def _kind(error: redis.RedisError) -> str:
-    is_plain = isinstance(error, redis.ResponseError) and not isinstance(error, ClusterDownError)
-    return "cluster-enabled is off, or CLUSTER is denied" if is_plain else type(error).__name__
+    """Names the error, with the system's reason, such as a certificate that is not trusted."""
+    if isinstance(error, redis.ResponseError) and not isinstance(error, ClusterDownError):
+        return "cluster-enabled is off, or CLUSTER is denied"
+    reason = getattr(error.__context__, "strerror", None)
+    return type(error).__name__ + (f": {reason}" if reason else "")

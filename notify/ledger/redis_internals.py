@@ -83,12 +83,15 @@ class SlotMap:
     """redis-py's map of a cluster's slots, first read from ``nodes``, which are "host:port".
 
     ``RedisCluster`` has the same map, but cannot be created while the first primary is down: it
-    asks that one for the list of commands.
+    asks that one for the list of commands. The map itself never closes its connections, so they
+    are closed here after each use.
     """
 
     def __init__(self, nodes: Sequence[str], options: Mapping[str, Any]) -> None:
         self._first = [(host, int(port)) for host, _, port in (n.rpartition(":") for n in nodes)]
         self._options = {k: v for k, v in options.items() if k not in ("host", "port", "retry")}
+        self._options["connection_pool_class"] = self._pool
+        self._pools: dict[tuple[str, int], redis.ConnectionPool] = {}
         self._manager: Any = None
         self._creating = threading.Lock()
 
@@ -111,23 +114,28 @@ class SlotMap:
                     return
             # The first names stay useful if all nodes have got new addresses.
             self._manager.initialize(self._first, False, suspect)
+            return
         except RedisClusterException as error:
             cause = error.__cause__
             if isinstance(cause, RedisClusterException):
                 cause = cause.__context__
-            if isinstance(cause, redis.RedisError):
-                raise cause from None
-            raise redis.ConnectionError from error
         except IndexError as error:  # No node has a slot yet.
             raise ClusterDownError("") from error
+        finally:
+            for pool in self._pools.copy().values():
+                pool.disconnect(inuse_connections=False)
+        # Raised outside the handler, it keeps the system's error as its context.
+        raise cause if isinstance(cause, redis.RedisError) else redis.ConnectionError()
 
     def follow(self, moved: MovedError) -> None:
         if moved.slot_id in self._manager.slots_cache:
             self._manager.move_slot(moved)
 
-    def close(self) -> None:
-        if self._manager is not None:
-            self._manager.close()
+    def _pool(self, **options: Any) -> redis.ConnectionPool:
+        node = options["host"], options["port"]
+        return self._pools.get(node) or self._pools.setdefault(
+            node, redis.ConnectionPool(**options)
+        )
 
 
 def write_without_hiredis(client: redis.Redis) -> None:

@@ -47,7 +47,7 @@ def id_in(ledger, partition, stem="id"):
 def shard_down(cluster, partition):
     """Stops the primary that has a partition, and yields its name."""
     node = cluster.primary_of(partition)
-    cluster.kill(node)
+    cluster.stop(node)
     try:
         yield node
     finally:

@@ -84,9 +84,10 @@ class PrivateCluster:
     def replica_of(self, partition: int) -> str:
         return self._nodes_of(partition)[1]
 
-    def kill(self, node: str) -> None:
+    def stop(self, node: str, *, kill: bool = False) -> None:
+        """With a slow disk, a ``kill`` loses the writes of up to two seconds."""
         self._away.add(node)
-        self.servers[node].stop(kill=True)
+        self.servers[node].stop(kill=kill)
 
     def start(self, node: str) -> None:
         host = self._identities[node].address
@@ -96,7 +97,7 @@ class PrivateCluster:
         self._away.discard(node)
 
     def erase_files(self, node: str) -> None:
-        """Deletes the data of a node that has been killed. It keeps its place in the cluster."""
+        """Deletes the data of a node that has been stopped. It keeps its place in the cluster."""
         shutil.rmtree(self._directory / str([*self.servers].index(node)) / "appendonlydir")
 
     def cut_off(self, node: str, *, cut: bool = True) -> None:
@@ -237,7 +238,7 @@ class ShardFaults:
 
     def kill(self) -> None:
         self._victim = self._cluster.primary_of(self._KILLED)
-        self._cluster.kill(self._victim)
+        self._cluster.stop(self._victim, kill=True)
 
     def restart(self) -> None:
         self._cluster.start(self._victim)

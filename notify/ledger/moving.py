@@ -172,7 +172,7 @@ class LedgerMove:
                 origin = location
                 self._delete(self._home if location == CLUSTER else self._cluster)
             if location != to:
-                self._check(target)
+                self._check(source, target)
                 self._close(origin)
                 self._drain(RecordStream(self._redis, prefix=self._settings.prefix, of=source))
                 with self._undisturbed(source), self._undisturbed(target):
@@ -194,7 +194,9 @@ class LedgerMove:
         location, _, rest = text.partition("|")
         return location, rest
 
-    def _check(self, target: Partitions) -> None:
+    def _check(self, source: Partitions, target: Partitions) -> None:
+        """Raises before anything is closed, so that the ledger stays in use where it is."""
+        source.execute(*(each.own(Command("EXISTS", each.marker)) for each in source.all))
         needs_file = self._settings.durability == "disk"
         for shard, (first, *_) in target.by_shard().items():
             problems = target.on_server(first, lambda each: check_settings(each, needs_file))

@@ -7,15 +7,15 @@ from itertools import count
 import pytest
 
 from notify.core.broadcasts import FanOutProgress
-from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, Duplicate, moving
+from notify.errors import LedgerUnavailable, ShardUnavailable
+from notify.ledger import Claimed, Duplicate, moving, partitions
 from notify.ledger.compaction import Archived
 from notify.ledger.moving import CLUSTER, HOME, MOVING, LedgerMove
 from notify.ledger.runs import FixedStep, RunState
 from notify.operations.ledger_move import prepare_move
 from tests.ledger.driver import RETENTION
 from tests.ledger.test_key_families import admission
-from tests.shards.conftest import for_id
+from tests.shards.conftest import for_id, id_in, shard_down
 
 pytestmark = [pytest.mark.redis, pytest.mark.promise, pytest.mark.xdist_group("shards")]
 
@@ -109,6 +109,8 @@ def test_it_moves_whole_to_the_cluster_and_back(site):
 def test_a_move_that_is_killed_anywhere_sends_nothing_again(site, turn_back, monkeypatch):
     before, stores = contents(fill(site)), site.stores()
     renew = LedgerMove._renew
+    # Otherwise the number of steps would grow with the keys that other tests have left.
+    monkeypatch.setattr(partitions, "_KEYS_PER_SCAN", 10**7)
 
     def killed_at(step, to):
         calls = count()
@@ -174,6 +176,15 @@ def test_the_cluster_is_kept_if_home_is_lost_during_a_move_back(site):
         prepare_move(stores, die).move(HOME)
     prepare_move(stores).move(HOME)
     assert site.driver(clustered=False).claim() == Duplicate()
+
+
+def test_a_move_that_lacks_a_shard_leaves_the_others_in_use(site):
+    stores = site.stores()
+    stores.ledger.mark()
+    with shard_down(site.cluster, 0) as name:
+        with pytest.raises(ShardUnavailable, match=name):
+            prepare_move(stores).move(HOME)
+        assert isinstance(claims(site, id_in(stores.ledger, 15), clustered=True), Claimed)
 
 
 def test_a_moving_slot_stops_it(site):

@@ -27,6 +27,8 @@ class PartitionHealth:
     at_risk: int = 0
     backlog: int = 0
     dropped: int = 0
+    shard: str = ""
+    """With a cluster, the name of its shard; "" for home."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -82,7 +84,7 @@ def read_health(partitions: Partitions, replicas: int | None) -> LedgerHealth:
     for name, own in partitions.by_shard().items():
         shard = ShardHealth(name=name, partitions=tuple(each.number for each in own))
         try:
-            found = {each.prefix: _partition_health(partitions, each) for each in own}
+            found = {each.prefix: _partition_health(partitions, each, name) for each in own}
             health = _server_health(partitions, own[0], [*found.values()])
         except ShardUnavailable as error:
             shards.append(replace(shard, problem=error.problem))
@@ -95,7 +97,9 @@ def read_health(partitions: Partitions, replicas: int | None) -> LedgerHealth:
     return replace(whole, shards=tuple(shards), markers=markers)
 
 
-def _partition_health(partitions: Partitions, partition: Partition) -> PartitionHealth:
+def _partition_health(
+    partitions: Partitions, partition: Partition, shard: str = ""
+) -> PartitionHealth:
     read: Command[list[str]] = scripts.READ_MARKER.command([partition.marker], read_only=True)
     backlog: Command[int] = Command("XLEN", partition.stream, optional=True)
     partitions.execute(partition.own(read), partition.own(backlog))
@@ -105,6 +109,7 @@ def _partition_health(partitions: Partitions, partition: Partition) -> Partition
         at_risk=int(marker.get(MarkerField.AT_RISK, 0)),
         backlog=getattr(backlog, "reply", 0),
         dropped=int(marker.get(MarkerField.DROPPED, 0)),
+        shard=shard,
     )
 
 

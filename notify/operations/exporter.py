@@ -145,7 +145,10 @@ class Sampler:
         whole = PartitionHealth(intact_since=health.intact_since, dropped=health.dropped)
         for name, now in (health.markers or {"": whole}).items():
             if before := self._markers.get(name):
-                lost |= before.intact_since not in (None, now.intact_since)
+                if before.intact_since not in (None, now.intact_since):
+                    lost = True
+                    if health.shards:
+                        metrics.shard_loss.labels(now.shard or "home").set(time.time())
                 metrics.records_dropped.inc(max(0, now.dropped - before.dropped))
             self._markers[name] = now
         metrics.losses.inc(lost)

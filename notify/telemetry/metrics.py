@@ -444,6 +444,11 @@ class ExporterMetrics(ProcessMetrics):
             "Time since which a shard is known to be complete, or 0 if that is unknown",
             "shard",
         )
+        self.shard_loss = self._gauge(
+            "notify_ledger_shard_loss_timestamp_seconds",
+            "When this exporter last detected lost entries on a shard, or on home (redis.url)",
+            "shard",
+        )
         self.of_shards = (
             *(self.shard_up, self.shard_partitions, self.shard_used),
             *(self.shard_limit, self.shard_replicas, self.shard_intact),

@@ -333,20 +333,22 @@ groups:
       # A full Redis rejects writes, and nothing is sent without a claim.
       - alert: NotifyRedisMemory
         expr: >-
-          max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)
+          max by (shard) (notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)
           or notify_ledger_shard_memory_used_bytes / (notify_ledger_shard_memory_max_bytes > 0))
           > 0.7 <= 0.9
         for: 5m
         labels: {severity: ticket}
         annotations: &memory
-          summary: "Redis has used {{ $value | humanizePercentage }} of its memory"
+          summary: >-
+            Redis{{ with $labels.shard }} shard {{ . }}{{ end }} has used
+            {{ $value | humanizePercentage }} of its memory
           description: >-
             The ledger is filling Redis's memory. At 100%, Redis rejects writes and no notification is
             sent.
           runbook_url: "{{ $externalURL }}/user/notify/redis-memory.md"
       - alert: NotifyRedisMemory
         expr: >-
-          max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)
+          max by (shard) (notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)
           or notify_ledger_shard_memory_used_bytes / (notify_ledger_shard_memory_max_bytes > 0))
           > 0.9
         for: 1m
@@ -385,11 +387,14 @@ groups:
             notifications waits in delay queues, and the others are sent.
           runbook_url: "{{ $externalURL }}/user/notify/shard-down.md"
 
+      # A failover gives a shard a new name, and increase() would miss the first count under that.
       - alert: NotifyLedgerLostKeys
-        expr: sum(increase(notify_ledger_losses_total[1h])) > 0
+        expr: >-
+          max by (shard) (notify_ledger_shard_loss_timestamp_seconds) > time() - 3600
+          or on () sum(increase(notify_ledger_losses_total[1h])) > 0
         labels: {severity: page}
         annotations:
-          summary: "the ledger has lost entries"
+          summary: "the ledger has lost entries{{ with $labels.shard }} on {{ . }}{{ end }}"
           description: >-
             Redis has lost acknowledged writes: it was flushed, restored, or failed over to a lagging
             replica. Notifications that were already sent may be sent again if they are republished.

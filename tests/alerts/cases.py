@@ -45,6 +45,8 @@ NORMAL_PAGE = URGENT_PAGE | {"priority": "normal"}
 LEADING = 'notify_beat_leading{instance="'
 TARGET = 'job="notify",instance="h:9464",process="worker-sms-urgent"'
 API_UP = 'up{job="notify",instance="h:9475",process="api"}'
+SHARD = _labels(shard="10.0.1.2:6379")
+SHARD_LOSS = f"notify_ledger_shard_loss_timestamp_seconds{{{SHARD}}}"
 SENDING = 'app="api",route="/v1/notifications"'
 API_FAILURES = f'notify_http_requests_total{{{SENDING},method="POST",status="503"}}'
 
@@ -146,7 +148,7 @@ _PAIRS: dict[str, Pair] = {
         },
     ),
     "NotifyLedgerShardDown": Pair(
-        series='notify_ledger_shard_up{shard="10.0.1.2:6379"}',
+        series=f"notify_ledger_shard_up{{{SHARD}}}",
         fires="1x10 0x9",
         silent="1x10 0 1x8",
         labels=_page(shard="10.0.1.2:6379"),
@@ -578,6 +580,28 @@ def _more() -> list[Case]:
         case("NotifyDeadLetters", "is silent for who wants nothing", {unwanted: "0+20x20"}),
         case("NotifyRedisMemory", "fires as a ticket", {used: "80x20", most: "100x20"}, _ticket()),
         case("NotifyRedisMemory", "fires as a page", {used: "95x20", most: "100x20"}, _page()),
+        case(
+            "NotifyRedisMemory",
+            "names a shard",
+            {
+                used: "10x20",
+                most: "100x20",
+                f"notify_ledger_shard_memory_used_bytes{{{SHARD}}}": "95x20",
+                f"notify_ledger_shard_memory_max_bytes{{{SHARD}}}": "100x20",
+            },
+            _page(shard="10.0.1.2:6379"),
+        ),
+        case(
+            "NotifyLedgerLostKeys",
+            "names a shard, and fires only once",
+            {"notify_ledger_losses_total": "0x10 1x9", SHARD_LOSS: "_x11 660x9"},
+            _page(shard="10.0.1.2:6379"),
+        ),
+        case(
+            "NotifyLedgerLostKeys",
+            "is silent an hour after a shard's loss",
+            {"notify_ledger_losses_total": "1x20", SHARD_LOSS: "-2500x20"},
+        ),
         case("NotifyRedisMemory", "is silent with room", {used: "60x20", most: "100x20"}),
         case("NotifyRedisMemory", "is silent without a limit", {used: "60x20", most: "0x20"}),
         case("NotifyNoLeader", "fires", {f'{LEADING}a:9471"}}': "0x20"}, _page()),

@@ -5,6 +5,7 @@ import signal
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from uuid import uuid4
 
 import pytest
 from redis.crc import key_slot
@@ -29,6 +30,7 @@ from tests import looping
 from tests.ledger.driver import ID
 from tests.ledger.test_key_families import admission, cancellation
 from tests.metrics.test_counting import Broker, shown, value
+from tests.providers.peers import Peer, make_certificate, server_side
 from tests.shards.conftest import for_id, id_in, shard_down
 from tests.waiting import eventually
 
@@ -47,6 +49,10 @@ def when_served(call):
             return None
 
     return eventually(attempt, "the shard")[0]
+
+
+def named_losses(metrics):
+    return (each.labels["shard"] for each in metrics.shard_loss.collect()[0].samples)
 
 
 @pytest.mark.parametrize("count", range(1, 9))
@@ -79,6 +85,34 @@ def test_a_server_that_is_no_cluster_is_named(redis_url):
     ):
         cluster.on_primary("key", lambda _: None, may_repeat=lambda: False)
     cluster.close()
+
+
+def test_a_certificate_that_is_not_trusted_is_named_without_the_password(tmp_path):
+    with Peer(lambda _: None, server_side(*make_certificate(tmp_path))) as peer:
+        cluster = Cluster(f"rediss://:hunter2@127.0.0.1:{peer.port}", 30)
+        with pytest.raises(ShardUnavailable, match="certificate verify failed") as refused:
+            cluster.on_primary("key", lambda _: None, may_repeat=lambda: False)
+        cluster.close()
+    assert "hunter2" not in str(refused.value)
+
+
+def test_no_connection_outlasts_closing_not_even_one_in_use(redis_cluster):
+    name = uuid4().hex
+    cluster = Cluster(f"{redis_cluster.url}?client_name={name}", 30)
+
+    def work(server):
+        with server.client.client() as held:
+            before = held.client_id()
+            cluster.close()
+            assert held.client_id() == before
+
+    def connected():
+        return name in str([redis_cluster.ask(e, "CLIENT", "LIST") for e in redis_cluster.servers])
+
+    cluster.on_primary("key", lambda server: server.client.ping(), may_repeat=lambda: False)
+    assert connected()
+    cluster.on_primary("key", work, may_repeat=lambda: False)
+    eventually(lambda: not connected(), "the end of all connections")
 
 
 def test_the_ledger_is_on_the_cluster_and_the_rest_at_home(site, loop):
@@ -231,8 +265,12 @@ def test_a_shard_that_has_lost_its_data_is_noticed(site):
     sampler.sample()
     assert value(shown(metrics), "notify_ledger_losses_total") == 1
     assert value(shown(metrics), "notify_ledger_deliveries_at_risk") == 1
+    assert [*named_losses(metrics)] == [name]
     found = [e.message for e in shards.check(stores.settings, False) if "lost" in e.check.name]
     assert found == [f"shard {name}: keys were lost; at most 1 later sends were repeats"]
+    stores.redis.client.delete(f"{site.prefix}:marker")
+    sampler.sample()
+    assert [*named_losses(metrics)] == [name, "home"]
 
 
 @pytest.mark.promise
@@ -265,7 +303,7 @@ def test_a_claim_counts_only_once_its_own_shards_replica_has_it(site_on, tmp_pat
     with PrivateCluster(tmp_path / "cluster", shards=2) as cluster:
         site = site_on(cluster)
         # Each server waits for a replica that it has had, and home has none.
-        stores = site.stores(timeout=3)
+        stores = site.stores(timeout=6)
         first, second = (for_id(site.driver(stores), id_in(stores.ledger, n)) for n in (0, 15))
         replica = cluster.servers[cluster.replica_of(0)].pid
         os.kill(replica, signal.SIGSTOP)
@@ -280,7 +318,7 @@ def test_a_claim_counts_only_once_its_own_shards_replica_has_it(site_on, tmp_pat
 
         former = cluster.primary_of(0)
         successor = cluster.replica_of(0)
-        cluster.kill(former)
+        cluster.stop(former, kill=True)
         cluster.ask(successor, "CLUSTER", "FAILOVER", "TAKEOVER")
         assert isinstance(when_served(partial(first.claim, owner="other", lease=300)), Busy)
 

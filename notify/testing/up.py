@@ -134,6 +134,9 @@ def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:
         settings = load_settings(source, environment(_NOT_STARTED, sandbox, config.parent, _NAME))
     if settings.problems:
         raise ConfigError(settings.problems)
+    if settings.redis.cluster_url and not servers_from_environment():
+        problem = "notify up starts its own Redis, and must not use that cluster; remove the key"
+        raise ConfigError([f"{MAIN_FILE}: redis.cluster_url: {problem}"])
     settings.console.check_login()
     if source != DEFAULT_DIRECTORY and source == shipped_config():
         announce('configuration: the default one; "notify init" writes a copy to edit')

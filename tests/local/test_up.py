@@ -76,6 +76,17 @@ def test_an_invalid_configuration_is_reported_before_anything_starts(file, tmp_p
     assert not Path("var").exists()
 
 
+def test_the_cluster_of_a_production_configuration_is_not_used(tmp_path, monkeypatch):
+    shutil.copytree(ROOT / "config", tmp_path / "config")
+    (tmp_path / "config/notify.toml").write_text('[redis]\ncluster_url = "redis://127.0.0.1:1"')
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    for name in ("NOTIFY_BROKER_URLS", "NOTIFY_REDIS_URL"):
+        monkeypatch.delenv(name, raising=False)
+    with pytest.raises(ConfigError, match=r"redis\.cluster_url: notify up starts its own Redis"):
+        run_up(Path("var/up"), pytest.fail)
+
+
 def test_the_config_directory_of_another_program_is_not_used(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("config").mkdir()

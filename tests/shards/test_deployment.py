@@ -2,7 +2,11 @@
 
 import pytest
 
+from notify import Schedules
 from notify.core.message import Envelope
+from notify.errors import ShardUnavailable
+from notify.operations.people.privacy_schedules import erase_schedules
+from notify.operations.people.subject import parse_person
 from notify.stores import Stores
 from tests.deployment import sms
 from tests.shards.conftest import id_in, shard_down
@@ -66,12 +70,13 @@ def test_a_send_at_has_its_schedule_at_home_and_its_note_on_a_shard(deploy, redi
         assert shop.send(early, send_at=LATER).json()["duplicate"]
         assert shop.state(early) == "scheduled"
 
-    erase = "privacy", "erase", NUMBER, "--yes"
-    with shard_down(redis_cluster, 0) as name:
+    with shard_down(redis_cluster, 0):
         results = shop.batch(*(TEXT | {"id": id, "send_at": LATER} for id in (down, up))).json()
         assert [each.get("state") for each in results["results"]] == [None, "scheduled"]
-        assert name in deployment.cli(*erase).stderr
-    assert deployment.cli(*erase).returncode == 0
+        # The shard fails in the middle of an erasure.
+        with Schedules(deployment.settings) as schedules, pytest.raises(ShardUnavailable):
+            erase_schedules(parse_person(NUMBER), schedules)
+    assert deployment.cli("privacy", "erase", NUMBER, "--yes").returncode == 0
     assert deployment.ledger.admission(f"shop:{early}") is None
 
 

@@ -51,7 +51,9 @@ def move_batch(stream: RecordStream, archive: Database, writers: int = 1) -> int
     return sum(map(mover.remove, write_in_turns(archive, numbers, writers, save)))
 
 
-def move_waiting(stream: RecordStream, archive: Database) -> None:
+def move_waiting(
+    stream: RecordStream, archive: Database, on_batch: Callable[[], None] = lambda: None
+) -> None:
     """Move all records that wait now. Raises ``Unavailable``, also for a single shard."""
 
     def fail(error: ShardUnavailable) -> None:
@@ -60,6 +62,7 @@ def move_waiting(stream: RecordStream, archive: Database) -> None:
     for partition, length in stream.lengths().items():
         for _ in range(0, length, LARGEST_BATCH):
             _Mover(stream, archive, fail).move({partition: length})
+            on_batch()
 
 
 @dataclass(frozen=True, slots=True)

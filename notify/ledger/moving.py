@@ -134,8 +134,8 @@ return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('EXPIRE', KEYS[1], A
 class LedgerMove:
     """Methods raise ``LedgerUnavailable``, after which the move can be repeated.
 
-    ``drain`` must take all records out of a stream. ``on_copied`` gets the number of each page's
-    keys and tombstones.
+    ``drain`` must take all records out of a stream, and call its second argument after each batch,
+    which renews the lock. ``on_copied`` gets the number of each page's keys and tombstones.
     """
 
     def __init__(
@@ -143,7 +143,7 @@ class LedgerMove:
         redis: SharedRedis,
         settings: RedisSettings,
         *,
-        drain: Callable[[RecordStream], None],
+        drain: Callable[[RecordStream, Callable[[], None]], None],
         on_copied: Callable[[int], None] = lambda _: None,
     ) -> None:
         prefix, replicas = settings.prefix, settings.replicas
@@ -174,7 +174,8 @@ class LedgerMove:
             if location != to:
                 self._check(source, target)
                 self._close(origin)
-                self._drain(RecordStream(self._redis, prefix=self._settings.prefix, of=source))
+                stream = RecordStream(self._redis, prefix=self._settings.prefix, of=source)
+                self._drain(stream, self._renew)
                 with self._undisturbed(source), self._undisturbed(target):
                     for partition, family, keys in self._keys(source):
                         self._copy(source, target, partition, family, keys)

@@ -18,7 +18,7 @@ def prepare_move(stores: Stores, on_copied: Callable[[int], None] = lambda _: No
     return LedgerMove(
         stores.redis,
         stores.settings.redis,
-        drain=lambda stream: move_waiting(stream, stores.database),
+        drain=lambda stream, on_batch: move_waiting(stream, stores.database, on_batch),
         on_copied=on_copied,
     )
 

@@ -6,12 +6,14 @@ from itertools import count
 
 import pytest
 
+from notify.archiver.mover import move_waiting
 from notify.core.broadcasts import FanOutProgress
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import Claimed, Duplicate, moving, partitions
 from notify.ledger.compaction import Archived
 from notify.ledger.moving import CLUSTER, HOME, MOVING, LedgerMove
 from notify.ledger.runs import FixedStep, RunState
+from notify.operations import ledger_move
 from notify.operations.ledger_move import prepare_move
 from tests.ledger.driver import RETENTION
 from tests.ledger.test_key_families import admission
@@ -201,3 +203,22 @@ def test_a_moving_slot_stops_it(site):
     site.cluster.move(2, former)
     prepare_move(stores).move(HOME)
     assert site.driver(clustered=False).claim() == Duplicate()
+
+
+def test_the_lock_is_renewed_while_records_are_archived(site, monkeypatch):
+    """A large backlog takes longer than the lock lasts."""
+    client, lock = fill(site).redis.client, f"{site.prefix}:move"
+    left = []
+
+    def archive_slowly(stream, archive, on_batch):
+        def after_batch():
+            client.expire(lock, 20)
+            on_batch()
+            left.append(client.pttl(lock))
+
+        move_waiting(stream, archive, after_batch)
+
+    monkeypatch.setattr(ledger_move, "move_waiting", archive_slowly)
+    monkeypatch.setattr(moving, "_LOCK_SECONDS", 600)
+    prepare_move(site.stores()).move(CLUSTER)
+    assert min(left) > 20_000

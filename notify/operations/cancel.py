@@ -159,7 +159,8 @@ def cancel(
         try:
             _count_records(ledger, report)
         except ShardUnavailable as error:
-            report.notes.append(f"The true numbers may be higher: {error}")
+            doubt = "It may have been sent" if request.kind == ID else "The numbers may be higher"
+            report.notes.append(f"{doubt}, because a shard could not be asked: {error}")
     if report.done:
         end_cancelled(schedules, scheduled, report.cancellation)
         if request.keep_scheduled and report.earlier:

@@ -215,8 +215,8 @@ groups:
           summary: "the archive is unavailable"
           description: >-
             The archiver cannot write to its database. Dead letters wait in RabbitMQ, and nothing can be
-            searched or replayed. Receipts and callbacks are stalled too, and records are dropped beyond
-            archive.max_backlog.
+            searched or replayed. Receipts and callbacks are stalled too, so bounces suppress nobody and
+            workflows send their fallback. Records are dropped beyond archive.max_backlog.
           runbook_url: "{{ $externalURL }}/user/notify/archive-away.md"
 
       # A commit normally takes less than a second, at about a thousand dead letters per second.

@@ -569,9 +569,9 @@ def export(command: click.Context, context: Context, file: str | None, force: bo
 @click.option(
     "--planned",
     metavar="INSTANT|last",
-    help="Fire this planned instant, or the latest one, in place of the beat.",
+    help="Fire this planned time, or the latest one, in place of the beat.",
 )
-@click.option("--early", is_flag=True, help="Allow a planned instant in the future.")
+@click.option("--early", is_flag=True, help="Allow a planned time in the future.")
 @click.option("--yes", is_flag=True, help="Send once more; not needed with --planned.")
 @json_option
 @by_option

@@ -39,7 +39,9 @@ def read_properties(properties: Any) -> dict[str, PropertyValue | None]:
     read = {}
     for name, value in properties.items():
         if not isinstance(name, str) or not _NAME.fullmatch(name):
-            problem = "a name must be 1 to 40 lower-case letters, digits or '_', a letter first"
+            problem = (
+                "a name must be 1 to 40 lower-case letters, digits or '_', beginning with a letter"
+            )
             raise InvalidNotification("properties", problem)
         read[name] = _read_value(f"properties.{name}", value)
     if sum(value is not None for value in read.values()) > MAX_PROPERTIES:

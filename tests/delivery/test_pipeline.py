@@ -155,6 +155,7 @@ class Dependencies:
         ledger = SimpleNamespace(
             consent=SimpleNamespace(waiting=False),
             claim=self.claim,
+            check_partition=lambda id: None,
             known_cancellation=lambda envelope: None,
             fail_over=self.offer,
             release=lambda id, claim: self.calls.append("released"),

@@ -78,7 +78,7 @@ def test_a_deployment_with_all_its_processes(
     assert live["rabbitmq-login"][0] == "fine"
     assert live["providers-real"][0] == "critical"
     assert live["rabbitmq-cluster"][0] == "warning"
-    assert set(live) == known
+    assert set(live) == known - {"ledger-shards"}  # That one needs a cluster.
 
     # The only provider is switched off, and the worker that gets a text pauses.
     (provider,) = (each.name for each in deployment.settings.channel("sms").providers)

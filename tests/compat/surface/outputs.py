@@ -2,7 +2,7 @@
 
 A release's ``.commands`` file has one command line per line, and is run from top to bottom.
 
-- ``[until TEXT] COMMAND`` repeats the command until its output contains the text.
+- ``[until TEXT] COMMAND`` repeats the command until two of its outputs have contained the text.
 - ``[keys] COMMAND`` records no exit code and no types, which depend on the machine or on timing.
 - ``NAME=VALUE COMMAND`` sets a variable for that command.
 - ``{dir}`` is a directory with ``FILES``, ``{http}`` the sandbox's URL, ``{tomorrow}`` a time.
@@ -77,6 +77,9 @@ def _run(line, deployment):
     variables = dict([words.pop(0).split("=", 1)]) if "=" in words[0] else {}
     run = partial(deployment.cli, *words)
     with patch.dict(deployment.environ, variables):
+        if until is not None:
+            # The first output with the text may have read one store before a change, one after it.
+            eventually(lambda: _having(until, run()), line)
         ran = run() if until is None else eventually(lambda: _having(until, run()), line)
     thing = f"output of {line}"
     yield thing, None if keys_only else f"exit code {ran.returncode}"

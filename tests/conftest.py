@@ -18,6 +18,7 @@ from notify.loop.runner import EventLoop
 from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox
 from tests.deployment import Deployment, new_archive
+from tests.looping import closing_transfers
 from tests.postgres import PostgresServer
 from tests.vhosts import ReusedVhost, Vhost, new_vhost
 
@@ -55,7 +56,7 @@ def pytest_collection_finish() -> None:
 @pytest.fixture
 def loop() -> Iterator[EventLoop]:
     """A worker's event loop; ``looping.py`` runs functions on it."""
-    with closing(EventLoop()) as running:
+    with closing(EventLoop()) as running, closing_transfers(running):
         yield running
 
 

@@ -16,6 +16,7 @@ from notify.testing.drill.failover import ManagedRedis
 from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import NEEDS_PRIVATE_SERVERS, Fault, FaultKind, PlannedFault
 from notify.testing.drill.shards import ShardFaults
+from notify.testing.drill.threads import DrillThread
 from notify.testing.drill.traffic import (
     BUSY,
     MISBEHAVIOURS,
@@ -137,7 +138,7 @@ class FaultInjector:
         return Fault(kind=kind, at=at, struck=struck, until=time.time())
 
 
-class FaultThread:
+class FaultThread(DrillThread):
     """Injects faults one after the other; each waits until the one before is repaired."""
 
     def __init__(
@@ -146,33 +147,23 @@ class FaultThread:
         injector: FaultInjector | DrillHosts,
         announce: Callable[[str], None],
     ) -> None:
+        super().__init__("drill-faults")
         self._planned = planned
         self._injector = injector
         self._announce = announce
         self._not_before = 0.0
-        self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="drill-faults", daemon=True)
         self.faults: list[Fault] = []
-        self.error: Exception | None = None
 
     def start(self) -> None:
         self._begun = time.monotonic()
-        self._thread.start()
-
-    def stop(self) -> None:
-        """Inject no further fault, and wait until the current one is repaired."""
-        self._stopping.set()
-        self._thread.join()
+        super().start()
 
     def _run(self) -> None:
-        try:
-            for planned in self._planned:
-                due = max(self._begun + planned.after, self._not_before)
-                if self._stopping.wait(max(0.0, due - time.monotonic())):
-                    return
-                self._inject(planned)
-        except Exception as error:  # the drill finds it here, and raises it
-            self.error = error
+        for planned in self._planned:
+            due = max(self._begun + planned.after, self._not_before)
+            if self._stopping.wait(max(0.0, due - time.monotonic())):
+                return
+            self._inject(planned)
 
     def _inject(self, planned: PlannedFault) -> None:
         victim = self._injector.victim(planned)

@@ -43,6 +43,7 @@ from notify.testing.drill.settling import (
 )
 from notify.testing.drill.site import RECORD, SPARE_RECORD, DrillSite, start_site, start_three_hosts
 from notify.testing.drill.stopping import Stop, Stopper, sent_after_stop
+from notify.testing.drill.threads import DrillThread
 from notify.testing.drill.traffic import (
     LONGEST_DELAY,
     URGENT_RATE,
@@ -315,7 +316,7 @@ class _DrillRun:
             wrong={**account.wrong, **{what: ids for what, ids in wrong.items() if ids}},
         )
 
-    def _threads(self) -> list[FaultThread | Stopper]:
+    def _threads(self) -> list[DrillThread]:
         return [*self._fault_threads, *([self._stopper] if self._stopper else [])]
 
     def _changes(self, after: str) -> tuple[list[tuple[str, State]], str]:

@@ -1,6 +1,5 @@
 """Cancels notifications and opts their recipients out while a drill runs, and checks the result."""
 
-import threading
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -13,6 +12,7 @@ from notify.errors import ShardUnavailable, Unavailable
 from notify.operations.cancel import cancel_id
 from notify.stores import Stores
 from notify.testing.drill.account import Arrival
+from notify.testing.drill.threads import DrillThread
 from notify.testing.drill.traffic import TrafficItem
 
 _AUTHOR: Final = "drill"
@@ -32,37 +32,25 @@ class Stop:
     claimed: int | None
 
 
-class Stopper:
+class Stopper(DrillThread):
     """Stops items as soon as they are ``confirmed``, in a thread."""
 
     def __init__(
         self, settings: Settings, items: Sequence[TrafficItem], confirmed: Collection[str]
     ) -> None:
+        super().__init__("drill-stops")
         self._settings = settings
         self._confirmed = confirmed
         self._due = [e for e in items if e.fate == "fails first" or e.number % _EVERY == 0]
-        self._ending = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="drill-stops", daemon=True)
         self.stops: dict[str, Stop] = {}
-        self.error: Exception | None = None
-
-    def start(self) -> None:
-        self._thread.start()
-
-    def stop(self) -> None:
-        self._ending.set()
-        self._thread.join()
 
     def _run(self) -> None:
-        try:
-            with Stores(self._settings) as stores:
-                while not self._ending.wait(_POLL_SECONDS):
-                    for item in self._due:
-                        if item.id in self._confirmed and item.id not in self.stops:
-                            with suppress(Unavailable):
-                                self._stop(stores, item)
-        except Exception as error:  # the drill finds it here, and raises it
-            self.error = error
+        with Stores(self._settings) as stores:
+            while not self._stopping.wait(_POLL_SECONDS):
+                for item in self._due:
+                    if item.id in self._confirmed and item.id not in self.stops:
+                        with suppress(Unavailable):
+                            self._stop(stores, item)
 
     def _stop(self, stores: Stores, item: TrafficItem) -> None:
         if item.channel == "webhook" or item.number % 2:

@@ -1,7 +1,6 @@
 """The notifications of a drill, what the gateways will answer to each, and their publishing."""
 
 import random
-import threading
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -21,6 +20,7 @@ from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Schedules
 from notify.testing.application import SampleApplication
 from notify.testing.drill.plan import CHANNELS, DrillPlan
+from notify.testing.drill.threads import DrillThread
 from notify.testing.sandbox import Answer
 
 Fate = Literal["accepted", "refused", "fails first", "too late", "cut"]
@@ -210,7 +210,7 @@ def refusal(item: TrafficItem, delay: float) -> Answer:
     return Answer(delay=delay, status=410 if item.channel == "webhook" else 400)
 
 
-class TrafficPublisher:
+class TrafficPublisher(DrillThread):
     """Publishes items at a steady rate, in a thread.
 
     An item without a confirm is published again under the same id, as any caller would do.
@@ -228,27 +228,18 @@ class TrafficPublisher:
         noisy_urls: Mapping[str, str] | None = None,
         application: SampleApplication | None = None,
     ) -> None:
+        super().__init__("drill-publish")
         self._application = application
         self._settings = settings
         self.items = items
         self._http_url = http_url
         self._noisy_urls = noisy_urls or {}
         self._rate = rate
-        self._stopping = threading.Event()
         self._finishing = False
-        self._thread = threading.Thread(target=self._run, name="drill-publish", daemon=True)
         self.confirmed: set[str] = set()
         self.begun: dict[str, float] = {}
         """When each was first published, in epoch seconds."""
         self.repeats = 0
-        self.error: Exception | None = None
-
-    def start(self) -> None:
-        self._thread.start()
-
-    def stop(self) -> None:
-        self._stopping.set()
-        self._thread.join()
 
     def finish(self) -> None:
         """Publish no further items and drop them, but wait for the confirms of those begun."""
@@ -258,17 +249,14 @@ class TrafficPublisher:
 
     def _run(self) -> None:
         size = max(1, round(self._rate * _TICK))
-        try:
-            with Client(self._settings) as client:
-                due = time.monotonic()
-                for first in range(0, len(self.items), size):
-                    # After a delay it goes on at the same rate: real callers keep no backlog.
-                    due = max(due + size / self._rate, time.monotonic())
-                    if self._stopping.wait(due - time.monotonic()) or self._finishing:
-                        return
-                    self._publish(client, self.items[first : first + size])
-        except Exception as error:  # the drill finds it here, and raises it
-            self.error = error
+        with Client(self._settings) as client:
+            due = time.monotonic()
+            for first in range(0, len(self.items), size):
+                # After a delay it goes on at the same rate: real callers keep no backlog.
+                due = max(due + size / self._rate, time.monotonic())
+                if self._stopping.wait(due - time.monotonic()) or self._finishing:
+                    return
+                self._publish(client, self.items[first : first + size])
 
     def _publish(self, client: Client, items: Sequence[TrafficItem]) -> None:
         give_up = time.monotonic() + _PUBLISH_TIMEOUT

@@ -141,8 +141,9 @@ def check_servers(partitions: Partitions, *, needs_file: bool) -> list[str]:
     """
 
     def check_home(server: SharedRedis) -> list[str]:
-        problems = check_settings(server, needs_file)
-        if problems and problems[0].startswith("neither"):
+        policy, persists = _read_settings(server, needs_file)
+        problems = _judge_settings(policy, persists)
+        if policy is None or persists is None:  # Counting the replicas needs INFO too.
             return problems
         replication = partitions.replication(server)
         wanted, have = replication.awaited(), replication.connected()
@@ -152,10 +153,11 @@ def check_servers(partitions: Partitions, *, needs_file: bool) -> list[str]:
 
     home = partitions.home
     problems = [f"Redis: {each}" for each in partitions.on_server(home, check_home)]
-    if problems or not partitions.cluster:
-        if not problems:
-            partitions.run(home, scripts.READ_MARKER, [home.marker])
+    if problems:
         return problems
+    if not partitions.cluster:
+        partitions.run(home, scripts.READ_MARKER, [home.marker])  # Raises if it has moved.
+        return []
     shards, errors = partitions.by_shard(), []
     for name, (first, *_) in shards.items():
         try:
@@ -172,8 +174,15 @@ def check_servers(partitions: Partitions, *, needs_file: bool) -> list[str]:
 
 def check_settings(server: SharedRedis, needs_file: bool) -> list[str]:
     """Returns the problems of one server. Raises the errors of redis-py."""
-    policy = eviction_policy(server.client)
-    persists = appends(server.client) if needs_file else True
+    return _judge_settings(*_read_settings(server, needs_file))
+
+
+def _read_settings(server: SharedRedis, needs_file: bool) -> tuple[str | None, bool | None]:
+    """Returns the eviction policy, and whether it persists enough; None if it does not tell."""
+    return eviction_policy(server.client), appends(server.client) if needs_file else True
+
+
+def _judge_settings(policy: str | None, persists: bool | None) -> list[str]:
     if policy is None or persists is None:
         lacking = "maxmemory-policy" if policy is None else "appendonly"
         return [

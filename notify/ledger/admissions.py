@@ -137,7 +137,7 @@ def read_admission(id: str, note: str | None) -> Admission | None:
     )
 
 
-def _keys(partition: Partition, id: str) -> tuple[str, ...]:
+def record_and_note_keys(partition: Partition, id: str) -> tuple[str, ...]:
     """Returns the keys of the ledger's record and of the note."""
     return partition.key(id), *admission_keys(partition.prefix, id)
 
@@ -201,7 +201,7 @@ class Admissions:
         beside = () if self._partitions.cluster else (cancelled,)
         for each, wanted in admissions:
             partition = self._partitions.of(each.id)
-            keys = *_keys(partition, each.id), *beside
+            keys = *record_and_note_keys(partition, each.id), *beside
             note = each.note(IdUse.PENDING) if wanted else ""
             arguments = *each.identity, note, _PENDING_KEPT, f"{ID} {each.id}"
             commands.append(partition.own(scripts.RESERVE_ID.command(keys, arguments, IdUse)))
@@ -227,7 +227,9 @@ class Admissions:
             note = each.note(IdUse.ACCEPTED) if stored else ""
             arguments = *each.identity, note, max(1, int(each.kept))
             partition = self._partitions.of(each.id)
-            settle: Command[Any] = scripts.SETTLE_ID.command(_keys(partition, each.id), arguments)
+            settle: Command[Any] = scripts.SETTLE_ID.command(
+                record_and_note_keys(partition, each.id), arguments
+            )
             commands.append(partition.own(settle))
         self._execute(commands)
 

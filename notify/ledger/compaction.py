@@ -4,7 +4,6 @@ Besides ``buckets``, a partition's hash ``PREFIX:compacted`` has ``until``, the 
 last tombstone expires. It outlasts all buckets. The one at home has the archiver's ``cursor``.
 """
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -187,11 +186,9 @@ class Compaction:
         self, records: Iterable[Archived], *, runs_are_over: bool
     ) -> tuple[int, dict[str, list[str]]]:
         """Returns how many were replaced, and the messages of each run that was left for now."""
-        grouped, count = defaultdict(list), 0
+        count = 0
         runs: dict[str, list[str]] = {}
-        for each in records:
-            grouped[self._partitions.of(each.id)].append(each)
-        for partition, own in grouped.items():
+        for partition, own in self._partitions.group(records, lambda each: each.id).items():
             for start in range(0, len(own), _RECORDS_PER_SCRIPT):
                 page = own[start : start + _RECORDS_PER_SCRIPT]
                 values = (v for e in page for v in (e.id, e.generation, int(e.until.timestamp())))

@@ -26,7 +26,7 @@ from notify.core.runs import BROADCAST_LABEL, EVENT, PERSON, ROUTER, RUN_LABEL, 
 from notify.core.status import Progress
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
-from notify.ledger.admissions import Admission, admission_keys, read_admission
+from notify.ledger.admissions import Admission, admission_keys, read_admission, record_and_note_keys
 from notify.ledger.cancellations import (
     BATCH,
     ID,
@@ -246,7 +246,7 @@ class Ledger:
         at_home = [self._check_home()] if partition.place else []
         own = selectors(id, notification.template, notification.labels)
         script: Command[list[Any]] = scripts.CLAIM.command(
-            (partition.key(id), *admission_keys(partition.prefix, id)),
+            record_and_note_keys(partition, id),
             (
                 owner,
                 envelope.generation,
@@ -739,8 +739,7 @@ class Ledger:
     def erase(self, id: str) -> bool:
         """Removes the providers' answers and ids from a record. Returns False if there is none."""
         partition = self.partitions.of(id)
-        keys = partition.key(id), *admission_keys(partition.prefix, id)
-        erased: Command[int] = scripts.ERASE.command(keys)
+        erased: Command[int] = scripts.ERASE.command(record_and_note_keys(partition, id))
         self.partitions.confirm(partition, erased)
         return bool(erased.reply)
 

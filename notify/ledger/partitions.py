@@ -98,10 +98,13 @@ class Partitions:
         """Like ``of``, from as much of the id's hash as its tombstone has."""
         return self.all[partition_of_hash(id_hash)] if self.cluster else self.home
 
-    def group(self, ids: Iterable[str]) -> dict[Partition, list[str]]:
+    def group(
+        self, items: Iterable[_T], id_of: Callable[[_T], str] = str
+    ) -> dict[Partition, list[_T]]:
+        """Returns ids, or items that each have one, by their partitions."""
         grouped = defaultdict(list)
-        for id in ids:
-            grouped[self.of(id)].append(id)
+        for each in items:
+            grouped[self.of(id_of(each))].append(each)
         return grouped
 
     def by_shard(self) -> dict[str, list[Partition]]:

@@ -12,7 +12,6 @@ after a crash therefore publishes the same messages. If Redis loses a step, it i
 """
 
 import json
-from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from functools import partial
@@ -190,10 +189,7 @@ class Runs:
         return erased
 
     def _mark(self, marks: Sequence[tuple[str, str, int]]) -> None:
-        grouped = defaultdict(list)
-        for mark in marks:
-            grouped[self._partitions.of(mark[0])].append(mark)
-        for partition, own in grouped.items():
+        for partition, own in self._partitions.group(marks, lambda mark: mark[0]).items():
             keys = *(_key(partition, run) for run, _, _ in own), partition.marker
             arguments = [part for _, name, value in own for part in (name, value)]
             self._partitions.confirm(partition, _MARK.command(keys, arguments))

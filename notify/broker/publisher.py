@@ -162,7 +162,7 @@ class Publisher:
         self, exchange: str, message: Message, deadline: float, *, written: bool
     ) -> None:
         """``written`` says that RabbitMQ may have the message already."""
-        untrusted = list[BrokerUnavailable]()
+        earlier: BrokerUnavailable | None = None
 
         def publish_once() -> None:
             nonlocal written
@@ -170,12 +170,14 @@ class Publisher:
             written = True
             self._publish_on(shared, exchange, message, deadline)
 
-        def log_untrusted(state: RetryCallState) -> None:
-            """Logs a bad certificate at once, and not only after the timeout."""
+        def note_failure(state: RetryCallState) -> None:
+            """Keeps the cause. Logs a bad certificate at once, and not only after the timeout."""
+            nonlocal earlier
             error = state.outcome and state.outcome.exception()
-            if isinstance(error, BrokerUntrusted) and not untrusted:
-                untrusted.append(error)
+            if isinstance(error, BrokerUntrusted) and not isinstance(earlier, BrokerUntrusted):
                 log.warning("broker not trusted", extra=recurring(problem=str(error)))
+            if isinstance(error, BrokerUnavailable):
+                earlier = _cause(earlier, error, deadline)
 
         retrying = Retrying(
             retry=retry_if_exception(
@@ -185,7 +187,7 @@ class Publisher:
             ),
             stop=stop_before_delay(deadline - time.monotonic()),
             wait=wait_exponential(multiplier=_PAUSE, max=_MAX_PAUSE),
-            before_sleep=log_untrusted,
+            before_sleep=note_failure,
             sleep=_sleep,
             reraise=True,
         )
@@ -196,8 +198,8 @@ class Publisher:
         except BrokerUnavailable as error:
             if written:
                 raise Unconfirmed from error
-            # The last try may have timed out before it saw the bad certificate.
-            raise (untrusted or [error])[0] from error.__cause__
+            cause = _cause(earlier, error, deadline)
+            raise cause from cause.__cause__
 
     def publish_many(
         self, items: Iterable[Outgoing], *, window: int = 500, timeout: float | None = None
@@ -289,6 +291,20 @@ class Publisher:
         """
         urls = self._broker.urls
         self._broker = self._broker.starting_with(urls[(urls.index(url) + 1) % len(urls)])
+
+
+def _cause(
+    earlier: BrokerUnavailable | None, latest: BrokerUnavailable, deadline: float
+) -> BrokerUnavailable:
+    """Which of two failed tries to report.
+
+    A try that ran into the deadline says nothing about the cause, and a passing fault must not
+    hide a wrong password or a bad certificate.
+    """
+    if earlier is None:
+        return latest
+    hidden = time.monotonic() >= deadline or (earlier.lasting and not latest.lasting)
+    return earlier if hidden else latest
 
 
 def publish_outcome(error: NotifyError | None) -> str:
@@ -419,6 +435,8 @@ class _Window:
         self._size = size
         self._timeout = timeout
         self._connection: Connection | None = None
+        # Why no connection could be made, until one is.
+        self._failure: BrokerUnavailable | None = None
         self._unsent: list[Outgoing] = []
         # Messages that a doubtful connection refused. When no others are unconfirmed they are
         # published on a new connection, whose answer is final.
@@ -507,7 +525,9 @@ class _Window:
         try:
             connection = self._connection = self._connection or self._acquire(deadline)
         except BrokerUnavailable as error:
-            return self._lost(error, deadline)
+            self._failure = _cause(self._failure, error, deadline)
+            return self._lost(self._failure, deadline)
+        self._failure = None
         self._send(connection)
         waits = self._is_full(0 if self._to_repeat else limit)
         # The background thread may have read the last confirms already: then no more will come.

@@ -231,6 +231,30 @@ def test_a_wrong_password_is_reported_without_it(
         assert secret not in caplog.text
 
 
+@pytest.mark.parametrize("method", ["publish", "publish_many"])
+@pytest.mark.parametrize(
+    ("right", "wrong", "cause"),
+    [("@", "wr0ng@", "ACCESS_REFUSED"), ("/test", "/absent", "NOT_ALLOWED")],
+    ids=["password", "virtual host"],
+)
+def test_a_last_try_that_runs_out_of_time_does_not_hide_the_cause(
+    method: str, right: str, wrong: str, cause: str, proxy: Proxy, publishing: Publishing
+) -> None:
+    proxy.pause_after(cause.encode())
+    publisher = publishing(proxy.url.replace(right, wrong), connect_timeout=60)
+    if method == "publish":
+        with pytest.raises(BrokerUnavailable) as raised:
+            publisher.publish("notify", message(), timeout=4)
+        error = raised.value
+    else:
+        (result,) = publisher.publish_many(
+            [Outgoing(key=1, exchange="notify", message=message())], timeout=4
+        )
+        error = result.error
+    assert proxy.accepted > 1
+    assert cause in str(error)
+
+
 def test_a_silent_connection_ends_in_unconfirmed(
     rabbit: Rabbit, proxy: Proxy, publishing: Publishing
 ) -> None:

@@ -14,11 +14,6 @@ from datetime import datetime
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519
-from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import load_der_public_key
-
 from notify.core.untrusted_json import read_json
 from notify.providers.answers import find
 from notify.providers.standard_webhooks import rejection_reason
@@ -135,6 +130,12 @@ def _plivo(request: VendorRequest, key: str) -> bool:
 
 def _sendgrid(request: VendorRequest, key: str) -> bool:
     """Checks an ECDSA signature of the timestamp and the body. The key is public, in DER."""
+    # The imports are lazy, so that an API without such a provider saves the library's memory.
+    from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.asymmetric import ec
+    from cryptography.hazmat.primitives.hashes import SHA256
+    from cryptography.hazmat.primitives.serialization import load_der_public_key
+
     timestamp, signature = (
         request.headers.get(f"x-twilio-email-event-webhook-{name}", "")
         for name in ("timestamp", "signature")
@@ -151,6 +152,10 @@ def _sendgrid(request: VendorRequest, key: str) -> bool:
 
 def _telnyx(request: VendorRequest, key: str) -> bool:
     """Checks an Ed25519 signature of the timestamp and the body. The key is public."""
+    # The imports are lazy, for the same reason.
+    from cryptography.exceptions import InvalidSignature
+    from cryptography.hazmat.primitives.asymmetric import ed25519
+
     signature = b64decode(request.headers.get("telnyx-signature-ed25519", ""))
     signed = f"{request.headers.get('telnyx-timestamp', '')}|".encode() + request.body
     try:

@@ -7,13 +7,15 @@ same on all hosts and can be shared.
 
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from fastapi import Request
 
 from notify.errors import LedgerUnavailable
 from notify.web.services import Services
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.ciphers import Cipher, modes
 
 _HASH: Final = re.compile("[0-9a-f]{32}")
 _TOKEN: Final = re.compile("[A-Za-z0-9_-]{22}")
@@ -42,6 +44,9 @@ def key_in_path(services: Services, segment: str) -> str:
     return _cipher(services).decryptor().update(urlsafe_b64decode(f"{segment}==")).hex()
 
 
-def _cipher(services: Services) -> Cipher[modes.ECB]:
+def _cipher(services: Services) -> "Cipher[modes.ECB]":
+    # The import is lazy, so that an API that shows no person saves the library's memory.
+    from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+
     # A hash is exactly one block, so ECB has no pattern to reveal.
     return Cipher(algorithms.AES(services.stores.sessions.path_secret()), modes.ECB())

@@ -3,20 +3,24 @@
     .venv/bin/python ops/reference/build.py
 
 To change a page, change its source (a help text, a docstring or a constant) and run this again.
+The HTTP API's page is made from ops/openapi.json, so renew that first.
 tests/runbooks/test_reference.py fails while a page is out of date.
 """
 
 import ast
 import dataclasses
 import inspect
+import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 from textwrap import dedent
 from typing import Any, Final
 
 import click
+from http_page import http_page
+from markup import escaped, table
 from prometheus_client import Counter
 from prometheus_client.metrics import MetricWrapperBase
 
@@ -36,6 +40,7 @@ from notify.core import (
     push,
     recipient_syntax,
     runs,
+    tenant,
 )
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
@@ -114,7 +119,7 @@ def configuration_page() -> Iterator[str]:
     for row in reference():
         owner, default = row["of"], row["default"]
         shown = default if default in ("", "required") else f"`{default}`"
-        cells = [f"`{row['key']}`", shown, _escaped(row["meaning"])]
+        cells = [f"`{row['key']}`", shown, escaped(row["meaning"])]
         if owner.endswith(".toml"):
             sections.setdefault(owner, []).append(cells)
         elif owner.startswith("type "):
@@ -130,7 +135,7 @@ def configuration_page() -> Iterator[str]:
         if title in notes:
             yield notes[title]
             rows.sort(key=lambda cells: cells[0])
-        yield _table(("Key", "Default", "Meaning", "Applies to")[: len(rows[0])], rows)
+        yield table(("Key", "Default", "Meaning", "Applies to")[: len(rows[0])], rows)
 
 
 def python_page() -> Iterator[str]:
@@ -150,7 +155,7 @@ def python_page() -> Iterator[str]:
         (f"`{each.__name__}`", _public_bases(each, errors), " ".join(_docstring(each).split()))
         for each in errors
     ]
-    yield _table(("Exception", "Subclass of", "Meaning"), rows)
+    yield table(("Exception", "Subclass of", "Meaning"), rows)
 
 
 def _class(kind: type) -> Iterator[str]:
@@ -204,10 +209,10 @@ def metrics_page() -> Iterator[str]:
     header = ("Metric", "Type", "Labels", "Meaning")
     shared = list(_metric_rows(metrics.ProcessMetrics()))
     yield "## All processes"
-    yield _table(header, shared)
+    yield table(header, shared)
     for process, kind in _PROCESSES.items():
         yield f"## {process}"
-        yield _table(header, [row for row in _metric_rows(kind()) if row not in shared])
+        yield table(header, [row for row in _metric_rows(kind()) if row not in shared])
 
 
 def _metric_rows(process: metrics.ProcessMetrics) -> Iterator[Sequence[str]]:
@@ -216,7 +221,7 @@ def _metric_rows(process: metrics.ProcessMetrics) -> Iterator[Sequence[str]]:
             (family,) = each.describe()
             name = family.name + ("_total" if isinstance(each, Counter) else "")
             labels = ", ".join(f"`{label}`" for label in each._labelnames)
-            yield f"`{name}`", family.type, labels, _escaped(family.documentation)
+            yield f"`{name}`", family.type, labels, escaped(family.documentation)
 
 
 def states_page() -> Iterator[str]:
@@ -228,7 +233,7 @@ def states_page() -> Iterator[str]:
         for member, text in pairwise(_tree(State).body)
         if isinstance(member, ast.Assign) and isinstance(text, ast.Expr)
     }
-    yield _table(("Status", "Meaning"), [(f"`{each}`", meanings[each]) for each in State])
+    yield table(("Status", "Meaning"), [(f"`{each}`", meanings[each]) for each in State])
     yield "## Failure reasons"
     yield (
         "A reason says why an attempt or a notification failed. After a provider fault, another"
@@ -238,13 +243,13 @@ def states_page() -> Iterator[str]:
     rows = [
         (
             f"`{reason}`",
-            _escaped(explain(reason).means),
+            escaped(explain(reason).means),
             "yes" if reason in PROVIDER_FAULTS else "",
             f"[{explain(reason).runbook}](../runbooks/{explain(reason).runbook}.md)",
         )
         for reason in Reason
     ]
-    yield _table(("Reason", "Meaning", "Provider fault", "Runbook"), rows)
+    yield table(("Reason", "Meaning", "Provider fault", "Runbook"), rows)
 
 
 def limits_page() -> Iterator[str]:
@@ -257,14 +262,13 @@ def limits_page() -> Iterator[str]:
     for title, limits in _limits().items():
         yield f"## {title}"
         rows = [(what, f"{most:,.0f} {unit}".rstrip()) for what, most, unit in limits]
-        yield _table(("Item", "Maximum"), rows)
+        yield table(("Item", "Maximum"), rows)
 
 
 def _limits() -> dict[str, list[tuple[str, float, str]]]:
-    longest_id = next(n for n in range(1024, 0, -1) if notification.ID_PATTERN.fullmatch("a" * n))
     return {
         "Notifications": [
-            ("Id", longest_id, "characters"),
+            ("Id", _longest(notification.ID_PATTERN), "characters"),
             ("Labels", notification.MAX_LABELS, ""),
             ("Label value", notification._MAX_LABEL_VALUE, "characters"),
             ("Nesting of `data`", notification._MAX_DATA_DEPTH, "levels"),
@@ -291,6 +295,8 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
         ],
         "Customers' webhooks": [
             ("Endpoints of a tenant", endpoints.MAX_ENDPOINTS, ""),
+            ("Id of an endpoint", _longest(endpoints._ID), "characters"),
+            ("Event type", _longest(endpoints._TYPE), "characters"),
             ("Event types of an endpoint", endpoints.MAX_PATTERNS, ""),
             ("Event", endpoints.MAX_EVENT_BYTES, "bytes"),
             ("Id of an event", broadcasts.MAX_BROADCAST_ID, "characters"),
@@ -300,12 +306,15 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
             ("Id of a run", runs.MAX_RUN_ID, "characters"),
             ("Labels of a run", runs.MAX_RUN_LABELS, ""),
             ("Id of a broadcast", broadcasts.MAX_BROADCAST_ID, "characters"),
+            ("Name of a topic", _longest(broadcasts.TOPIC), "characters"),
             ("Topics of a broadcast", broadcasts.MAX_TOPICS, ""),
             (
                 "Ids in `people`, in `exclude`, or in one change of a topic",
                 broadcasts.MAX_LISTED,
                 "",
             ),
+            ("Id of a tenant", _longest(tenant.TENANT_ID), "characters"),
+            ("Name of a person or a tenant", email_fields.MAX_NAME, "characters"),
             ("Properties of a person or a tenant", properties.MAX_PROPERTIES, ""),
             ("Text of a property", properties.MAX_PROPERTY_LENGTH, "characters"),
             ("Devices of a person", person.MAX_DEVICES, ""),
@@ -337,6 +346,10 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
     }
 
 
+def _longest(pattern: re.Pattern[str]) -> int:
+    return next(length for length in range(1024, 0, -1) if pattern.fullmatch("a" * length))
+
+
 def _tree(definition: Any) -> Any:
     return ast.parse(dedent(inspect.getsource(definition))).body[0]
 
@@ -345,25 +358,13 @@ def _docstring(definition: Any) -> str:
     return inspect.cleandoc(definition.__doc__ or "").replace("``", "`")
 
 
-def _escaped(text: str) -> str:
-    """Keeps Markdown from reading plain text as emphasis or HTML."""
-    return re.sub(r"([*<])", r"\\\1", text)
-
-
-def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    lines = [
-        "| " + " | ".join(cell.replace("|", r"\|") for cell in row) + " |"
-        for row in (header, *rows)
-    ]
-    return "\n".join((lines[0], "|---" * len(header) + "|", *lines[1:]))
-
-
 def pages() -> dict[str, str]:
     """Returns the text of each page by its file name."""
     blocks = {
         "commands.md": commands_page(),
         "configuration.md": configuration_page(),
         "python.md": python_page(),
+        "http.md": http_page(json.loads((HERE.parent / "openapi.json").read_bytes())),
         "metrics.md": metrics_page(),
         "states.md": states_page(),
         "limits.md": limits_page(),

@@ -20,9 +20,8 @@ PAGES = {path.name: path.read_text(encoding="utf-8") for path in REFERENCE.glob(
 
 def test_the_pages_are_up_to_date() -> None:
     # In a new process: click caches a command's help option as its first caller configured it.
-    script = "import json, runpy, sys; print(json.dumps(runpy.run_path(sys.argv[1])['pages']()))"
-    command = [sys.executable, "-c", script, str(REFERENCE / "build.py")]
-    generated = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+    command = [sys.executable, "-c", "import build, json; print(json.dumps(build.pages()))"]
+    generated = json.loads(subprocess.check_output(command, cwd=REFERENCE))
     # tests/providers/test_profile_table.py generates and checks that page.
     names = {*generated, *PAGES} - {"providers.md"}
     stale = [name for name in names if generated.get(name) != PAGES.get(name)]
@@ -44,6 +43,21 @@ def test_the_pages_are_up_to_date() -> None:
 )
 def test_a_page_has_an_entry_for_every_name(page: str, pattern: str, names: list[str]) -> None:
     assert [name for name in names if pattern.format(name) not in PAGES[page]] == []
+
+
+def test_every_route_and_field_of_the_api_is_documented() -> None:
+    document = json.loads((REFERENCE.parent / "openapi.json").read_bytes())
+    sections = dict(part.split("\n", 1) for part in PAGES["http.md"].split("\n### ")[1:])
+    for path, methods in document["paths"].items():
+        for method, operation in methods.items():
+            queried = [p["name"] for p in operation.get("parameters", ()) if p["in"] == "query"]
+            section = sections[f"{method.upper()} {path}"]
+            assert re.findall(r"^\| `(.+?)` \| query ", section, flags=re.M) == queried
+    for name, schema in document["components"]["schemas"].items():
+        fields = re.findall(r"^\| `(.+?)` \|", sections[name], flags=re.M)
+        assert fields == list(schema.get("properties", ()))
+    assert "- Scope: `secrets`" in sections["GET /v1/tenants/{id}/endpoints/{endpoint}/secret"]
+    assert "| `topics` | array of string (at most 100 items) |" in sections["NewBroadcast"]
 
 
 def test_every_public_python_name_is_documented() -> None:

@@ -196,9 +196,9 @@ class Publisher:
         except BrokerBlocked:
             raise
         except BrokerUnavailable as error:
-            if written:
-                raise Unconfirmed from error
             cause = _cause(earlier, error, deadline)
+            if written:
+                raise Unconfirmed from cause
             raise cause from cause.__cause__
 
     def publish_many(
@@ -260,9 +260,9 @@ class Publisher:
             raise BrokerUnavailable("RabbitMQ: no time was left to connect")
         try:
             if connections.shared is None or connections.shared.retired:
-                if connections.failed_at > began and connections.failure is not None:
+                if connections.failed_at > began and (failure := connections.failure):
                     # Another caller has just failed; a thousand must not each try in turn.
-                    raise type(connections.failure)(str(connections.failure))
+                    raise type(failure)(str(failure)).lasting_if(failure.lasting)
                 try:
                     connections.shared = _SharedConnection(in_thread(self._connect, deadline))
                 except BrokerUnavailable as error:
@@ -303,8 +303,9 @@ def _cause(
     """
     if earlier is None:
         return latest
-    hidden = time.monotonic() >= deadline or (earlier.lasting and not latest.lasting)
-    return earlier if hidden else latest
+    if earlier.lasting != latest.lasting:
+        return earlier if earlier.lasting else latest
+    return earlier if time.monotonic() >= deadline else latest
 
 
 def publish_outcome(error: NotifyError | None) -> str:
@@ -435,7 +436,7 @@ class _Window:
         self._size = size
         self._timeout = timeout
         self._connection: Connection | None = None
-        # Why no connection could be made, until one is.
+        # Why no connection could be made, until one is or the messages fail.
         self._failure: BrokerUnavailable | None = None
         self._unsent: list[Outgoing] = []
         # Messages that a doubtful connection refused. When no others are unconfirmed they are
@@ -574,7 +575,7 @@ class _Window:
         items = self._unsent + self._to_repeat
         if self._connection is not None:
             items += [item for item, _, _ in self._connection.unconfirmed.values()]
-        self._unsent, self._to_repeat = [], []
+        self._unsent, self._to_repeat, self._failure = [], [], None
         self._drop()
         return [PublishResult(key=item.key, error=error) for item in items]
 

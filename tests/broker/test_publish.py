@@ -4,6 +4,7 @@ import logging
 import socket
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Any
@@ -253,6 +254,17 @@ def test_a_last_try_that_runs_out_of_time_does_not_hide_the_cause(
         error = result.error
     assert proxy.accepted > 1
     assert cause in str(error)
+
+
+def test_callers_that_wait_for_one_connection_all_learn_that_the_password_is_wrong(
+    proxy: Proxy, publishing: Publishing
+) -> None:
+    publisher = publishing(proxy.url.replace("@", "wr0ng@"))
+    with ThreadPoolExecutor(8) as pool:
+        calls = [pool.submit(publisher.publish, "notify", message(), timeout=4) for _ in range(8)]
+    for call in calls:
+        assert "ACCESS_REFUSED" in str(call.exception())
+        assert call.exception().lasting
 
 
 def test_a_silent_connection_ends_in_unconfirmed(

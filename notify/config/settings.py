@@ -160,9 +160,9 @@ class RedisSettings(Strict):
     "replicas" for a managed server that has none: Notify then waits for a replica instead of the
     disk, and sends nothing without one."""
     compact_after: Duration | None = None
-    """How long after its last change the entry of a finished notification is compacted to a fifth
-    of its size, such as "6h". Set this only when no process of an earlier release runs, because
-    its workers would send a compacted id again. By default nothing is compacted."""
+    """How long after its last change the entry of a finished notification is compacted to less
+    than a third of its size, such as "6h". After an upgrade, see the upgrade guide before you set
+    this: a worker without compaction would send such an id again. By default it is off."""
 
     @model_validator(mode="before")
     @classmethod

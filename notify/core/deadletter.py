@@ -273,7 +273,7 @@ _EARLIEST: Final = datetime(2000, 1, 1, tzinfo=UTC)
 _CLOCK_SKEW: Final = timedelta(days=1)
 _CAUSES: Final = {
     "rejected": (Reason.INTERNAL_ERROR, "rejected by a worker of"),
-    "delivery_limit": (Reason.DELIVERY_LIMIT, "handed back too many times by workers of"),
+    "delivery_limit": (Reason.DELIVERY_LIMIT, "requeued too many times by workers of"),
     "expired": (Reason.EXPIRED, "waited too long in"),
     "maxlen": (Reason.INTERNAL_ERROR, "pushed out by a length limit of"),
 }

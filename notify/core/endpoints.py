@@ -115,7 +115,8 @@ def new_secret() -> str:
 def read_endpoint_id(id: Any) -> str:
     """Raises ``InvalidNotification``."""
     if not isinstance(id, str) or not _ID.fullmatch(id):
-        raise InvalidNotification("id", "must be 1 to 40 letters, digits, '_' or '-'")
+        problem = "must be 1 to 40 letters, digits, '_' or '-', beginning with a letter or digit"
+        raise InvalidNotification("id", problem)
     return id
 
 
@@ -135,7 +136,10 @@ def check_event(content: Any) -> None:
     if not isinstance(content, Mapping) or content.keys() != {"type", "data"}:
         raise InvalidNotification("data", "must be an object with type and data for an event")
     if not isinstance(content["type"], str) or not _TYPE.fullmatch(content["type"]):
-        problem = "must be 1 to 128 letters, digits, '_', '.' or '-', such as invoice.paid"
+        problem = (
+            "must be 1 to 128 letters, digits, '_', '.' or '-', such as invoice.paid,"
+            " and not begin with '.' or '-'"
+        )
         raise InvalidNotification("type", problem)
     if not isinstance(content["data"], Mapping):
         raise InvalidNotification("data", "must be an object")

@@ -91,7 +91,7 @@ def test_what_the_broker_dead_letters_is_archived_with_its_reason(
         None: ("invalid", "id: is missing"),
         "returned": (
             "delivery_limit",
-            "handed back too many times by workers of notify.sms.normal",
+            "requeued too many times by workers of notify.sms.normal",
         ),
         "waited": ("internal_error", "rejected by a worker of notify.sms.normal"),
         "lost": ("unroutable", "no queue for routing key sms.urgent"),

@@ -66,7 +66,7 @@ def read_bytes(
     ("headers", "reason", "detail"),
     [
         (death("rejected"), "internal_error", "rejected by a worker of notify.sms.normal"),
-        (death("delivery_limit"), "delivery_limit", "handed back too many times"),
+        (death("delivery_limit"), "delivery_limit", "requeued too many times"),
         (death("expired"), "expired", "waited too long in notify.sms.normal"),
         (death("maxlen"), "internal_error", "length limit of notify.sms.normal"),
         (death("new_in_5"), "internal_error", "dead-lettered as new_in_5 from"),

@@ -15,8 +15,9 @@ Part = Mapping[str, Any]
 def http_page(document: Part) -> Iterator[str]:
     yield "# HTTP routes and fields"
     yield (
-        "[The guide](../guides/http-api.md) explains keys, retries and errors. The"
-        " [OpenAPI description](../openapi.json)\nalso has each route's errors."
+        "Send the key as `Authorization: Bearer KEY`, and a body as JSON. [The guide]"
+        "(../guides/http-api.md) explains keys,\nretries and errors. The"
+        " [OpenAPI description](../openapi.json) also has each route's errors."
     )
     sections: dict[str, list[str]] = {}
     for path, methods in document["paths"].items():
@@ -37,11 +38,8 @@ def http_page(document: Part) -> Iterator[str]:
 def _operation(title: str, operation: Part) -> Iterator[str]:
     yield f"### {title}"
     yield escaped(operation.get("description", ""))
-    facts = [
-        f"Scope: `{scope}`"
-        for requirement in operation.get("security", ())
-        for scope in requirement["ApiKey"]
-    ]
+    scopes = [f"`{scope}`" for each in operation.get("security", ()) for scope in each["ApiKey"]]
+    facts = [f"Scope: {' or '.join(scopes)}"] if scopes else []
     if "requestBody" in operation:
         facts.append(f"Body: {_content(operation['requestBody'])}")
     for status, response in operation["responses"].items():

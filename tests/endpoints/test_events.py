@@ -188,6 +188,26 @@ def test_the_page_and_the_status_of_an_event_list_its_deliveries(site, customer)
     assert ("The event" in page, "Runs published" in page) == (True, False)
 
 
+@pytest.mark.parametrize("since", ["2027-03-01T09:00:00", "2027-03-01", 1800000000])
+def test_a_resend_needs_a_time_with_an_offset(site, customer, since):
+    customer.add()
+    with pytest.raises(notify_client.InvalidRequest) as raised:
+        site.light.endpoints.resend(customer.id, "main", since=since)
+    assert list(raised.value.fields) == ["since"]
+
+
+@pytest.mark.parametrize(
+    ("since", "resent"), [("0001-01-01T00:00:00+14:00", 1), ("9999-12-31T23:59:59-12:00", 0)]
+)
+def test_a_resend_takes_a_time_at_either_end_of_the_calendar(site, customer, since, resent):
+    customer.add()
+    site.sandbox.script(customer.path(), Answer(status=301))
+    site.light.send_event(customer.id, "invoice.paid")
+    failed = listed(site, customer, "failed")
+    eventually(lambda: site.stores.dead_letters.get(failed.id), "the dead letter")
+    assert site.light.endpoints.resend(customer.id, "main", since=since) == resent
+
+
 def test_the_webhook_id_is_the_same_on_each_attempt_and_resend(site, customer):
     secret, since = customer.add().secret, datetime.now(UTC)
     site.sandbox.script(customer.path(), Answer(status=500), Answer(status=301))

@@ -53,10 +53,11 @@ def test_every_route_and_field_of_the_api_is_documented() -> None:
             queried = [p["name"] for p in operation.get("parameters", ()) if p["in"] == "query"]
             section = sections[f"{method.upper()} {path}"]
             assert re.findall(r"^\| `(.+?)` \| query ", section, flags=re.M) == queried
+            assert ("- Scope: `" in section) == path.startswith("/v1/")
     for name, schema in document["components"]["schemas"].items():
         fields = re.findall(r"^\| `(.+?)` \|", sections[name], flags=re.M)
         assert fields == list(schema.get("properties", ()))
-    assert "- Scope: `secrets`" in sections["GET /v1/tenants/{id}/endpoints/{endpoint}/secret"]
+    assert "- Scope: `broadcast` or `read`\n" in sections["GET /v1/broadcasts/{id}"]
     assert "| `topics` | array of string (at most 100 items) |" in sections["NewBroadcast"]
 
 

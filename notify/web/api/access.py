@@ -136,11 +136,16 @@ def require_scope(key: ApiKey, *scopes: Scope) -> None:
         raise ProblemError("not-allowed", f"The key lacks the scope {' or '.join(scopes)}")
 
 
-SendKey = Annotated[ApiKey, Security(KeyWithScope("send"), scopes=["send"])]
-ReadKey = Annotated[ApiKey, Security(KeyWithScope("read"), scopes=["read"])]
-SuppressKey = Annotated[ApiKey, Security(KeyWithScope("suppress"), scopes=["suppress"])]
-PeopleKey = Annotated[ApiKey, Security(KeyWithScope("people"), scopes=["people"])]
-TenantsKey = Annotated[ApiKey, Security(KeyWithScope("tenants"), scopes=["tenants"])]
-TopicsKey = Annotated[ApiKey, Security(KeyWithScope("topics"), scopes=["topics"])]
-AnyReaderKey = Annotated[ApiKey, Security(KeyWithScope("send", "read", "people", "tenants"))]
-SendOrReadKey = Annotated[ApiKey, Security(KeyWithScope("send", "read"))]
+def key_with(*scopes: Scope) -> Any:
+    """Declares that a route needs a key with one of these scopes."""
+    return Security(KeyWithScope(*scopes), scopes=scopes)
+
+
+SendKey = Annotated[ApiKey, key_with("send")]
+ReadKey = Annotated[ApiKey, key_with("read")]
+SuppressKey = Annotated[ApiKey, key_with("suppress")]
+PeopleKey = Annotated[ApiKey, key_with("people")]
+TenantsKey = Annotated[ApiKey, key_with("tenants")]
+TopicsKey = Annotated[ApiKey, key_with("topics")]
+AnyReaderKey = Annotated[ApiKey, key_with("send", "read", "people", "tenants")]
+SendOrReadKey = Annotated[ApiKey, key_with("send", "read")]

@@ -32,7 +32,10 @@ class SubscriberChanges(_Request):
 
 
 class NewBroadcast(_Request):
-    """One workflow for many people. The fields after `exclude` are those of a run."""
+    """One workflow for many people, which needs `topics` or `people`.
+
+    The fields after `exclude` are those of a run in `NewNotification`.
+    """
 
     model_config = ConfigDict(
         json_schema_extra={

@@ -3,7 +3,7 @@
 from dataclasses import asdict
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Request, Response, Security
+from fastapi import APIRouter, Request, Response
 
 from notify.config.api_keys import ApiKey
 from notify.errors import NotFound
@@ -13,7 +13,7 @@ from notify.intake.permissions import id_from_text
 from notify.operations.broadcasts import broadcast_status, cancel_broadcast
 from notify.schedules.once import read_timing
 from notify.web.api.accepting import accept_all, single_answer, submit_request
-from notify.web.api.access import KeyedRoute, KeyWithScope
+from notify.web.api.access import KeyedRoute, key_with
 from notify.web.api.broadcast_models import BroadcastSummary, NewBroadcast
 from notify.web.api.models import AcceptedNotification
 from notify.web.api.prefix import path_prefix
@@ -25,8 +25,8 @@ from notify.web.services import ArchiveSlot, ServicesDep
 
 router = APIRouter(prefix="/v1/broadcasts", tags=["broadcasts"], route_class=KeyedRoute)
 
-_Key = Annotated[ApiKey, Security(KeyWithScope("broadcast"), scopes=["broadcast"])]
-_ReaderKey = Annotated[ApiKey, Security(KeyWithScope("broadcast", "read"))]
+_Key = Annotated[ApiKey, key_with("broadcast")]
+_ReaderKey = Annotated[ApiKey, key_with("broadcast", "read")]
 _PROBLEMS: Final = documented(["not-found", "ledger-unavailable", "archive-unavailable"])
 _UNKNOWN: Final = "There is no broadcast with this id"
 

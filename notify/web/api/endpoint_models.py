@@ -7,7 +7,7 @@ from pydantic import BeforeValidator, ConfigDict, Field
 
 from notify.core.endpoints import MAX_PATTERNS
 from notify.core.record import State
-from notify.web.api.inputs import IsoTime, as_list, empty_as_map, integer_as_text
+from notify.web.api.inputs import IsoTimeWithOffset, as_list, empty_as_map, integer_as_text
 from notify.web.api.models import Labels, Priority, _Answer, _at_most, _Request
 
 _Patterns = Annotated[list[str], BeforeValidator(as_list), _at_most(MAX_PATTERNS, "types")]
@@ -25,7 +25,8 @@ class NewEndpoint(_Request):
     profile: _Profile | None = None
     """Posts each event to this chat service, instead of sending it signed."""
     id: str | None = None
-    """With an id and a secret of your own, the request is safe to repeat."""
+    """By default, Notify generates one. With an id and a secret of your own, the request is safe
+    to repeat."""
 
 
 class EndpointChanges(_Request):
@@ -37,6 +38,8 @@ class EndpointChanges(_Request):
 
 
 class Rotation(_Request):
+    """For the defaults, send `{}`."""
+
     secret: str | None = None
     """By default a new one. With your own, the request is safe to repeat."""
     end_old: bool = False
@@ -89,8 +92,8 @@ class DeliveryPage(_Answer):
 
 
 class ResendRequest(_Request):
-    since: IsoTime
-    """Resends the deliveries that have failed at this time or later."""
+    since: IsoTimeWithOffset
+    """Resends the deliveries that have failed at this time or later. It needs an offset."""
 
 
 class ResendResult(_Answer):

@@ -9,7 +9,7 @@ from dataclasses import asdict
 from typing import Annotated, Final
 from uuid import uuid4
 
-from fastapi import APIRouter, Path, Query, Request, Response, Security
+from fastapi import APIRouter, Path, Query, Request, Response
 
 from notify.config.api_keys import ApiKey
 from notify.core.record import State
@@ -20,7 +20,7 @@ from notify.intake.permissions import full_id, require_listed
 from notify.operations.deliveries import example_delivery, list_deliveries, require_enabled, resend
 from notify.operations.people.endpoints import Endpoints
 from notify.web.api.accepting import accept_all, single_answer, submit_request
-from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, KeyWithScope
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, key_with
 from notify.web.api.endpoint_models import (
     DeliveryPage,
     DeliverySummary,
@@ -44,8 +44,8 @@ from notify.web.services import ArchiveSlot, Services, ServicesDep
 
 router = APIRouter(prefix="/v1/tenants/{id}", tags=["endpoints"], route_class=KeyedRoute)
 
-_Key = Annotated[ApiKey, Security(KeyWithScope("endpoints"), scopes=["endpoints"])]
-_SecretsKey = Annotated[ApiKey, Security(KeyWithScope("secrets"), scopes=["secrets"])]
+_Key = Annotated[ApiKey, key_with("endpoints")]
+_SecretsKey = Annotated[ApiKey, key_with("secrets")]
 _Tenant = Annotated[TenantId, Path(description="The tenant's id.")]
 _Endpoint = Annotated[str, Path(description="The endpoint's id.")]
 _READ: Final = ("not-found", "misconfigured", "ledger-unavailable")
@@ -174,7 +174,7 @@ def send_test_event(
 def resend_failures(
     id: _Tenant, endpoint: _Endpoint, wanted: ResendRequest, key: _Key, services: ServicesDep
 ) -> ResendResult:
-    """Sends the failed deliveries again, each with its `webhook-id`."""
+    """Sends an enabled endpoint its failed deliveries again, each with its `webhook-id`."""
     with _endpoints(key, services) as endpoints:
         stored = endpoints.stored(id, endpoint)
     _take_token(key, services)

@@ -100,5 +100,6 @@ TenantId = Annotated[str, BeforeValidator(_tenant_id)]
 RecipientText = Annotated[str, BeforeValidator(_person_id_as_text)]
 """It must follow the field ``channel``."""
 IsoTime = Annotated[datetime, BeforeValidator(_from_iso)]
+IsoTimeWithOffset = Annotated[AwareDatetime, BeforeValidator(_from_iso)]
 TimeOrDate = Annotated[AwareDatetime, WrapValidator(_time_or_date)]
 """A date stands for its start in UTC."""

@@ -81,6 +81,13 @@ def _complete(document: dict[str, Any]) -> None:
         elif parameter["name"] in ("since", "until"):
             schema["anyOf"].insert(1, {"type": "string", "format": "date"})
 
+    # One of a route's scopes is enough. In one requirement, OpenAPI would ask for all of them.
+    for methods in document["paths"].values():
+        for operation in methods.values():
+            if "security" in operation:
+                scopes = [scope for each in operation["security"] for scope in each["ApiKey"]]
+                operation["security"] = [{"ApiKey": [scope]} for scope in scopes]
+
     # FastAPI adds its own 422 to the callback, although it is the application that responds.
     for webhook in document["webhooks"].values():
         del webhook["post"]["responses"]["422"]

@@ -72,7 +72,9 @@ class TenantFields(_Request):
 
     name: str | None = Field(default=None, examples=["Acme"])
     logo_url: str | None = Field(default=None, examples=["https://example.com/acme.png"])
+    """An https URL."""
     color: str | None = Field(default=None, examples=["#3049bd"])
+    """A hex color with three or six digits."""
     properties: _Properties = Field(default=None, examples=[{"plan": "pro"}])
     """Like a person's. Templates use them as `tenant.properties.NAME`."""
     sender: str | None = Field(default=None, examples=["Acme <acme@example.com>"])

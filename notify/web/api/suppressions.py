@@ -6,7 +6,7 @@ well, but a phone number can be recovered from that.
 
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Path, Query, Response, Security
+from fastapi import APIRouter, Path, Query, Response
 
 from notify.archive.actions import note_action
 from notify.archive.columns import micros
@@ -18,7 +18,7 @@ from notify.errors import LedgerUnavailable
 from notify.intake.permissions import checked_recipient, require_listed
 from notify.ledger.consent.suppressions import Suppression, check_scope
 from notify.recipients import mask
-from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, KeyWithScope, SuppressKey
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SuppressKey, key_with
 from notify.web.api.models import (
     NewSuppression,
     SuppressedRecipient,
@@ -32,7 +32,7 @@ from notify.web.services import ArchiveSlot, Services, ServicesDep
 
 router = APIRouter(prefix="/v1/suppressions", tags=["suppressions"], route_class=KeyedRoute)
 
-ManagingKey = Annotated[ApiKey, Security(KeyWithScope("suppressions"), scopes=["suppressions"])]
+ManagingKey = Annotated[ApiKey, key_with("suppressions")]
 _UNKNOWN: Final = "No suppression has this id; it may have been removed or replaced"
 
 

@@ -520,7 +520,7 @@ export interface paths {
         put?: never;
         /**
          * Resend Failures
-         * @description Sends the failed deliveries again, each with its `webhook-id`.
+         * @description Sends an enabled endpoint its failed deliveries again, each with its `webhook-id`.
          */
         post: operations["resend_failures"];
         delete?: never;
@@ -1725,7 +1725,9 @@ export interface components {
         };
         /**
          * NewBroadcast
-         * @description One workflow for many people. The fields after `exclude` are those of a run.
+         * @description One workflow for many people, which needs `topics` or `people`.
+         *
+         *     The fields after `exclude` are those of a run in `NewNotification`.
          * @example {
          *       "exclude": [
          *         "u42"
@@ -1836,7 +1838,8 @@ export interface components {
             profile?: ("discord" | "google-chat" | "mattermost" | "slack" | "teams") | null;
             /**
              * Id
-             * @description With an id and a secret of your own, the request is safe to repeat.
+             * @description By default, Notify generates one. With an id and a secret of your own, the request is safe
+             *     to repeat.
              */
             id?: string | null;
         };
@@ -2612,7 +2615,7 @@ export interface components {
             /**
              * Since
              * Format: date-time
-             * @description Resends the deliveries that have failed at this time or later.
+             * @description Resends the deliveries that have failed at this time or later. It needs an offset.
              */
             since: string;
         };
@@ -2626,7 +2629,10 @@ export interface components {
              */
             more: boolean;
         };
-        /** Rotation */
+        /**
+         * Rotation
+         * @description For the defaults, send `{}`.
+         */
         Rotation: {
             /**
              * Secret
@@ -3004,11 +3010,13 @@ export interface components {
             name?: string | null;
             /**
              * Logo Url
+             * @description An https URL.
              * @example https://example.com/acme.png
              */
             logo_url?: string | null;
             /**
              * Color
+             * @description A hex color with three or six digits.
              * @example #3049bd
              */
             color?: string | null;

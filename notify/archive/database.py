@@ -38,6 +38,7 @@ from sqlalchemy import (
 from sqlalchemy import Connection as Connection
 from sqlalchemy.dialects import postgresql
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
+from tenacity import retry, retry_if_exception, stop_after_delay, wait_random
 
 from notify.archive import migrations
 from notify.archive.migrations import additions, downgrades
@@ -411,6 +412,21 @@ def _configure_sqlite(connection: sqlite3.Connection, _: Any) -> None:
     connection.execute("PRAGMA wal_autocheckpoint=8000")
     # Overwrite deleted rows, because they hold personal data.
     connection.execute("PRAGMA secure_delete=ON")
+    _use_wal(connection)
+
+
+def _is_busy(error: BaseException) -> bool:
+    return getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_BUSY
+
+
+@retry(
+    retry=retry_if_exception(_is_busy),
+    stop=stop_after_delay(_BUSY_SECONDS),
+    wait=wait_random(0.01, 0.05),
+    reraise=True,
+)
+def _use_wal(connection: sqlite3.Connection) -> None:
+    """SQLite ignores ``busy_timeout`` here if another process is switching a new file too."""
     if connection.execute("PRAGMA journal_mode").fetchone() != ("wal",):
         connection.execute("PRAGMA journal_mode=WAL")
 

@@ -80,7 +80,7 @@ OWNERS = {
     "sqlalchemy": {"archive", "batches"},
     "standardwebhooks": {"providers", "testing"},
     "starlette": {"web"},
-    "tenacity": {"broker"},
+    "tenacity": {"archive", "broker"},
     "uvicorn": {"web"},
     "xlrd": {"tables"},
 }

@@ -161,8 +161,8 @@ class RedisSettings(Strict):
     disk, and sends nothing without one."""
     compact_after: Duration | None = None
     """How long after its last change the entry of a finished notification is compacted to less
-    than a third of its size, such as "6h". After an upgrade, see the upgrade guide before you set
-    this: a worker without compaction would send such an id again. By default it is off."""
+    than a third of its size, such as "6h". Set this only when no process of an earlier release
+    runs, because its workers would send a compacted id again. By default nothing is compacted."""
 
     @model_validator(mode="before")
     @classmethod

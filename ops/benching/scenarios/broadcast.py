@@ -5,6 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from functools import partial
 from itertools import cycle
+from math import ceil
 from statistics import median
 from typing import Any, Final
 
@@ -35,6 +36,8 @@ _BULK: Final = ("notify.person.bulk", "notify.sms.bulk")
 # The slowest rate, per second, at which runs are expected to be evaluated.
 _SLOWEST: Final = 50
 _TIMED_PER_SECOND: Final = 10
+# A round takes about ten minutes, so there are a third as many as in other scenarios.
+_FEWER_ROUNDS: Final = 3
 
 
 def run(stage: Stage) -> Findings:
@@ -52,7 +55,7 @@ def run(stage: Stage) -> Findings:
             Contestant(name=name, run=partial(_cost, stage, ours, people, name), compared=False)
             for name in (SINGLY, BROADCAST)
         ]
-        runs = alternate(contestants, sizes.rounds)
+        runs = alternate(contestants, ceil(sizes.rounds / _FEWER_ROUNDS))
         counts = {f"{n:,} subscribers": n for n in (sizes.imported // 100, sizes.imported)}
         runs |= {name: (_memory(stage, ours, stores, n),) for name, n in counts.items()}
         runs |= _latencies(stage, ours)

@@ -12,7 +12,7 @@ import requests
 from benching.checkouts import HERE, Checkout, export
 from tests.deployment import Deployment, Process
 
-PREVIOUS = "f1eb9325"
+PREVIOUS = "f73721ff"
 """The commit of the latest release. Change it when a release is made."""
 
 # One interpreter runs many commands, because importing a release costs more than most of them.

@@ -3,6 +3,7 @@
 A release's ``.commands`` file has one command line per line, and is run from top to bottom.
 
 - ``[until TEXT] COMMAND`` repeats the command until two of its outputs have contained the text.
+- ``[wait TEXT] COMMAND`` does the same and records nothing, for an output that is still changing.
 - ``[keys] COMMAND`` records no exit code and no types, which depend on the machine or on timing.
 - ``NAME=VALUE COMMAND`` sets a variable for that command.
 - ``{dir}`` is a directory with ``FILES``, ``{http}`` the sandbox's URL, ``{tomorrow}`` a time.
@@ -18,7 +19,8 @@ from unittest.mock import patch
 
 from tests.compat.surface import FOLDER, collect
 from tests.compat.surface.names import ROOT
-from tests.people.site import PeopleSite
+from tests.endpoints.site import KEY
+from tests.people.site import PeopleSite, write_workflow
 from tests.waiting import eventually
 
 # The keys whose values programs branch on.
@@ -34,6 +36,7 @@ TYPES = {
 FILES = {
     "rows.csv": "channel,recipient,body\nsms,+491701230001,Hello\nsms,+491701230400,Hello\n",
     "people.csv": "id,email,preference.news\nu3,u3@example.com,off\n",
+    "subscriptions.csv": "topic,id\nteam:1,u4\n",
     "suppressed.csv": "recipient,reason\ngone@example.com,bounced\n",
 }
 SCHEDULE = (
@@ -59,6 +62,12 @@ def take(release, deployment, answer):
     sandbox.script("+491701230500", answer(status=500))
     sandbox.script("+491701230600", answer(reset="after"))
     sandbox.script("/hook/failing", answer(status=500))
+    sandbox.script("/hook/gone", answer(status=410))
+    if any(line.startswith("broadcast ") for line in lines(release)):
+        # Unlike the example workflows with an SMS, it has no quiet hours and awaits no receipt.
+        write_workflow(directory / "config", "notice", 'steps = [{ send = ["sms"] }]', "orders")
+    if any(line.startswith("endpoints ") for line in lines(release)):
+        deployment.environ["NOTIFY_ENCRYPTION_KEY"] = KEY
     if any(line.startswith("person ") for line in lines(release)):
         PeopleSite(deployment).close()
         shutil.copy(ROOT / "config/categories.toml", directory / "config")
@@ -70,7 +79,8 @@ def take(release, deployment, answer):
 
 
 def _run(line, deployment):
-    until, keys_only, command = re.fullmatch(r"(?:\[until (.+?)] |\[(keys)] )?(.*)", line).groups()
+    pattern = r"(?:\[(until|wait) (.+?)] |\[(keys)] )?(.*)"
+    mode, until, keys_only, command = re.fullmatch(pattern, line).groups()
     command = command.replace("{dir}", str(deployment.directory))
     command = command.replace("{tomorrow}", (datetime.now(UTC) + timedelta(days=1)).isoformat())
     words = shlex.split(command.replace("{http}", deployment.sandbox.http_url))
@@ -81,6 +91,8 @@ def _run(line, deployment):
             # The first output with the text may have read one store before a change, one after it.
             eventually(lambda: _having(until, run()), line)
         ran = run() if until is None else eventually(lambda: _having(until, run()), line)
+    if mode == "wait":
+        return
     thing = f"output of {line}"
     yield thing, None if keys_only else f"exit code {ran.returncode}"
     if "--json" in words and ran.stdout:

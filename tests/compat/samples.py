@@ -1,14 +1,16 @@
 """Loads the data that a release has stored (see ``releases/README.md``) into a test's servers."""
 
+import hmac
 import json
 import re
 import shutil
 import sqlite3
 import time
+from base64 import urlsafe_b64encode
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import chdir, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -16,12 +18,15 @@ from typing import Any
 import pika
 import psycopg
 import pytest
+import requests
+from cryptography.fernet import Fernet
 from redis import Redis
 from sqlalchemy import text
 
 from notify import Notification, load_settings
 from notify.archive import Store
 from notify.broker.topology import RETURN_EXCHANGE
+from notify.testing.sandbox import Received
 from tests.deployment import Deployment, Process
 from tests.waiting import eventually
 
@@ -31,9 +36,11 @@ DATABASES = ("sqlite", "postgresql")
 _FILES = "/srv/notify"
 # The address of the sandbox that received the samples' webhooks. Nothing may be sent there.
 _RECEIVER = re.compile(r"http://127\.0\.0\.1:[0-9]+")
-_ISO_TIME = re.compile(r"\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d")
+_ISO_TIME = re.compile(r'(timestamp[\\": ]+)?\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d')
 # Seconds, milliseconds or microseconds since 1970, for the years 2023 to 2033.
 _UNIX_TIME = re.compile(r"(?<![\w.+])(1[7-9]\d{8})(?=(?:\d{3}){0,2}\b)")
+# The encrypted URL and secrets of an endpoint: a Fernet token.
+_SEALED = re.compile(r"\bgAAAAA[\w-]+=*")
 
 
 @dataclass
@@ -45,6 +52,8 @@ class Site:
     redis: Redis
     shift: int = 0
     """The seconds that are added to every time in the sample."""
+    _tokens: dict[str, str] = field(default_factory=dict)
+    """Each token is encrypted again only once, so that Redis and the archive agree."""
 
     @property
     def files(self) -> Path:
@@ -53,7 +62,23 @@ class Site:
     def read(self, name: str) -> str:
         """A file of the sample, with the paths and the times of this site."""
         stored = (self.sample / name).read_text(encoding="utf-8")
-        return shifted(stored, self.shift).replace(_FILES, str(self.files))
+        moved = shifted(stored, self.shift).replace(_FILES, str(self.files))
+        return _SEALED.sub(lambda found: self._resealed(found[0]), moved)
+
+    def _resealed(self, token: str) -> str:
+        """Shifts the time until which a rotated secret signs. Other tokens stay as they are.
+
+        It encrypts as the release did. Using today's code would hide a change of the format.
+        """
+        if token not in self._tokens:
+            secret = (self.sample.parent / "config/secrets/encryption-key").read_bytes()
+            cipher = Fernet(urlsafe_b64encode(hmac.digest(secret, b"notify endpoints", "sha256")))
+            plain = cipher.decrypt(token).decode()
+            moved = shifted(plain, self.shift)
+            self._tokens[token] = (
+                token if moved == plain else cipher.encrypt(moved.encode()).decode()
+            )
+        return self._tokens[token]
 
     def key(self, name: str) -> str:
         return f"{self.deployment.prefix}:{name}"
@@ -67,6 +92,13 @@ class Site:
 
     def json(self, command: str, code: int = 0) -> Any:
         return json.loads(self.run(f"{command} --json", code))
+
+    def call(self, method: str, path: str, key: str = "", **arguments: Any) -> requests.Response:
+        """A request to the API. ``key`` names one of the API keys that the release gave out."""
+        keys = given(self.sample.parent.name)["api_keys"]
+        headers = {"Authorization": f"Bearer {keys[key]}"} if key else {}
+        url = self.deployment.api_url + path
+        return requests.request(method, url, headers=headers, timeout=30, **arguments)
 
     def execute(self, statement: str) -> list[tuple[Any, ...]]:
         """Runs SQL in the archive, without migrating it."""
@@ -151,6 +183,11 @@ class Site:
         """How often the sandbox has accepted each id."""
         return Counter(each.id for each in self.deployment.sandbox.received() if each.accepted)
 
+    def arrived(self, id: str) -> Received:
+        """The only request with this id."""
+        (only,) = (each for each in self.deployment.sandbox.received() if each.id == id)
+        return only
+
     def until_state(self, id: str, *states: str) -> None:
         def reached() -> bool:
             ran = self.deployment.cli("status", id, "--json")
@@ -173,11 +210,18 @@ class Site:
             self.work_off()
 
 
+def given(release: str) -> dict[str, Any]:
+    """The keys, passwords, links and secrets that a release gave out, and the sample's times."""
+    return json.loads((RELEASES / release / "given.json").read_text())
+
+
 def shifted(stored: str, seconds: int) -> str:
     """Adds the seconds to every time in a text, and keeps each time's notation."""
 
     def later(found: re.Match[str]) -> str:
-        return (datetime.fromisoformat(found[0]) + timedelta(seconds=seconds)).isoformat(found[1])
+        if found[1]:  # An event's timestamp is content, whose hash is in the ledger.
+            return found[0]
+        return (datetime.fromisoformat(found[0]) + timedelta(seconds=seconds)).isoformat(found[2])
 
     return _ISO_TIME.sub(later, _UNIX_TIME.sub(lambda found: str(int(found[0]) + seconds), stored))
 
@@ -222,6 +266,9 @@ def load(
                 "SAMPLE_FILES": str(site.files),
                 "STATE_DIRECTORY": str(directory),
             }
+            if (site.sample.parent / "config/secrets/encryption-key").exists():
+                # The URLs of endpoints are encrypted, so they are diverted instead of rewritten.
+                deployment.environ["NOTIFY_WEBHOOK_SANDBOX"] = deployment.sandbox.http_url
             deployment.settings = load_settings(environ=deployment.environ)
             site.run("queues declare")
             _fill_redis(site)
@@ -259,6 +306,8 @@ def _fill_redis(site: Site) -> None:
                 pipe.set(key, value)
             elif entry["type"] == "hash":
                 pipe.hset(key, mapping=value)
+            elif entry["type"] == "set":
+                pipe.sadd(key, *value)
             elif entry["type"] == "zset":
                 pipe.zadd(key, {name.replace(prefix, site.key("")): value[name] for name in value})
             else:
@@ -266,4 +315,16 @@ def _fill_redis(site: Site) -> None:
                     pipe.xadd(key, fields, id)
             if "ttl_ms" in entry:
                 pipe.pexpire(key, entry["ttl_ms"])
+        if (binary := site.sample / "redis-binary.json").exists():
+            for name, tombstones in json.loads(binary.read_text()).items():
+                for hashed_id, value in tombstones.items():
+                    moved = _shifted_tombstone(bytes.fromhex(value), site.shift)
+                    pipe.hset(site.key(name.removeprefix(prefix)), bytes.fromhex(hashed_id), moved)
         pipe.execute()
+
+
+def _shifted_tombstone(value: bytes, seconds: int) -> bytes:
+    """A tombstone begins with its expiry in seconds, and its time in milliseconds."""
+    expiry = int.from_bytes(value[:4]) + seconds
+    finished = int.from_bytes(value[4:10]) + seconds * 1000
+    return expiry.to_bytes(4) + finished.to_bytes(6) + value[10:]

@@ -10,13 +10,13 @@ import pytest
 import requests
 
 from notify import Client, People
-from tests.compat.samples import RELEASES, load, missing
+from tests.compat.samples import given, load, missing
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis]
 
 RELEASE = "f1eb9325"
-GIVEN = json.loads((RELEASES / RELEASE / "given.json").read_text())
+GIVEN = given(RELEASE)
 RUN, DIGEST = "parcel-waiting", "digest-7c33137c47592d91257e3c6e"
 ARRIVED = ("sent", "delivered")
 
@@ -35,17 +35,6 @@ def due_site(request):
         yield loaded
 
 
-def call(site, method, path, key=None, **arguments):
-    headers = {"Authorization": f"Bearer {GIVEN['api_keys'][key]}"} if key else {}
-    url = site.deployment.api_url + path
-    return requests.request(method, url, headers=headers, timeout=30, **arguments)
-
-
-def arrived(site, id):
-    (only,) = (each for each in site.deployment.sandbox.received() if each.id == id)
-    return only
-
-
 def choices(site, person):
     stored = site.json(f"person show {person}")["preferences"]
     return {(each["category"], each["channel"]): each["enabled"] for each in stored}
@@ -60,7 +49,7 @@ def test_every_command_and_route_shows_what_the_release_showed(site):
     assert (len(commands), len(routes)) == (70, 6)
     site.compare(commands)
     for route in routes:
-        answer = call(site, *route.split(), "shop")
+        answer = site.call(*route.split(), "shop")
         assert answer.status_code == 200, answer.text
         assert not [*missing(expected[route], answer.json(), route)]
 
@@ -102,9 +91,9 @@ def test_the_run_the_digest_and_all_that_waited_in_queues_and_streams_finish_onc
     assert {json.loads(each.body)["data"]["id"] for each in callbacks()} == {"shop:order-2"}
 
     # Nobody read the run's push notifications, so it fell back to its second step.
-    fallback = arrived(site, f"{RUN}:email")
+    fallback = site.arrived(f"{RUN}:email")
     assert (fallback.recipient, fallback.subject) == ("ada@example.com", "Parcel 41")
-    digest = arrived(site, f"{DIGEST}:email")
+    digest = site.arrived(f"{DIGEST}:email")
     assert digest.recipient == "bo@example.com"
     assert digest.subject == "3 new comments on Our new office"
     assert re.findall(r"Cy wrote: Comment (\d)", digest.body) == ["1", "2", "3"]
@@ -122,7 +111,7 @@ def test_the_run_the_digest_and_all_that_waited_in_queues_and_streams_finish_onc
 
     def inbox(person):
         return [
-            x["id"] for x in call(site, "GET", f"/v1/people/{person}/inbox", "shop").json()["items"]
+            x["id"] for x in site.call("GET", f"/v1/people/{person}/inbox", "shop").json()["items"]
         ]
 
     assert eventually(lambda: inbox("u-bo"), "the item is stored") == ["item-on-wire"]
@@ -151,26 +140,26 @@ def test_the_run_and_the_digest_wait_for_their_time(site):
 def test_the_links_keys_and_passwords_that_the_release_gave_out_still_work(site):
     site.deployment.api(console=True)
     links = GIVEN["links"]
-    page = call(site, "GET", links["preferences"])
+    page = site.call("GET", links["preferences"])
     assert page.status_code == 200
     assert "Orders and deliveries" in page.text
     form = dict(re.findall(r'name="(orders\.\w+\.was)" value="(\w+)"', page.text))
     ticked = {name.removesuffix(".was"): "on" for name in form if name != "orders.sms.was"}
-    saved = call(site, "POST", links["preferences"], data=form | ticked | {"action": "save"})
-    one_click = call(site, "POST", links["unsubscribe"], data={"List-Unsubscribe": "One-Click"})
+    saved = site.call("POST", links["preferences"], data=form | ticked | {"action": "save"})
+    one_click = site.call("POST", links["unsubscribe"], data={"List-Unsubscribe": "One-Click"})
     assert (saved.status_code, one_click.status_code) == (200, 200)
     assert choices(site, "u-bo") == {("orders", "sms"): False, ("news", "*"): False}
 
     # The note of an accepted request still tells a repeat from another request with its id.
     text = {"id": "order-2", "channel": "sms", "recipient": "+491701230001", "body": "Queued"}
     repeated, other = (
-        call(site, "POST", "/v1/notifications", "shop", json=text | change)
+        site.call("POST", "/v1/notifications", "shop", json=text | change)
         for change in ({}, {"body": "Another text"})
     )
     assert (repeated.status_code, other.status_code) == (200, 422)
     # These keys keep their limits: one may only send, and the other sees only its own.
-    assert call(site, "GET", "/v1/notifications/login:code-1", "login").status_code == 403
-    assert call(site, "GET", "/v1/notifications/shop:order-1", "staging").status_code == 404
+    assert site.call("GET", "/v1/notifications/login:code-1", "login").status_code == 403
+    assert site.call("GET", "/v1/notifications/shop:order-1", "staging").status_code == 404
     for name, password in GIVEN["console_users"].items():
         login, user = f"{site.deployment.console_url}/login", {"name": name, "password": password}
         origin = {"Origin": site.deployment.console_url}
@@ -180,7 +169,7 @@ def test_the_links_keys_and_passwords_that_the_release_gave_out_still_work(site)
     # A receipt and a bounce arrive for what the release has sent.
     site.deployment.archiver()
     receipt = {"id": "sms-000020", "status": "delivered"}
-    assert call(site, "POST", links["receipts"], json=receipt).ok
+    assert site.call("POST", links["receipts"], json=receipt).ok
     site.until_state("in-stream-1", "delivered")
     with (site.files / "late-bounce.eml").open() as bounce, patch("sys.stdin", bounce):
         site.run("receipt mail")

@@ -1,0 +1,215 @@
+"""Everything that release f73721ff has stored is still read, and means the same."""
+
+import json
+import re
+
+import pytest
+
+from tests.compat.samples import given, load, missing
+from tests.deployment import sms
+from tests.endpoints.site import verifies
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis]
+
+RELEASE = "f73721ff"
+GIVEN = given(RELEASE)
+DIGEST = "digest-bb9ee91f74db8e4af8ca0f19"
+DAY = 24 * 3600
+
+
+@pytest.fixture
+def site(request):
+    """The sample as it was taken, or as many seconds later as the parameter says."""
+    now = GIVEN["made"] + getattr(request, "param", 0)
+    with load(request, RELEASE, "sqlite", now=now) as loaded:
+        yield loaded
+
+
+@pytest.fixture
+def due_site(request):
+    """All waits are over, including the five minutes for which a 429 has paused SMS."""
+    with load(request, RELEASE, "sqlite", now=GIVEN["due"] + 300) as loaded:
+        yield loaded
+
+
+def publish(site, *ids):
+    messages = {each["headers"].get("notify-id"): each for each in site.messages()}
+    for id in ids:
+        site.publish(messages[id])
+
+
+def until_received(site, ids):
+    eventually(lambda: site.received().keys() >= {*ids}, f"all have arrived: {ids}", 60)
+
+
+def signers(request):
+    """The names of the secrets with which the Standard Webhooks library accepts a request."""
+    return {name for name, secret in GIVEN["secrets"].items() if verifies(request, secret)}
+
+
+def test_every_command_and_route_shows_what_the_release_showed(site):
+    site.deployment.api()
+    groups = json.loads(site.read("expected.json")).values()
+    expected = {asked: shown for group in groups for asked, shown in group.items()}
+    # The first word of a route says which API key asked, and what its path leaves out.
+    callers = {"GET": ("shop", ""), "portal": ("portal", "/v1")}
+    routes = [asked for asked in expected if asked.split()[0] in callers]
+    commands = {asked: shown for asked, shown in expected.items() if asked not in routes}
+    assert (len(commands), len(routes)) == (84, 31)
+    site.compare(commands)
+    for route in routes:
+        word, path = route.split()
+        key, prefix = callers[word]
+        answer = site.call("GET", prefix + path, key)
+        assert answer.status_code == 200, f"{route}: {answer.text}"
+        assert not [*missing(expected[route], answer.json(), route)]
+
+
+def test_the_runs_and_notifications_that_waited_finish_once(due_site):
+    site = due_site
+    for message in site.messages():
+        if "notify.broadcast" not in message["body"]:  # Broadcasts and events have their own tests.
+            site.publish(message)
+    site.execute("UPDATE batches SET rate = 0")
+    site.run("batch resume winter")
+    site.deployment.archiver()
+    site.start_worker("normal")
+    site.start_worker("urgent")
+    # The workflow of retired-1 is no longer in the configuration, only in Redis.
+    runs = ("parcel-waiting", DIGEST, "queued-run", "portal:retired-1")
+    sent = [f"{each}:email" for each in runs]
+    sent += ["delayed-sms", "queued-mail", "queued-push", "shop:order-2"]
+    sent += [f"winter:{line}" for line in range(3, 42)]
+    until_received(site, sent)
+    for id, state in {
+        **dict.fromkeys(runs, "routed"),
+        "queued-mail": "sent",
+        "queued-unwanted": "skipped",
+        "queued-stopped": "failed",
+        "queued-cancelled": "cancelled",
+        "portal:queued-labelled": "cancelled",
+        "portal:queued-erased": "skipped",
+        "portal:queued-closed": "skipped",
+        "in-stream-1": "delivered",
+    }.items():
+        site.until_state(id, state)
+    others = {id: n for id, n in site.received().items() if not id.startswith("status:")}
+    assert others == dict.fromkeys(sent, 1) | {"queued-mail": 3}
+    assert site.arrived(f"{DIGEST}:email").subject == "3 new comments on Our new office"
+    assert site.arrived("portal:retired-1:email").recipient == "gus@example.com"
+    eventually(lambda: site.json("dead list --id dead-on-wire")["dead_letters"], "it is archived")
+
+
+def test_a_queued_a_scheduled_and_a_failed_broadcast_are_delivered(due_site):
+    site = due_site
+    for name in ("monthly", "weekly", "standup"):  # They follow the real calendar.
+        site.run(f"schedule pause {name}")
+    publish(site, "portal:cast-queued")
+    site.run("tenant set initech --name Initech")
+    site.run("dead replay cast-dead --yes")
+    site.deployment.archiver()
+    site.start_worker()
+    site.deployment.start("beat")
+    runs = {
+        # Gus is excluded, Hal has opted out for this tenant, and Di subscribed too late.
+        "portal:cast-queued": {"routed": 1, "skipped": 1},
+        "portal:cast-soon": {"routed": 2},
+        "cast-dead": {"routed": 1},
+    }
+
+    def finished():
+        shown = {id: site.json(f"broadcast show {id}") for id in runs}
+        return all((shown[id]["state"], shown[id]["runs"]) == ("routed", runs[id]) for id in runs)
+
+    eventually(lambda: len(site.received()) >= 4, "the emails have arrived", 60)
+    eventually(finished, "all runs have finished", 60)
+    mails = site.deployment.sandbox.received()
+    assert sorted((each.subject, each.recipient) for each in mails) == [
+        ("update: cast-dead", "gus@example.com"),
+        ("update: cast-queued", "fay@example.com"),
+        ("update: cast-soon", "fay@example.com"),
+        ("update: cast-soon", "gus@example.com"),
+    ]
+    for mail in site.deployment.sandbox.received("fay@example.com"):
+        assert "Fay Ørsted (pro) at Acme & Söhne (12)" in mail.body
+        assert GIVEN["links"]["acme"] in mail.body
+    assert site.json("broadcast show portal:cast-later")["state"] == "scheduled"
+
+
+def test_events_are_delivered_and_signed_with_the_secrets_that_the_release_gave_out(due_site):
+    site, retried = due_site, "portal:event-delayed:slow"
+    publish(site, "portal:event-queued", "portal:event-chat", retried, GIVEN["delivery"])
+    site.deployment.archiver()
+    site.start_worker()
+    site.until_state("portal:event-queued", "routed")
+    # This endpoint was disabled, so it gets only the delivery that had failed before.
+    site.run("endpoints set acme gone --enable")
+    assert site.json("endpoints resend acme gone --since 2020-01-01T00:00:00Z")["resent"] == 1
+    signed = {
+        "portal:event-queued:billing": {"billing"},
+        "portal:event-queued:crm": {"crm", "crm, before"},
+        "portal:event-done:gone": {"gone"},
+        retried: {"slow"},
+        GIVEN["delivery"]: {"billing"},
+    }
+    sent = [*signed, "portal:event-chat:chat"]
+    for id in sent:
+        site.until_state(id, "sent")
+    assert len(site.deployment.sandbox.received()) == len(sent)
+    assert {id: signers(site.arrived(id)) for id in signed} == signed
+    for id in signed:
+        assert site.arrived(id).recipient == f"/hook/acme.example/{id.rpartition(':')[2]}"
+    event = json.loads(site.arrived("portal:event-queued:billing").body)
+    assert (event["type"], event["data"]) == ("invoice.paid", {"invoice": 8, "to": "Söhne"})
+    assert site.json(f"status {retried}")["ledger"]["attempt"] == 2
+    (post,) = (each for each in site.deployment.sandbox.received() if each.id not in signed)
+    assert "globex.example" in post.recipient
+    assert json.loads(post.body)["text"] == "Queued post"
+
+
+@pytest.mark.parametrize(
+    ("site", "expected"), [(DAY - 3600, {"crm", "crm, before"}), (DAY, {"crm"})], indirect=["site"]
+)
+def test_a_rotated_secret_signs_for_a_day(site, expected):
+    site.start_worker()
+    site.run("endpoints send acme invoice.paid --id new")
+    until_received(site, ["new:crm"])
+    assert signers(site.arrived("new:crm")) == expected
+
+
+@pytest.mark.parametrize(("site", "sent"), [(364 * DAY, 0), (365 * DAY, 1)], indirect=["site"])
+def test_a_compacted_id_is_not_sent_again_until_its_retention_ends(site, sent):
+    site.deployment.send(sms(id="portal:compacted-1"))
+    site.work_off()
+    assert site.received()["portal:compacted-1"] == sent
+
+
+@pytest.mark.parametrize("site", [0, 3000 * DAY], indirect=True)
+def test_a_tenants_link_changes_only_that_tenants_preferences_and_never_expires(site):
+    site.deployment.api()
+    acme, globex = GIVEN["links"]["acme"], GIVEN["links"]["globex"]
+
+    def news():
+        """Whether Fay gets news by email from Acme, from Globex, and without a tenant."""
+        return [
+            category["channels"]["email"]["enabled"]
+            for option in ("--tenant acme", "--tenant globex", "")
+            for category in site.json(f"person effective u-fay {option}")["categories"]
+            if category["name"] == "news"
+        ]
+
+    assert "Acme &amp; Söhne" in site.call("GET", acme).text
+    assert news() == [True, True, True]
+    assert site.call("POST", acme, data={"List-Unsubscribe": "One-Click"}).status_code == 200
+    assert news() == [False, True, True]
+
+    page = site.call("GET", globex).text
+    assert "Globex" in page
+    unticked = dict(re.findall(r'name="(news\.\w+\.was)" value="(\w+)"', page))
+    assert site.call("POST", globex, data=unticked | {"action": "save"}).status_code == 200
+    assert news() == [False, False, True]
+
+    assert site.call("GET", acme.replace(".acme.", ".globex.")).status_code == 404
+    for without_tenant in ("preferences", "unsubscribe"):
+        assert site.call("GET", GIVEN["links"][without_tenant]).status_code == 200

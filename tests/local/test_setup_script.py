@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -148,8 +149,9 @@ def test_settings_that_the_package_brings_stay(system: Path) -> None:
 
 
 def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
-    found = ("has_postgresql", "has_nginx", "has_postfix", "command")
+    found = ("has_postgresql", "has_nginx", "has_postfix", "has_library", "command")
     nothing = "".join(f"{name}() {{ return 1; }}\n" for name in found)
+    nothing += "packaged_python() { echo 3.13; }\n"
     assert run(f"{nothing}missing_tools\n", directory=tmp_path).lines == []
     outcome = run(f"{nothing}for_tests=--tests\nmissing_tools\n", directory=tmp_path)
     gateways = ["nginx-light", "libnginx-mod-http-echo", "postfix"]
@@ -164,7 +166,30 @@ def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
         "chromium",
         "curl",
         "kannel",
+        "openssl",
+        "procps",
+        "libpython3.13",
     ]
+
+
+@pytest.mark.parametrize("python", ["bin/python3", ".venv/bin/python"])
+@pytest.mark.parametrize(
+    ("prefix", "installed", "missing"),
+    [("/usr", "3.11", ["libpython3.13"]), ("/usr", "3.13", []), ("/opt/python", "3.11", [])],
+)
+def test_the_shared_library_of_the_distributions_python_is_installed(
+    python: str, prefix: str, installed: str, missing: list[str], tmp_path: Path
+) -> None:
+    """The distribution may have no package for a Python from elsewhere."""
+    program = tmp_path / python
+    program.parent.mkdir(parents=True)
+    pretend = f"import sys; sys.base_prefix = '{prefix}'; sys.version_info = (3, 13, 5)"
+    program.write_text(f'#!/bin/sh\nexec "{sys.executable}" -c "{pretend}; $2"\n')
+    program.chmod(0o755)
+    library = f"libpython{installed}.so.1.0"
+    listing = f"ldconfig() {{ echo '{library} (libc6) => /lib/{library}'; }}\n"
+    outcome = run(f"{listing}PATH=$PWD/bin:$PATH\nmissing_libpython\n", directory=tmp_path)
+    assert (outcome.code, outcome.lines) == (0, missing)
 
 
 def test_nothing_on_the_system_has_to_go_for_a_package(tmp_path: Path) -> None:

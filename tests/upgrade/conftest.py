@@ -5,13 +5,14 @@ from pathlib import Path
 import pytest
 
 from notify.config import load_settings
-from tests.upgrade.releases import PREVIOUS, release
+from tests.upgrade.releases import BEFORE_TENANTS, PREVIOUS, release
 from tests.upgrade.shop import FILES, Shop
 
 
-@pytest.fixture
-def previous():
-    return release(PREVIOUS)
+@pytest.fixture(params=[PREVIOUS, BEFORE_TENANTS])
+def previous(request):
+    """Each release whose processes may run beside today's."""
+    return release(request.param)
 
 
 @pytest.fixture

@@ -14,6 +14,8 @@ from tests.deployment import Deployment, Process
 
 PREVIOUS = "f73721ff"
 """The commit of the latest release. Change it when a release is made."""
+BEFORE_TENANTS = "f1eb9325"
+"""The oldest release with today's schema. It knows no tenants, topics or endpoints."""
 
 # One interpreter runs many commands, because importing a release costs more than most of them.
 _COMMANDS = """

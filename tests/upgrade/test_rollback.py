@@ -1,4 +1,4 @@
-"""The previous release meets what only today's code, or a later one, stores or configures."""
+"""An earlier release meets what only today's code, or a later one, stores or configures."""
 
 import json
 import re
@@ -20,7 +20,7 @@ from notify.testing.sandbox import Answer
 from tests.amqpclient import connect
 from tests.deployment import sms
 from tests.endpoints.site import KEY, verifies
-from tests.upgrade.releases import TODAY, feed, logged_errors
+from tests.upgrade.releases import BEFORE_TENANTS, PREVIOUS, TODAY, feed, logged_errors, release
 from tests.upgrade.shop import SCOPES
 from tests.waiting import eventually
 
@@ -32,12 +32,12 @@ ODD_ID = "_zoë/o'hara"
 LATER = "of_a_later_release"
 
 
-def start(release, shop):
+def start(version, shop):
     started = [
-        release.start(shop.deployment, *each) for each in (["archiver"], ["worker", "normal"])
+        version.start(shop.deployment, *each) for each in (["archiver"], ["worker", "normal"])
     ]
     shop.urls = shop.urls[:1]
-    return [*started, release.api(shop.deployment, shop.urls[0])]
+    return [*started, version.api(shop.deployment, shop.urls[0])]
 
 
 def until_state(shop, id, *states):
@@ -90,9 +90,11 @@ def test_what_today_has_cancelled_erased_or_deleted_stays_so(shop, previous):
     )
     assert f"\n{ODD_ID}," in (deployment.directory / "people.csv").read_text()
     assert json.loads(shown["status shop:left --json"])["state"] == "cancelled"
-    # It cannot tell a digest whose items were all cancelled from one that Redis has lost.
     letters = json.loads(shown["dead list --json"])["dead_letters"]
-    assert [each["id"] for each in letters if not each["id"].startswith("shop:digest-")] == []
+    if previous is release(BEFORE_TENANTS):
+        # It cannot tell a digest whose items were all cancelled from one that Redis has lost.
+        letters = [each for each in letters if not each["id"].startswith("shop:digest-")]
+    assert letters == []
     assert shop.call("GET", "/v1/notifications/left").json()["state"] == "cancelled"
     assert shop.call("GET", "/v1/people/di/inbox").json()["items"] == []
     assert sandbox.received("bo@example.com") == sandbox.received("cy@example.com") == []
@@ -129,10 +131,8 @@ def test_dead_letters_of_every_reason_are_archived_shown_and_replayed(shop, prev
 
 
 @on_sqlite
-@pytest.mark.parametrize("whose", ["previous", "today's"])
-def test_an_end_that_a_killed_later_worker_had_only_recorded_becomes_a_dead_letter(
-    shop, previous, whose
-):
+@pytest.mark.parametrize("whose", [BEFORE_TENANTS, PREVIOUS, "today's"])
+def test_an_end_that_a_killed_later_worker_had_only_recorded_becomes_a_dead_letter(shop, whose):
     deployment, text = shop.deployment, sms(id="shop:refused")
     shop.key = deployment.api_key("shop", *SCOPES.split())
     deployment.sandbox.script(text.recipient, Answer(status=400))
@@ -150,10 +150,10 @@ def test_an_end_that_a_killed_later_worker_had_only_recorded_becomes_a_dead_lett
         )
     deployment.send(text)
 
-    processes = start(previous if whose == "previous" else TODAY, shop)
+    processes = start(TODAY if whose == "today's" else release(whose), shop)
     until_state(shop, "refused", "failed")
     reason = shop.call("GET", "/v1/notifications/refused").json()["reason"]
-    assert reason in ((LATER, "internal_error") if whose == "previous" else (LATER,))
+    assert reason in ((LATER, "internal_error") if whose == BEFORE_TENANTS else (LATER,))
     assert [process.stop() for process in processes] == [0, 0, 0]
     assert len(deployment.sandbox.received()) == 1
 
@@ -180,9 +180,9 @@ def test_its_check_names_the_file_with_a_setting_that_it_does_not_know(shop, pre
     assert Path(file).name in checked.stderr
 
 
-@on_sqlite
-def test_events_and_deliveries_that_it_has_refused_are_sent_after_the_next_upgrade(shop, previous):
-    deployment, sandbox = shop.deployment, shop.deployment.sandbox
+def leave_events(deployment):
+    """Today's code queues an event and a delivery's retry. Returns their endpoint's secret."""
+    sandbox = deployment.sandbox
     deployment.environ["NOTIFY_ENCRYPTION_KEY"] = KEY
     worker = TODAY.start(deployment, "worker", "normal")
     sandbox.script("/hook/acme", then=Answer(status=500))
@@ -196,7 +196,30 @@ def test_events_and_deliveries_that_it_has_refused_are_sent_after_the_next_upgra
     assert worker.stop() == 0
     TODAY.outputs(deployment, "endpoints send acme invoice.paid --id queued")
     sandbox.script("/hook/acme")
+    return json.loads(added)["secret"]
 
+
+def both_arrived(sandbox, secret):
+    accepted = (each for each in sandbox.received("/hook/acme") if each.accepted)
+    verified = sorted(each.id for each in accepted if verifies(each, secret))
+    return verified == ["queued:main", "retried:main"]
+
+
+@on_sqlite
+@pytest.mark.parametrize("previous", [PREVIOUS], indirect=True)
+def test_it_signs_and_sends_the_events_and_deliveries_that_today_has_queued(shop, previous):
+    deployment = shop.deployment
+    secret = leave_events(deployment)
+    previous.start(deployment, "worker", "normal")
+    eventually(lambda: both_arrived(deployment.sandbox, secret), "both arrive")
+    assert logged_errors(deployment) == []
+
+
+@on_sqlite
+@pytest.mark.parametrize("previous", [BEFORE_TENANTS], indirect=True)
+def test_events_and_deliveries_that_it_has_refused_are_sent_after_the_next_upgrade(shop, previous):
+    deployment, sandbox = shop.deployment, shop.deployment.sandbox
+    secret = leave_events(deployment)
     del deployment.environ["NOTIFY_ENCRYPTION_KEY"]
     processes = [previous.start(deployment, *each) for each in (["archiver"], ["worker", "normal"])]
 
@@ -213,9 +236,4 @@ def test_events_and_deliveries_that_it_has_refused_are_sent_after_the_next_upgra
     deployment.environ["NOTIFY_ENCRYPTION_KEY"] = KEY
     TODAY.start(deployment, "worker", "normal")
     (replayed,) = TODAY.outputs(deployment, "dead replay --channel webhook --yes").values()
-
-    def verified():
-        accepted = (each for each in sandbox.received("/hook/acme") if each.accepted)
-        return sorted(each.id for each in accepted if verifies(each, json.loads(added)["secret"]))
-
-    eventually(lambda: verified() == ["queued:main", "retried:main"], f"both arrive: {replayed}")
+    eventually(lambda: both_arrived(sandbox, secret), f"both arrive: {replayed}")

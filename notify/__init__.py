@@ -6,8 +6,11 @@ with Client(load_settings()) as client:
     client.send(Notification(channel="sms", recipient="+491701234567", body="Hello"))
 """
 
+import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
+
+from notify.compat.import_paths import MovedModuleFinder
 
 if TYPE_CHECKING:
     from notify.batches import run_batch
@@ -97,6 +100,8 @@ _HOMES: Final = {
     "load_settings": "notify.config",
     "run_batch": "notify.batches",
 }
+
+sys.meta_path.insert(0, MovedModuleFinder())
 
 if not TYPE_CHECKING:
 

@@ -3,6 +3,7 @@
 Each module or subpackage here is named after the package that calls it, and ranks with that
 package in the import order: ``notify.compat.config`` may import whatever ``notify.config`` may.
 Other packages call into this one, and handle only the earlier forms of the data that they read.
+``import_paths`` serves all packages.
 
 ``ops/guides/upgrading-from-4202b41.md`` lists the old forms and their replacements.
 """

@@ -40,8 +40,6 @@ ROOMS = (
     "cli",
     "__main__",
 )
-# Modules of earlier releases that only re-export. They rank last, so nothing imports them.
-MOVED = ("app", "outcomes", "sandbox")
 # Programs beside the pipeline: they know its errors and nothing else of it.
 BESIDE = ("notify.testing.local", "notify.testing.sandbox")
 
@@ -121,12 +119,12 @@ def own_imports(module: str) -> frozenset[str]:
 def room(module: str) -> str:
     """The package that a module ranks with: ``notify.compat.cli`` ranks with ``cli``."""
     match module.split(".")[1:]:
-        case ["compat"]:
+        case ["compat"] | ["compat", "import_paths"]:
             return ROOMS[0]
         case ["compat", layer, *_]:
             return layer
         case [name, *_]:
-            return ROOMS[-1] if name in MOVED else name
+            return name
 
 
 def edges() -> Iterator[tuple[str, str]]:

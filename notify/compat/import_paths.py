@@ -1,0 +1,77 @@
+"""The import paths of earlier releases. Each gives the same object as today's path.
+
+A path is kept if the manual has named it, a unit runs it, or its package has exported it.
+"""
+
+import sys
+from collections.abc import Callable
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
+from types import CodeType, ModuleType
+from typing import Any, Final
+
+from notify.compat import deprecated
+
+MOVED_MODULES: Final = {
+    "notify.app": "notify.delivery.app",
+    "notify.outcomes": "notify.core.outcomes",
+    "notify.sandbox": "notify.testing.sandbox",
+}
+"""A package's row also covers its modules."""
+
+MOVED_NAMES: Final[dict[str, str]] = {}
+"""What a package no longer exports under this name."""
+
+# Importing one of these prints its replacement. The other paths work silently.
+_DEPRECATED: Final = ("notify.app", "notify.outcomes", "notify.sandbox")
+
+
+class MovedModuleFinder:
+    """Finds the modules of ``MOVED_MODULES``. It must come first in ``sys.meta_path``, or Python
+    would load a second copy of each module in a moved package."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        package, _, last = name.rpartition(".")
+        if name in MOVED_MODULES:
+            current = find_spec(MOVED_MODULES[name])
+        elif package in MOVED_MODULES:
+            current = find_spec(f"{MOVED_MODULES[package]}.{last}")
+        else:
+            return None
+        if current is None:
+            return None
+        loader: Any = _AliasLoader(current)
+        is_package = current.submodule_search_locations is not None
+        return ModuleSpec(name, loader, origin=current.origin, is_package=is_package)
+
+
+class _AliasLoader:
+    def __init__(self, current: Any) -> None:
+        self._current = current
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Lets Python create the empty module that ``exec_module`` replaces."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        name = module.__name__
+        sys.modules[name] = import_module(self._current.name)
+        if name in _DEPRECATED:
+            deprecated(name, MOVED_MODULES[name])
+
+    def get_code(self, name: str) -> CodeType:
+        """For ``python -m``."""
+        code: CodeType = self._current.loader.get_code(self._current.name)
+        return code
+
+
+def moved_names(package: str) -> Callable[[str], object]:
+    """Returns the ``__getattr__`` of a package that has rows in ``MOVED_NAMES``."""
+
+    def find(name: str) -> object:
+        if (current := MOVED_NAMES.get(f"{package}.{name}")) is None:
+            raise AttributeError(f"module {package!r} has no attribute {name!r}")
+        module, _, attribute = current.rpartition(".")
+        return getattr(import_module(module), attribute)
+
+    return find

@@ -35,11 +35,11 @@ if TYPE_CHECKING:
         UsageError,
     )
     from notify.intake.attachments import attach
-    from notify.operations.people.directory import People
-    from notify.operations.people.endpoints import Endpoint, Endpoints
-    from notify.operations.people.inbox import Inbox
-    from notify.operations.people.tenants import Tenants
-    from notify.operations.people.topics import Topics
+    from notify.operations.directory.endpoints import Endpoint, Endpoints
+    from notify.operations.directory.inbox import Inbox
+    from notify.operations.directory.people import People
+    from notify.operations.directory.tenants import Tenants
+    from notify.operations.directory.topics import Topics
     from notify.schedules.store import Schedules
     from notify.templates import Templates
 
@@ -82,21 +82,21 @@ _HOMES: Final = {
     "Attachment": "notify.core.attachments",
     "attach": "notify.intake.attachments",
     "Client": "notify.client",
-    "Endpoint": "notify.operations.people.endpoints",
-    "Endpoints": "notify.operations.people.endpoints",
-    "Inbox": "notify.operations.people.inbox",
+    "Endpoint": "notify.operations.directory.endpoints",
+    "Endpoints": "notify.operations.directory.endpoints",
+    "Inbox": "notify.operations.directory.inbox",
     "InboxItem": "notify.core.inbox",
     "InboxPage": "notify.core.inbox",
     "Notification": "notify.core.notification",
-    "People": "notify.operations.people.directory",
+    "People": "notify.operations.directory.people",
     "Person": "notify.core.person",
     "Schedules": "notify.schedules.store",
     "Sent": "notify.client",
     "Settings": "notify.config",
     "Templates": "notify.templates",
     "Tenant": "notify.core.tenant",
-    "Tenants": "notify.operations.people.tenants",
-    "Topics": "notify.operations.people.topics",
+    "Tenants": "notify.operations.directory.tenants",
+    "Topics": "notify.operations.directory.topics",
     "load_settings": "notify.config",
     "run_batch": "notify.batches",
 }

@@ -29,7 +29,8 @@ from notify.client import Client
 from notify.config import BrokerSettings, Settings, load_settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.ledger import Ledger, Record, cluster
+from notify.ledger import Ledger, Record
+from notify.redis_client import cluster
 from notify.stores import provision
 from notify.testing.local import Servers
 from notify.testing.local.ports import choose

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 
 from notify.batches.replay import Replays
 from notify.config import Settings
+from notify.directory.suppressions import SuppressionList
 from notify.ledger import Ledger
-from notify.ledger.consent.suppressions import SuppressionList
 from notify.limits import Limits
 from notify.stores import Stores
 

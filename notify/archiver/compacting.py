@@ -16,7 +16,7 @@ from notify.core.record import NotificationRecord
 from notify.core.status import CLOSED_STATES, SENT_STATES
 from notify.errors import InvalidInput
 from notify.ledger.compaction import Archived, Compaction
-from notify.ledger.sweeps import Sweeper
+from notify.redis_client.sweeps import Sweeper
 from notify.stores import Stores
 
 _PAGE: Final = 1000

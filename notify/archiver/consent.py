@@ -23,7 +23,7 @@ from notify.archive.consent import (
 from notify.archive.database import Database
 from notify.archiver.jobs import Job, repeating
 from notify.core.channels import CHANNELS
-from notify.ledger.consent.sync import INDEXED, PAGE, ConsentSync
+from notify.directory.sync import INDEXED, PAGE, ConsentSync
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)

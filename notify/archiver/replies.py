@@ -6,8 +6,8 @@ from typing import Final
 from notify.archive.callbacks import add_opt_out_callback
 from notify.archive.records import RecordFilter, RecordStore
 from notify.core.replies import Reply
+from notify.directory.suppressions import SuppressionList
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.ledger.consent.suppressions import SuppressionList
 from notify.recipients import hash_recipient, mask
 from notify.telemetry.logs import event
 

@@ -16,9 +16,9 @@ from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
 from notify.core.record import State
 from notify.core.replies import REPLY_TYPE, Reply, decode_reply
 from notify.core.settlement import awaiting_run, is_of_recipient, whom_to_suppress
+from notify.directory.suppressions import SuppressionList
 from notify.errors import MessageError, ShardUnavailable
 from notify.ledger import Ledger
-from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.partitions import Partition
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import ArchiverMetrics, channel_label

@@ -7,7 +7,7 @@ import logging
 from contextlib import suppress
 
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
-from notify.ledger.template_versions import TemplateVersions
+from notify.stores.template_versions import TemplateVersions
 from notify.telemetry.logs import event
 from notify.templates import Template, Templates
 from notify.templates.packing import unpack

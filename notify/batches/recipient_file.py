@@ -13,7 +13,7 @@ from notify.batches.kept_templates import keep_template, use_version
 from notify.compat.batches.fingerprints import earlier_fingerprints
 from notify.config import Settings
 from notify.errors import ConfigError, InvalidInput, InvalidNotification, LedgerUnavailable
-from notify.ledger.template_versions import TemplateVersions
+from notify.stores.template_versions import TemplateVersions
 from notify.tables import Layout, Notation, Table, csv_table, seekable_copy
 from notify.templates import Template, Templates
 

@@ -44,9 +44,9 @@ from notify.broker.topology import direct_to_queue
 from notify.config import Settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
+from notify.directory.suppressions import SuppressionList
 from notify.errors import NotifyError, UsageError
 from notify.ledger import REPLAY, Ledger, NewGeneration
-from notify.ledger.consent.suppressions import SuppressionList
 from notify.limits import Limits
 from notify.stores import Stores
 

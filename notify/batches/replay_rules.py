@@ -25,10 +25,10 @@ from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.receipts import AppliedReceipt
 from notify.core.status import CLOSED_STATES, Progress, Recorded, StatusEvidence, may_have_arrived
 from notify.core.untrusted_json import read_json
+from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification, UsageError
 from notify.intake import prepare
 from notify.ledger import RecordSummary
-from notify.ledger.consent.suppressions import Suppression
 from notify.recipients import hash_recipient, mask, read_recipient
 
 OWN: Final = "own"

@@ -3,7 +3,7 @@
 import click
 
 from notify.cli.context import Context, by_option, echo, pass_context
-from notify.operations.people import consent as operations
+from notify.operations.directory import consent as operations
 
 
 @click.group()

@@ -29,7 +29,7 @@ from notify.errors import UsageError
 from notify.intake import SendRequest
 from notify.intake.events import as_event
 from notify.operations import deliveries as operations
-from notify.operations.people.endpoints import Endpoint, Endpoints
+from notify.operations.directory.endpoints import Endpoint, Endpoints
 from notify.recipients import mask
 
 _COLUMNS: Final = ("id", "url", "events", "profile", "enabled", "disabled_reason")

@@ -25,10 +25,10 @@ from notify.cli.table_files import (
     valid_rows,
 )
 from notify.cli.table_options import TableOptions
+from notify.directory.people import PersonUpdate
 from notify.errors import LedgerUnavailable
-from notify.ledger.consent.people import PersonUpdate
-from notify.operations.people.directory import People
-from notify.operations.people.people_files import people_columns, read_people, write_people
+from notify.operations.directory.people import People
+from notify.operations.directory.people_files import people_columns, read_people, write_people
 
 
 @click.command("import")

@@ -17,8 +17,8 @@ from notify.core.channels import CHANNELS
 from notify.core.consent import Scope, suppression_subject
 from notify.core.times import utc
 from notify.errors import NotFound
-from notify.operations.people import consent
-from notify.operations.people.consent import listed_recipient
+from notify.operations.directory import consent
+from notify.operations.directory.consent import listed_recipient
 from notify.recipients import canonical, hash_recipient, mask, read_recipient
 
 _COLUMNS = ("since", "channel", "recipient", "key", "reason", "scope", "source", "by")

@@ -25,7 +25,7 @@ from notify.cli.table_files import (
 )
 from notify.cli.table_options import TableOptions
 from notify.core.channels import CHANNELS
-from notify.operations.people.suppression_files import (
+from notify.operations.directory.suppression_files import (
     import_columns,
     read_suppressions,
     write_suppressions,

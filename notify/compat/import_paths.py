@@ -17,10 +17,16 @@ MOVED_MODULES: Final = {
     "notify.app": "notify.delivery.app",
     "notify.outcomes": "notify.core.outcomes",
     "notify.sandbox": "notify.testing.sandbox",
+    "notify.ledger.consent": "notify.directory",
+    "notify.operations.people": "notify.operations.directory",
+    "notify.operations.people.directory": "notify.operations.directory.people",
 }
 """A package's row also covers its modules."""
 
-MOVED_NAMES: Final[dict[str, str]] = {}
+MOVED_NAMES: Final = {
+    "notify.ledger.Command": "notify.redis_client.connection.Command",
+    "notify.ledger.SharedRedis": "notify.redis_client.connection.SharedRedis",
+}
 """What a package no longer exports under this name."""
 
 # Importing one of these prints its replacement. The other paths work silently.

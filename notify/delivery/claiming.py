@@ -35,6 +35,7 @@ from notify.delivery.preferences import PreferenceCheck, with_tenants_sender
 from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import ReceiverBusy, Suppressed
 from notify.delivery.reservation import Reservation
+from notify.directory.suppressions import Suppression, SuppressionList
 from notify.errors import (
     InvalidNotification,
     LedgerUnavailable,
@@ -42,8 +43,7 @@ from notify.errors import (
     ShardUnavailable,
     Unavailable,
 )
-from notify.ledger import AttemptRecord, Command, NextStep
-from notify.ledger.consent.suppressions import Suppression, SuppressionList
+from notify.ledger import AttemptRecord, NextStep
 from notify.ledger.ledger import (
     AwaitingConsent,
     Busy,
@@ -56,6 +56,7 @@ from notify.ledger.ledger import (
 )
 from notify.loop import caller_id, in_thread
 from notify.recipients import mask
+from notify.redis_client.connection import Command
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import WorkerMetrics, reason_label
 from notify.telemetry.tracing import span_source

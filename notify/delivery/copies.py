@@ -8,9 +8,9 @@ from notify.core.copies import LeftOut
 from notify.core.email_fields import COPY_FIELDS
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, Reason, Receipt
-from notify.ledger import Command
-from notify.ledger.consent.suppressions import SuppressionList
+from notify.directory.suppressions import SuppressionList
 from notify.recipients.copies import copies_of
+from notify.redis_client.connection import Command
 
 
 class Copies:

@@ -20,9 +20,9 @@ from notify.core.outcomes import PermanentFailure, Reason, Skipped
 from notify.delivery.claiming import CONSENT_HOLD, Postponed, Turn
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.reservation import Reservation
+from notify.directory.endpoints import EndpointTarget
+from notify.directory.suppressions import ENDPOINT_FAILING, Suppression
 from notify.errors import ConfigError, Unavailable
-from notify.ledger.consent.endpoints import EndpointTarget
-from notify.ledger.consent.suppressions import ENDPOINT_FAILING, Suppression
 from notify.limits.limits import server_of
 from notify.stores import Stores
 

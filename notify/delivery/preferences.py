@@ -19,8 +19,9 @@ from notify.core.preferences import ERASED_TEXT, opted_out_text
 from notify.core.quiet_hours import held_text, quiet_period
 from notify.core.runs import CATEGORY_LABEL, PERSON_LABEL, RUN_LABEL, UNTIL_LABEL, message_channel
 from notify.core.tenant import SENDER_FIELDS, Tenant
-from notify.ledger import Command, Ledger
+from notify.ledger import Ledger
 from notify.recipients import hash_recipient
+from notify.redis_client.connection import Command
 from notify.stores import Stores
 from notify.workflows.audiences import TopicCheck
 

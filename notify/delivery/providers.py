@@ -38,11 +38,11 @@ from notify.delivery.health import Availability, ProviderHealth, ProviderStatus,
 from notify.delivery.receivers import ReceiverBusy, Receivers, Suppressed
 from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
-from notify.ledger import Command
 from notify.limits import Granted, Limits, ProviderAccount
 from notify.loop import Lock, caller_id, in_thread
 from notify.providers import Provider, ReportingProvider, build_provider
 from notify.recipients import canonical, destination
+from notify.redis_client.connection import Command
 from notify.telemetry.logs import recurring, safe_traceback
 
 log = logging.getLogger(__name__)

@@ -15,9 +15,9 @@ from typing import Any, Literal
 from notify.core.outcomes import DeliveryFailure, Outcome
 from notify.delivery.bulkhead import Bulkhead, SendSlot
 from notify.errors import LedgerUnavailable
-from notify.ledger import Command
 from notify.limits import Limits, ReceiverPermit
 from notify.recipients import mask
+from notify.redis_client.connection import Command
 from notify.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)

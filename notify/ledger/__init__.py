@@ -1,17 +1,14 @@
-"""What Redis knows of notifications: claims, outcomes, next steps, and consent.
+"""What Redis knows of notifications: claims, outcomes, next steps and cancellations.
 
-``ledger`` has the steps of a delivery, and ``scripts`` the Lua that makes each of them atomic.
-``stream`` has the records that wait there until the archiver takes them. ``consent`` has people and
-the suppression list. ``partitions`` says where an id's keys are: on the one Redis, or on a shard of
-a ``cluster``.
+Start with ``ledger``. ``scripts`` has the Lua that makes each step atomic, and ``stream`` the
+records that wait for the archiver. ``partitions`` says where an id's keys are: on the one Redis, or
+on a shard of a cluster.
 
-``limits`` and ``schedules`` use ``connection`` for their own keys.
-
-Touches Redis, its sentinels and its cluster, through redis-py.
+Touches Redis, through ``notify.redis_client``.
 """
 
+from notify.compat.import_paths import moved_names
 from notify.ledger.cancellations import BATCH, REPLAY, Cancellation
-from notify.ledger.connection import Command, SharedRedis
 from notify.ledger.health import LedgerHealth
 from notify.ledger.ledger import (
     Busy,
@@ -37,7 +34,6 @@ __all__ = [
     "Claim",
     "ClaimTerms",
     "Claimed",
-    "Command",
     "Conflict",
     "Duplicate",
     "Ledger",
@@ -47,7 +43,8 @@ __all__ = [
     "Record",
     "RecordSummary",
     "ReplayResult",
-    "SharedRedis",
     "Stale",
     "Unpublished",
 ]
+
+__getattr__ = moved_names(__name__)

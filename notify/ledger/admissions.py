@@ -29,8 +29,8 @@ from notify.config.limits import parse_rate
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
 from notify.ledger.cancellations import ID
-from notify.ledger.connection import Command, SharedRedis
 from notify.ledger.partitions import Partition, Partitions
+from notify.redis_client.connection import Command, SharedRedis
 from notify.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)

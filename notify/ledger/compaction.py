@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from notify.ledger.commands import Command, Script
-from notify.ledger.connection import SharedRedis
 from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.records import SummaryReads
 from notify.ledger.tombstones import COMPACTED, TOMBSTONE_FUNCTIONS
+from notify.redis_client.commands import Command, Script
+from notify.redis_client.connection import SharedRedis
 
 # A script blocks the server while it runs: a few milliseconds for so many.
 _RECORDS_PER_SCRIPT: Final = 100

@@ -14,7 +14,7 @@ Below the prefix, these keys expire together:
 
 from typing import Final
 
-from notify.ledger.connection import Script
+from notify.redis_client.connection import Script
 
 # ARGV[1] is the prefix of the keys. Times are epoch microseconds, by the Redis server's clock.
 _PRELUDE: Final = """

@@ -14,10 +14,10 @@ from typing import Any, Final, NamedTuple, Self
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.person import person_key
+from notify.directory.people import hash_key
 from notify.ledger import digest_scripts as scripts
-from notify.ledger.connection import Command, Replication, SharedRedis
-from notify.ledger.consent.people import hash_key
 from notify.recipients import mask
+from notify.redis_client.connection import Command, Replication, SharedRedis
 
 _PAGE: Final = 500
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)

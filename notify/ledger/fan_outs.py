@@ -9,10 +9,10 @@ from dataclasses import asdict
 from typing import Final
 
 from notify.core.broadcasts import FanOutProgress
-from notify.ledger.commands import Command, Script
-from notify.ledger.connection import SharedRedis
 from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.scripts import RecordField
+from notify.redis_client.commands import Command, Script
+from notify.redis_client.connection import SharedRedis
 
 # A broadcast that advances is no poison, however many workers have died during its earlier pages.
 # KEYS: the progress and the broadcast's record. ARGV: the JSON, and the seconds to keep it.

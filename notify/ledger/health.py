@@ -7,16 +7,16 @@ from typing import Any
 
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
-from notify.ledger.connection import (
+from notify.ledger.partitions import Partition, Partitions
+from notify.ledger.scripts import MarkerField
+from notify.redis_client.connection import (
     Command,
     SharedRedis,
     appends,
     eviction_policy,
     online_replicas,
 )
-from notify.ledger.durability import WITHOUT_FILE
-from notify.ledger.partitions import Partition, Partitions
-from notify.ledger.scripts import MarkerField
+from notify.redis_client.durability import WITHOUT_FILE
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

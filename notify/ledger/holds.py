@@ -12,8 +12,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from notify.core.message import Envelope
-from notify.ledger.connection import Command, Script, SharedRedis
 from notify.recipients import hash_recipient, mask
+from notify.redis_client.connection import Command, Script, SharedRedis
 
 # A notification that returns from its delay queue may still wait behind a backlog.
 _KEPT_LONGER: Final = timedelta(hours=1)

@@ -24,6 +24,7 @@ from notify.core.outcomes import Reason, Receipt
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import BROADCAST_LABEL, EVENT, PERSON, ROUTER, RUN_LABEL, EventKind
 from notify.core.status import Progress
+from notify.directory.watch import ConsentWatch
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
 from notify.ledger.admissions import Admission, admission_keys, read_admission, record_and_note_keys
@@ -39,15 +40,7 @@ from notify.ledger.cancellations import (
     covering,
     is_own_label,
 )
-from notify.ledger.commands import Once, OnKey
 from notify.ledger.compaction import Compaction
-from notify.ledger.connection import (
-    Command,
-    Script,
-    SharedRedis,
-    translated,
-)
-from notify.ledger.consent.watch import ConsentWatch
 from notify.ledger.digests import Digest, DigestStore
 from notify.ledger.health import LedgerHealth, check_servers, read_health
 from notify.ledger.holds import ThrottleHolds
@@ -66,6 +59,13 @@ from notify.ledger.runs import Runs
 from notify.ledger.suspensions import Suspensions
 from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import copy_records
+from notify.redis_client.commands import Once, OnKey
+from notify.redis_client.connection import (
+    Command,
+    Script,
+    SharedRedis,
+    translated,
+)
 
 _T = TypeVar("_T")
 

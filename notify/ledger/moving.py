@@ -28,13 +28,13 @@ from typing import Any, Final
 from notify.config.settings import RedisSettings
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger.compaction import STORE_FUNCTIONS
-from notify.ledger.connection import Command, Script, SharedRedis
-from notify.ledger.durability import wait_until_durable
 from notify.ledger.health import check_settings
 from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.scripts import STREAM, MarkerField
 from notify.ledger.stream import RecordStream
 from notify.ledger.tombstones import COMPACTED, TOMBSTONE_FUNCTIONS
+from notify.redis_client.connection import Command, Script, SharedRedis
+from notify.redis_client.durability import wait_until_durable
 
 HOME: Final = "home"
 CLUSTER: Final = "cluster"

@@ -14,8 +14,8 @@ from typing import Any, Final, TypeVar, cast
 from notify.core.partitions import partition_of, partition_of_hash
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
-from notify.ledger.cluster import ClusteredRedis, unanswered
-from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
+from notify.redis_client.cluster import ClusteredRedis, unanswered
+from notify.redis_client.connection import Command, Replication, Script, SharedRedis, translated
 
 _T = TypeVar("_T")
 

@@ -10,9 +10,9 @@ from notify.compat.ledger import renamed_step
 from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.status import Progress
-from notify.ledger.commands import Command
 from notify.ledger.partitions import Partitions
 from notify.ledger.scripts import CLOSED, SUMMARIES, RecordField
+from notify.redis_client.commands import Command
 
 # A script blocks the server while it runs: about a millisecond for so many records.
 _RECORDS_PER_SCRIPT: Final = 200

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from redis.exceptions import ResponseError
 
-from notify.ledger.connection import SharedRedis, translated
 from notify.ledger.partitions import Partitions
+from notify.redis_client.connection import SharedRedis, translated
 
 _TIMEOUT: Final = 300.0
 _POLL_SECONDS: Final = 0.05

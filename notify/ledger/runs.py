@@ -17,9 +17,9 @@ from dataclasses import dataclass, field, fields
 from functools import partial
 from typing import Any, Final, Self
 
-from notify.ledger.connection import Command, Script, SharedRedis
 from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.tombstones import TOMBSTONE_FUNCTIONS
+from notify.redis_client.connection import Command, Script, SharedRedis
 
 ALWAYS: Final = -1
 """The number of the step that has the messages outside the workflow's steps."""

@@ -28,9 +28,9 @@ from enum import StrEnum
 from string import Template
 from typing import Final
 
-from notify.ledger.commands import GroupScript, Script
-from notify.ledger.consent.watch import WATCH_FUNCTIONS
+from notify.directory.watch import WATCH_FUNCTIONS
 from notify.ledger.tombstones import TOMBSTONE_FUNCTIONS
+from notify.redis_client.commands import GroupScript, Script
 
 STREAM: Final = "records"
 """The key, without the prefix, of the stream that the archiver reads."""

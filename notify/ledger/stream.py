@@ -22,10 +22,10 @@ from notify.core.runs import EVENT
 from notify.core.status import CLOSED_STATES
 from notify.core.traces import read_traceparent
 from notify.errors import ShardUnavailable
-from notify.ledger.connection import Command, SharedRedis
 from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.records import read_attempt
 from notify.ledger.scripts import MarkerField
+from notify.redis_client.connection import Command, SharedRedis
 
 # Reading so many blocks the server for a few milliseconds.
 BATCH_SIZE: Final = 1000

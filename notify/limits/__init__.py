@@ -1,6 +1,6 @@
 """Rate limits, daily caps, throttles and circuit breakers, shared by all workers.
 
-Touches Redis, through ``notify.ledger.connection``, and no third-party package of its own.
+Touches Redis, through ``notify.redis_client.connection``, and no third-party package of its own.
 """
 
 from notify.limits.limits import Limits

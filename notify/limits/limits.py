@@ -20,8 +20,6 @@ from zoneinfo import ZoneInfo
 
 from notify.config.limits import BreakerSettings, LimitSettings, ThrottleSettings
 from notify.errors import InvalidInput
-from notify.ledger.commands import OnKey
-from notify.ledger.connection import Command, Script, SharedRedis
 from notify.limits import scripts
 from notify.limits.values import (
     CapWindow,
@@ -34,6 +32,8 @@ from notify.limits.values import (
     Sample,
     read_state,
 )
+from notify.redis_client.commands import OnKey
+from notify.redis_client.connection import Command, Script, SharedRedis
 
 _LONGEST_HOLD = 300.0
 _SHORTEST_HOLD = 0.05

@@ -7,7 +7,7 @@ key exists, the recipient is suppressed, and the script takes and counts nothing
 
 from typing import Final
 
-from notify.ledger.commands import GroupScript, Script
+from notify.redis_client.commands import GroupScript, Script
 
 _PRELUDE: Final = """
 local SECOND, HOUR = 1e6, 3600e6

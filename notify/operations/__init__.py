@@ -1,7 +1,7 @@
 """What operators ask about a running system, and the exporter that tells Prometheus.
 
 - ``lookup``: the status and history of notifications and dead letters
-- ``people``: the stored people, their inboxes and consent, and erasure
+- ``directory``: people, tenants, topics, endpoints, inboxes, consent and erasure
 - ``queues``: depth and age of each queue, and why a worker has paused
 - ``cancel``, ``retry``: stopping what has not left yet, and ending the wait for a retry
 - ``doctor``: checks of the configuration, the servers and this machine

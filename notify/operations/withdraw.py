@@ -2,11 +2,11 @@
 
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.runs import PERSON, message_id, message_ids
-from notify.ledger.inbox_deletions import ANYBODY
+from notify.operations.directory.inbox import PersonInbox, deletion_kept
 from notify.operations.lookup.status import look_up
-from notify.operations.people.inbox import PersonInbox, deletion_kept
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.inbox_deletions import ANYBODY
 
 
 def withdraw_item(stores: Stores, schedules: Schedules, id: str, *, dry_run: bool) -> bool:

@@ -44,8 +44,8 @@ from notify.errors import (
     Unavailable,
     Unconfirmed,
 )
-from notify.ledger.connection import open_redis, translated
-from notify.ledger.sweeps import Sweeper
+from notify.redis_client.connection import open_redis, translated
+from notify.redis_client.sweeps import Sweeper
 from notify.schedules.ending import end_failed, without_cancelled
 from notify.schedules.files import count_lost
 from notify.schedules.firing import RETRY_AFTER, Firing, publish

@@ -21,7 +21,7 @@ from notify.config.platform import in_container
 from notify.config.toml_files import misnamed_files, read_toml
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
-from notify.ledger.connection import translated
+from notify.redis_client.connection import translated
 from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Entry, Position, Schedules, chunks, new_entry
 from notify.templates import Templates

@@ -15,9 +15,9 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 from notify.core.email_fields import COPY_FIELDS, Mailbox
 from notify.core.person import person_key
 from notify.ledger.cancellations import LABEL, TEMPLATE
-from notify.ledger.connection import Script, SharedRedis, translated
 from notify.ledger.ledger import selectors
 from notify.recipients import hash_recipient
+from notify.redis_client.connection import Script, SharedRedis, translated
 from notify.schedules.schedule import Schedule
 
 _PAGE: Final = 200

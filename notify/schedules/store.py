@@ -35,6 +35,8 @@ from notify.core.message import TASK
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.core.runs import PERSON
+from notify.directory.erasures import ErasedAddresses
+from notify.directory.people import PersonStore
 from notify.errors import (
     ConfigError,
     IdReused,
@@ -47,14 +49,11 @@ from notify.intake import SendRequest
 from notify.ledger import Ledger
 from notify.ledger.admissions import admission_keys
 from notify.ledger.cancellations import LABEL, SCHEDULE
-from notify.ledger.cluster import connect
-from notify.ledger.connection import Command, Replication, Script, translated
-from notify.ledger.consent.erasures import ErasedAddresses
-from notify.ledger.consent.people import PersonStore
-from notify.ledger.durability import check_can_keep, wait_until_durable
 from notify.ledger.scripts import NOTE_FUNCTIONS
-from notify.ledger.template_versions import TemplateVersions
 from notify.recipients import hash_recipient
+from notify.redis_client.cluster import connect
+from notify.redis_client.connection import Command, Replication, Script, translated
+from notify.redis_client.durability import check_can_keep, wait_until_durable
 from notify.schedules import once
 from notify.schedules.recipient_index import (
     INDEX_FUNCTIONS,
@@ -69,6 +68,7 @@ from notify.schedules.schedule import (
     read_schedule,
     validation_problems,
 )
+from notify.stores.template_versions import TemplateVersions
 from notify.templates import Templates
 
 # Scores of inactive entries; RedBeat ignores all below zero.

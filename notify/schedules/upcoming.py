@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from notify.errors import InvalidInput
-from notify.ledger.connection import translated
+from notify.redis_client.connection import translated
 from notify.schedules.store import ENDED, QUARANTINED, Entry, Schedules
 
 # The work for one page: names that are compared with the prefix, and entries that are read.

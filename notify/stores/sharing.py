@@ -11,9 +11,9 @@ from typing import Final
 from notify.config import Settings
 from notify.config.platform import in_container, sqlite_file
 from notify.errors import Unavailable
-from notify.ledger import SharedRedis
-from notify.ledger.archive_uses import NOTE_EVERY, ArchiveUses
 from notify.loop.threads import background_thread
+from notify.redis_client.connection import SharedRedis
+from notify.stores.archive_uses import NOTE_EVERY, ArchiveUses
 
 _RETRY_AFTER: Final = 5.0
 _STOP_TIMEOUT: Final = 0.5

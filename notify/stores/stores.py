@@ -7,27 +7,28 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from notify.broker import Publisher
 from notify.config import Settings
-from notify.ledger import Ledger, SharedRedis
+from notify.directory.changes import ChangeLog
+from notify.directory.endpoints import EndpointStore
+from notify.directory.erasures import ErasedAddresses
+from notify.directory.people import PersonStore
+from notify.directory.suppressions import SuppressionList
+from notify.directory.sync import ConsentSync
+from notify.directory.tenants import TenantStore
+from notify.directory.topics import TopicStore
+from notify.ledger import Ledger
 from notify.ledger.admissions import Admissions
-from notify.ledger.cluster import connect
-from notify.ledger.consent.changes import ChangeLog
-from notify.ledger.consent.endpoints import EndpointStore
-from notify.ledger.consent.erasures import ErasedAddresses
-from notify.ledger.consent.people import PersonStore
-from notify.ledger.consent.suppressions import SuppressionList
-from notify.ledger.consent.sync import ConsentSync
-from notify.ledger.consent.tenants import TenantStore
-from notify.ledger.consent.topics import TopicStore
 from notify.ledger.digests import DigestStore
 from notify.ledger.fan_outs import FanOuts
-from notify.ledger.inbox_changes import InboxChanges
-from notify.ledger.inbox_deletions import InboxDeletions
 from notify.ledger.runs import Runs
-from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
-from notify.ledger.template_versions import TemplateVersions
 from notify.limits import Limits
+from notify.redis_client.cluster import connect
+from notify.redis_client.connection import SharedRedis
 from notify.stores.categories import Categories, RequiredCategories
+from notify.stores.inbox_changes import InboxChanges
+from notify.stores.inbox_deletions import InboxDeletions
+from notify.stores.sessions import Sessions
+from notify.stores.template_versions import TemplateVersions
 
 if TYPE_CHECKING:
     from notify.archive import RecordStore, Store

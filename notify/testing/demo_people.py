@@ -11,8 +11,8 @@ from notify.config.categories import CATEGORIES_FILE
 from notify.config.shipped import shipped_config
 from notify.core.person import person_key
 from notify.core.record import State
-from notify.operations.people.directory import People
-from notify.operations.people.topics import Topics
+from notify.operations.directory.people import People
+from notify.operations.directory.topics import Topics
 from notify.stores import Stores
 from notify.testing.sandbox import Received, Sandbox
 from notify.testing.sandbox.push import example_device

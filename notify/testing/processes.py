@@ -16,7 +16,7 @@ from notify.broker.topology import DEAD, work_queue
 from notify.config import WORKERS, Settings
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import Unavailable
-from notify.ledger.connection import Command, translated
+from notify.redis_client.connection import Command, translated
 from notify.stores import Stores
 from notify.stores.provision import declare_all
 from notify.testing.local import Servers, servers_from_environment

@@ -16,7 +16,7 @@ from starlette.types import Send
 from notify.config.inbox import InboxSettings
 from notify.config.links import Link
 from notify.errors import LedgerUnavailable, NotifyError
-from notify.ledger.inbox_changes import InboxChanges
+from notify.stores.inbox_changes import InboxChanges
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import WebMetrics
 

@@ -16,9 +16,9 @@ from notify.batches.store import BatchStore
 from notify.client import Client
 from notify.config import Settings
 from notify.errors import StoreUnavailable
-from notify.ledger.key_uses import KeyUses
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.key_uses import KeyUses
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import WebMetrics
 from notify.templates import Templates

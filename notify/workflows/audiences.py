@@ -9,8 +9,8 @@ from notify.core.broadcasts import LEFT_TEXT, Via, run_id
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, Skipped
 from notify.core.person import Person, person_key
-from notify.ledger import Command
-from notify.ledger.consent.topics import TopicStore
+from notify.directory.topics import TopicStore
+from notify.redis_client.connection import Command
 from notify.workflows.fan_out import AudienceMember, AudiencePage
 
 # So many more of each topic are read than its share of a page, which chance makes uneven.

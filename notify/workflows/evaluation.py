@@ -12,8 +12,8 @@ from notify.core.notification import Notification
 from notify.core.person import Person
 from notify.core.runs import EVENT, ROUTER
 from notify.core.tenant import Tenant
+from notify.directory.suppressions import Suppression
 from notify.ledger import AttemptRecord
-from notify.ledger.consent.suppressions import Suppression
 from notify.ledger.runs import RunState
 from notify.templates import Template
 from notify.templates.workflow import DigestContent, Workflow

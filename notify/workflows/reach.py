@@ -6,7 +6,7 @@ from notify.config.categories import Category, effective_choice, unknown_categor
 from notify.core.person import Person
 from notify.core.preferences import opted_out_text
 from notify.core.tenant import Tenant
-from notify.ledger.consent.suppressions import Suppression
+from notify.directory.suppressions import Suppression
 from notify.workflows.routing import Obstacle, Reach
 
 

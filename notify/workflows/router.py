@@ -28,9 +28,10 @@ from notify.core.tenant import Tenant, tenant_failure, unknown_tenant_text
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
-from notify.ledger import AttemptRecord, Command
+from notify.ledger import AttemptRecord
 from notify.ledger.runs import ALWAYS, FixedStep, RunState
 from notify.recipients import hash_recipient
+from notify.redis_client.connection import Command
 from notify.stores import Stores
 from notify.workflows.audiences import PeopleAudience, TopicCheck
 from notify.workflows.digests import Digests, is_digest

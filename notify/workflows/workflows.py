@@ -10,8 +10,8 @@ from typing import Final, TypeVar
 
 from notify.errors import ConfigError, InvalidNotification
 from notify.intake.runs import require_workflow
-from notify.ledger.template_versions import TemplateVersions
 from notify.loop import Lock, in_thread
+from notify.stores.template_versions import TemplateVersions
 from notify.telemetry.logs import recurring
 from notify.templates import Template, Templates
 from notify.templates.packing import unpack

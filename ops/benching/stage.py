@@ -23,7 +23,7 @@ from benching.saying import say
 from benching.sizes import Sizes
 from benching.waiting import until
 from notify.core.notification import PRIORITIES
-from notify.ledger.connection import online_replicas
+from notify.redis_client.connection import online_replicas
 from notify.testing.local import PrivateServers, Servers
 from notify.testing.local.ports import choose, is_free
 

@@ -45,7 +45,7 @@ from notify.core import (
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
 from notify.operations import cancel, deliveries
-from notify.operations.people.editor import DirectoryEditor
+from notify.operations.directory.editor import DirectoryEditor
 from notify.providers import answers, http
 from notify.providers.explanations import explain
 from notify.schedules import once, recurrence

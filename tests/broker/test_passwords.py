@@ -14,7 +14,8 @@ import requests
 from notify.broker import reach
 from notify.broker.management import Management
 from notify.config import Settings
-from notify.ledger import Ledger, SharedRedis
+from notify.ledger import Ledger
+from notify.redis_client.connection import SharedRedis
 from notify.testing.local import Servers
 from tests.unit.configs import load, problems
 from tests.vhosts import Vhost

@@ -9,9 +9,9 @@ import click
 import pytest
 
 from notify import cli
+from notify.directory.suppressions import SuppressionList
 from notify.errors import NotifyError
-from notify.ledger import SharedRedis
-from notify.ledger.consent.suppressions import SuppressionList
+from notify.redis_client.connection import SharedRedis
 from tests.deployment import Deployment
 from tests.unit.configs import EMAIL, WEBHOOK, write
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from notify.ledger.consent.suppressions import SuppressionList
+from notify.directory.suppressions import SuppressionList
 from tests.cli.conftest import Ran
 from tests.suppressions.values import DOWN, hook
 

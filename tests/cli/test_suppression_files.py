@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from notify.ledger.consent.suppressions import ImportedSuppression
+from notify.directory.suppressions import ImportedSuppression
 from notify.recipients import hash_recipient
 from tests.batches.bills import PHONE, configure
 from tests.tables.files import xlsx

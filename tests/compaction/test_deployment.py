@@ -9,7 +9,7 @@ import pytest
 import requests
 
 from notify.archiver.compacting import compact_page
-from notify.ledger import Command
+from notify.redis_client.connection import Command
 from notify.stores import Stores
 from tests.deployment import sms
 from tests.waiting import eventually

@@ -8,12 +8,12 @@ from sqlalchemy import text
 from notify.archiver import consent as archiver
 from notify.core.consent import person_subject, suppression_subject
 from notify.core.person import person_key
+from notify.directory.people import PersonUpdate
+from notify.directory.suppressions import ImportedSuppression
+from notify.directory.sync import PAGE
+from notify.directory.watch import ConsentWatch
 from notify.errors import LedgerUnavailable
-from notify.ledger.consent.people import PersonUpdate
-from notify.ledger.consent.suppressions import ImportedSuppression
-from notify.ledger.consent.sync import PAGE
-from notify.ledger.consent.watch import ConsentWatch
-from notify.operations.people.consent import erase_history, history, needs_restore, restore
+from notify.operations.directory.consent import erase_history, history, needs_restore, restore
 from notify.recipients import hash_recipient
 from tests.consent.conftest import Site
 

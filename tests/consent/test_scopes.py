@@ -13,12 +13,12 @@ from notify.config.receipts import ReceiptScope
 from notify.core.consent import is_opt_out
 from notify.core.notification import Notification
 from notify.core.replies import Reply
+from notify.directory.suppressions import SuppressionList
+from notify.directory.sync import ConsentSync
 from notify.errors import InvalidNotification, LedgerUnavailable
-from notify.ledger import SharedRedis
-from notify.ledger.consent.suppressions import SuppressionList
-from notify.ledger.consent.sync import ConsentSync
 from notify.providers.receipts import read_receipt
 from notify.recipients import hash_recipient
+from notify.redis_client.connection import SharedRedis
 
 pytestmark = [pytest.mark.redis]
 

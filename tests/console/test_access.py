@@ -11,7 +11,7 @@ from fastapi.routing import APIRoute
 
 from notify.config.web import ROLES, ConsoleSettings
 from notify.errors import ConfigError
-from notify.ledger import SharedRedis
+from notify.redis_client.connection import SharedRedis
 from notify.web.console.app import SCREENS
 from tests.console.conftest import configure, without_console
 from tests.deployment import Deployment

@@ -12,7 +12,7 @@ from playwright.sync_api import expect
 from notify.config import load_settings
 from notify.config.links import TEST_PERSON
 from notify.core.person import person_key
-from notify.ledger.consent.people import PersonUpdate
+from notify.directory.people import PersonUpdate
 from notify.stores import Stores
 from notify.testing.local.ports import choose
 from notify.testing.sandbox import Sandbox

@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 
 from notify import Inbox
 from notify.core.person import person_key
-from notify.ledger.consent.people import PersonUpdate
+from notify.directory.people import PersonUpdate
 from notify.operations.api_keys import create_key
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device

@@ -25,9 +25,10 @@ from notify.delivery.pipeline import Pipeline
 from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import Providers
 from notify.delivery.reservation import Reservation
+from notify.directory.suppressions import Standing, Suppression
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claim, Claimed, Command, Duplicate, NextStep, Unpublished
-from notify.ledger.consent.suppressions import Standing, Suppression
+from notify.ledger import Claim, Claimed, Duplicate, NextStep, Unpublished
+from notify.redis_client.connection import Command
 from notify.telemetry.metrics import WorkerMetrics
 from tests.deployment import sms
 

@@ -15,8 +15,8 @@ from notify.delivery.health import Consuming, ProviderHealth
 from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import Suppressed
 from notify.errors import LedgerUnavailable
-from notify.ledger import Command
 from notify.limits import Denied, Granted, ProviderAccount, ProviderState, Sample
+from notify.redis_client.connection import Command
 from tests.deployment import sms
 
 LIMITED = LimitSettings.model_validate({"rate": "50/s"})

@@ -8,9 +8,9 @@ import pytest
 from notify import Notification
 from notify.core.consent import person_subject
 from notify.core.person import person_key
-from notify.ledger.sweeps import Sweeper
-from notify.operations.people.consent import erase_history, restore
+from notify.operations.directory.consent import erase_history, restore
 from notify.recipients import hash_recipient
+from notify.redis_client.sweeps import Sweeper
 from notify.schedules.store import Schedules
 from tests.directory.conftest import EMAIL, NUMBER, PHONE
 from tests.privacy.test_people import record

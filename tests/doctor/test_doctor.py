@@ -13,9 +13,9 @@ import pytest
 import requests
 
 from notify.config import WORKERS
-from notify.ledger.connection import open_redis
 from notify.operations.doctor.checks import ALL_CHECKS
 from notify.operations.queues import paused_queues
+from notify.redis_client.connection import open_redis
 from tests.cli.conftest import Ran, offline, shell, shell_of
 from tests.deployment import ROOT, Deployment, sms
 from tests.waiting import eventually

@@ -9,9 +9,9 @@ from functools import partial
 import pytest
 import redis
 
-from notify.ledger import SharedRedis
-from notify.ledger.cluster import ClusteredRedis
 from notify.ledger.partitions import Partitions
+from notify.redis_client.cluster import ClusteredRedis
+from notify.redis_client.connection import SharedRedis
 from tests.ledger.driver import ID
 
 _OF_PARTITION = re.compile(r"([^:]+):(n:(.*)|marker|records)")

@@ -236,7 +236,9 @@ def test_one_of_sixteen_threads_gets_the_claim(driver: LedgerDriver) -> None:
 CLAIMING = """
 import os, sys
 from datetime import UTC, datetime
-from notify.ledger import ClaimTerms, Ledger, SharedRedis
+from notify.ledger import ClaimTerms
+from notify.ledger import Ledger
+from notify.redis_client.connection import SharedRedis
 from notify.core.message import Envelope
 from notify import Notification
 

@@ -9,8 +9,8 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
-from notify.ledger import Busy, Claimed, ClaimTerms, Command, Ledger, SharedRedis
-from notify.ledger.connection import Script
+from notify.ledger import Busy, Claimed, ClaimTerms, Ledger
+from notify.redis_client.connection import Command, Script, SharedRedis
 from tests.ledger.driver import DEAD, ID, RETENTION, LedgerDriver, attempt_record
 from tests.ledger.relay import Relay
 

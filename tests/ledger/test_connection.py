@@ -19,8 +19,7 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
-from notify.ledger import Command, SharedRedis
-from notify.ledger.connection import Script, open_redis, translated
+from notify.redis_client.connection import Command, Script, SharedRedis, open_redis, translated
 from notify.testing.local import PrivateServers
 from tests.ledger.relay import Relay
 from tests.providers.peers import Peer, make_certificate, reading, server_side
@@ -203,7 +202,8 @@ def test_a_server_that_is_not_there() -> None:
 
 _FORKING = """
 import os, sys, threading
-from notify.ledger import Command, SharedRedis
+from notify.redis_client.connection import Command
+from notify.redis_client.connection import SharedRedis
 shared = SharedRedis(sys.argv[1], 5.0)
 def run(*words):
     command = Command(*words)

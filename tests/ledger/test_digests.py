@@ -8,9 +8,9 @@ import pytest
 
 from notify.core.notification import Notification
 from notify.core.person import person_key
-from notify.ledger import SharedRedis
-from notify.ledger.consent.people import PersonStore
+from notify.directory.people import PersonStore
 from notify.ledger.digests import DigestStore
+from notify.redis_client.connection import SharedRedis
 
 pytestmark = pytest.mark.redis
 

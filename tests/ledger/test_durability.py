@@ -6,7 +6,8 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
-from notify.ledger import SharedRedis, durability
+from notify.redis_client import durability
+from notify.redis_client.connection import SharedRedis
 from tests.ledger.test_replicas import server
 
 pytestmark = pytest.mark.redis

@@ -10,10 +10,11 @@ import pytest
 
 from notify.config import LimitSettings
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, Ledger, SharedRedis
+from notify.ledger import Claimed, Ledger
 from notify.ledger.ledger import Busy
 from notify.ledger.stream import RecordStream
 from notify.limits import Granted, Limits, ProviderAccount
+from notify.redis_client.connection import SharedRedis
 from tests import looping
 from tests.ledger.driver import ID, LedgerDriver
 from tests.ledger.test_key_families import cancellation

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from notify.ledger import Ledger, SharedRedis
+from notify.ledger import Ledger
+from notify.redis_client.connection import SharedRedis
 from tests.deployment import Deployment, sms
 from tests.ledger.test_replicas import Server, server
 

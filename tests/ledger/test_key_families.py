@@ -19,26 +19,27 @@ from notify.core.outcomes import Reason, TemporaryFailure
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.replies import Reply
 from notify.core.tenant import Tenant
+from notify.directory.endpoints import EndpointStore
+from notify.directory.erasures import ErasedAddresses
+from notify.directory.people import PersonStore, PersonUpdate
+from notify.directory.suppressions import SuppressionList
+from notify.directory.tenants import TenantStore
+from notify.directory.topics import TopicStore
 from notify.errors import InvalidInput, NotFound
-from notify.ledger import Cancellation, Ledger, SharedRedis
+from notify.ledger import Cancellation, Ledger
 from notify.ledger.admissions import Admission, Admissions, IdUse
-from notify.ledger.archive_uses import ArchiveUses
-from notify.ledger.consent.endpoints import EndpointStore
-from notify.ledger.consent.erasures import ErasedAddresses
-from notify.ledger.consent.people import PersonStore, PersonUpdate
-from notify.ledger.consent.suppressions import SuppressionList
-from notify.ledger.consent.tenants import TenantStore
-from notify.ledger.consent.topics import TopicStore
 from notify.ledger.digests import DigestStore
 from notify.ledger.fan_outs import FanOuts
-from notify.ledger.inbox_deletions import InboxDeletions
-from notify.ledger.key_uses import KeyUses
 from notify.ledger.runs import FixedStep, Runs, RunState
-from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
-from notify.ledger.template_versions import TemplateVersions
 from notify.limits import CapWindow, Limits, ProviderAccount, Sample
+from notify.redis_client.connection import SharedRedis
 from notify.schedules.store import Schedules
+from notify.stores.archive_uses import ArchiveUses
+from notify.stores.inbox_deletions import InboxDeletions
+from notify.stores.key_uses import KeyUses
+from notify.stores.sessions import Sessions
+from notify.stores.template_versions import TemplateVersions
 from tests.deployment import sms
 from tests.ledger.driver import ID, LedgerDriver
 

@@ -6,9 +6,8 @@ from functools import partial
 import pytest
 
 from notify.errors import LedgerUnavailable
-from notify.ledger import Command, SharedRedis
-from notify.ledger.connection import Replication, Script
 from notify.loop import Flag
+from notify.redis_client.connection import Command, Replication, Script, SharedRedis
 from tests import looping
 from tests.ledger.relay import Relay
 from tests.ledger.test_replicas import primary, replica_of, start  # noqa: F401

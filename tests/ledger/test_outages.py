@@ -12,7 +12,8 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, Ledger, SharedRedis
+from notify.ledger import Claimed, Ledger
+from notify.redis_client.connection import SharedRedis
 from notify.testing.local import PrivateServers
 from tests.ledger.driver import ID, LedgerDriver
 from tests.waiting import eventually

@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from notify.core.outcomes import Receipt
-from notify.ledger import Claimed, Ledger, SharedRedis, Stale, Unpublished
+from notify.ledger import Claimed, Ledger, Stale, Unpublished
+from notify.redis_client.connection import SharedRedis
 from tests.ledger.driver import DEAD, DELAY, ID, RETENTION, STEPS, LedgerDriver, attempt_record
 
 pytestmark = pytest.mark.redis

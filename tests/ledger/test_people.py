@@ -9,10 +9,10 @@ import pytest
 
 from notify.core.consent import fold
 from notify.core.person import MAX_DEVICES, Person, Preference, RegisteredDevice, person_key
-from notify.ledger import SharedRedis
-from notify.ledger.consent.changes import ChangeLog
-from notify.ledger.consent.people import PersonStore, PersonUpdate
+from notify.directory.changes import ChangeLog
+from notify.directory.people import PersonStore, PersonUpdate
 from notify.recipients import hash_recipient
+from notify.redis_client.connection import SharedRedis
 
 pytestmark = pytest.mark.redis
 

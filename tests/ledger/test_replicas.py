@@ -14,8 +14,8 @@ import redis
 
 from notify.config import RedisSettings, load_settings
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, Ledger, SharedRedis
-from notify.ledger.connection import Replication
+from notify.ledger import Claimed, Ledger
+from notify.redis_client.connection import Replication, SharedRedis
 from notify.schedules.store import Schedules
 from notify.testing.local.ports import choose
 from notify.testing.local.programs import find_redis

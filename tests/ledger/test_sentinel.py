@@ -9,11 +9,12 @@ import pytest
 
 from notify.config import RedisSettings, Settings
 from notify.core.message import Envelope
+from notify.directory.suppressions import SuppressionList
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, ClaimTerms, Ledger, SharedRedis
-from notify.ledger.consent.suppressions import SuppressionList
+from notify.ledger import Claimed, ClaimTerms, Ledger
 from notify.limits import Limits
 from notify.operations.doctor import redis_server
+from notify.redis_client.connection import SharedRedis
 from notify.schedules.store import Schedules
 from tests.deployment import sms
 from tests.ledger.driver import RETENTION, LedgerDriver

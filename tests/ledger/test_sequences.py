@@ -11,7 +11,8 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
-from notify.ledger import Claimed, Duplicate, Ledger, Record, SharedRedis, Stale, Unpublished
+from notify.ledger import Claimed, Duplicate, Ledger, Record, Stale, Unpublished
+from notify.redis_client.connection import SharedRedis
 from tests.ledger.driver import ID, STEPS, LedgerDriver
 
 pytestmark = pytest.mark.redis

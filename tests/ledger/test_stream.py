@@ -5,8 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from notify.ledger import Ledger, SharedRedis
+from notify.ledger import Ledger
 from notify.ledger.stream import RecordStream
+from notify.redis_client.connection import SharedRedis
 from tests.ledger.driver import ID, LedgerDriver
 
 pytestmark = pytest.mark.redis

@@ -10,7 +10,7 @@ import redis
 from redbeat.schedulers import get_redis
 
 from notify.config import RedisSettings, Settings
-from notify.ledger.connection import open_redis
+from notify.redis_client.connection import open_redis
 from notify.schedules.beat import beat_app
 from tests.providers.peers import Peer, make_certificate, server_side
 

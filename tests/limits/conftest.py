@@ -6,8 +6,8 @@ from uuid import uuid4
 import pytest
 import redis
 
-from notify.ledger import SharedRedis
 from notify.limits import Limits
+from notify.redis_client.connection import SharedRedis
 from tests.limits.driver import Clock, LimitsDriver
 
 

@@ -6,8 +6,8 @@ from typing import Any
 import redis
 
 from notify.config import BreakerSettings, LimitSettings
-from notify.ledger import SharedRedis
 from notify.limits import Denied, Granted, Limits, ProviderAccount, ProviderState, Sample
+from notify.redis_client.connection import SharedRedis
 
 SMS = ProviderAccount(channel="sms", provider="texts")
 # In the middle of a bucket of every ring.

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from notify.config import BreakerSettings
-from notify.ledger import SharedRedis
 from notify.limits import Limits, ProviderAccount, ProviderState, Sample
+from notify.redis_client.connection import SharedRedis
 from tests.limits.driver import SMS, START, Clock, LimitsDriver
 
 pytestmark = pytest.mark.redis

@@ -21,7 +21,7 @@ PHASE = 2.5
 
 SENDING = """
 import json, sys, threading, time
-from notify.ledger import SharedRedis
+from notify.redis_client.connection import SharedRedis
 from notify.limits import Granted
 from tests.limits.test_shared_rate import PHASE, SETTINGS, SMS, Limits
 

@@ -11,8 +11,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from notify.config import ThrottleSettings, Window
-from notify.ledger import SharedRedis
 from notify.limits import Limits
+from notify.redis_client.connection import SharedRedis
 from tests.limits.driver import Clock, LimitsDriver
 
 pytestmark = pytest.mark.redis

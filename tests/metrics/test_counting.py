@@ -22,6 +22,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.heartbeats import HEARTBEAT
 from notify.core.message import decode, encode_parts
 from notify.core.notification import PRIORITIES, Notification
+from notify.directory.watch import ConsentState
 from notify.errors import (
     BrokerBlocked,
     BrokerUnavailable,
@@ -35,7 +36,6 @@ from notify.errors import (
     Unroutable,
 )
 from notify.ledger import LedgerHealth
-from notify.ledger.consent.watch import ConsentState
 from notify.operations.exporter import Sampler
 from notify.operations.heartbeat import heartbeat
 from notify.schedules.beat import CountedClient

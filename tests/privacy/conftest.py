@@ -12,7 +12,7 @@ from notify.archive import Store
 from notify.config import Settings
 from notify.core.message import Envelope
 from notify.ledger import Claimed, ClaimTerms, Ledger
-from notify.operations.people.privacy import PersonalData
+from notify.operations.directory.privacy import PersonalData
 from tests import provision
 from tests.archive.letters import sms
 from tests.unit.configs import load

@@ -12,7 +12,7 @@ from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.core.person import person_key
-from notify.operations.people.consent import erase_history
+from notify.operations.directory.consent import erase_history
 from notify.recipients import hash_recipient
 from notify.schedules.store import Schedules
 from tests.privacy.contents import everything

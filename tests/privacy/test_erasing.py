@@ -18,8 +18,8 @@ from notify.config import Settings
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.ledger import Ledger
-from notify.operations.people.privacy import ErasureResult, PersonalData
-from notify.operations.people.subject import parse_person
+from notify.operations.directory.privacy import ErasureResult, PersonalData
+from notify.operations.directory.subject import parse_person
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import QUARANTINED, Schedules
 from tests.archive.conftest import on_postgresql

@@ -11,8 +11,8 @@ from notify.core.person import person_key
 from notify.core.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable, NotFound
 from notify.ledger.runs import FixedStep, RunState
-from notify.operations.people.consent import erase_history, history, restore
-from notify.operations.people.subject import parse_person
+from notify.operations.directory.consent import erase_history, history, restore
+from notify.operations.directory.subject import parse_person
 from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
 from tests.archive.letters import dead

@@ -10,7 +10,7 @@ import pytest
 from notify import Client, InvalidNotification
 from notify.batches.replay_rules import ReplayEdits
 from notify.core.person import person_key
-from notify.ledger.consent.people import PersonUpdate
+from notify.directory.people import PersonUpdate
 from notify.operations.heartbeat import heartbeat
 from notify.providers.web_push import public_key
 from notify.stores import Stores

@@ -15,9 +15,10 @@ import pytest
 from notify.archive import RecordStore, Store
 from notify.archive.copying import copy_archive, count_rows
 from notify.archiver.settling import ReceiptArchive
+from notify.directory.suppressions import SuppressionList
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.ledger import Ledger, SharedRedis
-from notify.ledger.consent.suppressions import SuppressionList
+from notify.ledger import Ledger
+from notify.redis_client.connection import SharedRedis
 from notify.telemetry.metrics import ArchiverMetrics
 from tests.archive.letters import NOW
 from tests.archive.test_records import ADA, DAY, sent

@@ -5,8 +5,8 @@ import pytest
 from notify import Schedules
 from notify.core.message import Envelope
 from notify.errors import ShardUnavailable
-from notify.operations.people.privacy_schedules import erase_schedules
-from notify.operations.people.subject import parse_person
+from notify.operations.directory.privacy_schedules import erase_schedules
+from notify.operations.directory.subject import parse_person
 from notify.stores import Stores
 from tests.deployment import sms
 from tests.shards.conftest import id_in, shard_down

@@ -18,12 +18,12 @@ from notify.core.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import Busy, Claimed, ClaimTerms, Duplicate, Unpublished
 from notify.ledger.admissions import IdUse
-from notify.ledger.cluster import Cluster
 from notify.ledger.ledger import AwaitingConsent
 from notify.ledger.partitions import TAGS
 from notify.operations.doctor import shards
 from notify.operations.doctor.checks import Severity
 from notify.operations.exporter import Sampler
+from notify.redis_client.cluster import Cluster
 from notify.telemetry.metrics import ArchiverMetrics, ExporterMetrics
 from notify.testing.drill.shards import PrivateCluster
 from tests import looping

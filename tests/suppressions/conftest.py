@@ -7,8 +7,8 @@ from uuid import uuid4
 import pytest
 import redis
 
-from notify.ledger import SharedRedis
-from notify.ledger.consent.suppressions import SuppressionList
+from notify.directory.suppressions import SuppressionList
+from notify.redis_client.connection import SharedRedis
 from tests.suppressions.values import Clock
 
 

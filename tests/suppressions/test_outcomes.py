@@ -13,9 +13,9 @@ from notify.core.outcomes import (
     Reason,
     UnknownOutcome,
 )
+from notify.directory.suppressions import SuppressionList
 from notify.errors import LedgerUnavailable
-from notify.ledger import SharedRedis
-from notify.ledger.consent.suppressions import SuppressionList
+from notify.redis_client.connection import SharedRedis
 from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, PHONE, Clock, hook
 
 OPS = "ops@example.com"

@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from notify.directory.suppressions import SuppressionList
 from notify.errors import InvalidInput
-from notify.ledger import SharedRedis
-from notify.ledger.consent.suppressions import SuppressionList
 from notify.recipients import canonical, hash_recipient
+from notify.redis_client.connection import SharedRedis
 from tests.suppressions.values import HOOK, MAIL, PHONE
 
 SAME = [

@@ -9,14 +9,14 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from notify.config import EndpointSettings
-from notify.ledger import SharedRedis
-from notify.ledger.consent.suppressions import (
+from notify.directory.suppressions import (
     ENDPOINT_FAILING,
     FailureStreak,
     Suppression,
     SuppressionList,
 )
 from notify.recipients import hash_recipient
+from notify.redis_client.connection import SharedRedis
 from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, Clock, hook
 
 pytestmark = pytest.mark.redis

@@ -5,10 +5,10 @@ import threading
 import pytest
 import redis
 
+from notify.directory.suppressions import Suppression, SuppressionList
 from notify.errors import InvalidInput, LedgerUnavailable
-from notify.ledger import SharedRedis
-from notify.ledger.consent.suppressions import Suppression, SuppressionList
 from notify.recipients import hash_recipient
+from notify.redis_client.connection import SharedRedis
 from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, PHONE, Clock, hook
 
 pytestmark = pytest.mark.redis

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 import redis
 
-from notify.ledger import Ledger, SharedRedis
+from notify.ledger import Ledger
+from notify.redis_client.connection import SharedRedis
 from notify.testing.local.ports import choose
 from tests.waiting import eventually
 

@@ -11,7 +11,7 @@ from notify_client import Attachment, InvalidRequest
 from notify import InvalidNotification, Notification, Schedules
 from notify.core.consent import person_subject
 from notify.core.person import person_key
-from notify.operations.people.consent import history
+from notify.operations.directory.consent import history
 from tests.changes.waiting import DIGEST, make_due
 from tests.people.site import Someone
 from tests.tenants.conftest import EMAIL_ONLY, SMS_ONLY, cli, emails

@@ -12,9 +12,9 @@ from notify import InvalidNotification, Tenant, Tenants
 from notify.broker.topology import direct_to_queue
 from notify.core.message import Envelope, encode
 from notify.core.person import person_key
+from notify.operations.directory.consent import restore
 from notify.operations.doctor import consent
 from notify.operations.downgrade import generalise_opt_outs
-from notify.operations.people.consent import restore
 from notify.testing.sandbox import Answer
 from notify.workflows.router import Router
 from tests.changes.waiting import DIGEST

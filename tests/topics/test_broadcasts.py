@@ -13,7 +13,7 @@ from notify import InvalidNotification, Schedules, Topics
 from notify.core.person import person_key
 from notify.intake import SendRequest, build
 from notify.intake.broadcasts import addressed_to
-from notify.operations.people.consent import restore
+from notify.operations.directory.consent import restore
 from notify.templates import Templates
 from tests.changes.waiting import DIGEST, make_due, quiet_now
 from tests.tenants.conftest import EMAIL_ONLY, SMS_ONLY, cli, emails

@@ -13,11 +13,11 @@ from notify.core.broadcasts import TOO_OLD
 from notify.core.message import Envelope, decode
 from notify.core.notification import Notification
 from notify.core.outcomes import Routed
+from notify.directory.topics import TopicStore
 from notify.intake.broadcasts import addressed_to
-from notify.ledger import SharedRedis
 from notify.ledger.admissions import Admissions
-from notify.ledger.consent.topics import TopicStore
 from notify.ledger.fan_outs import FanOuts
+from notify.redis_client.connection import SharedRedis
 from notify.workflows.audiences import PeopleAudience
 from notify.workflows.fan_out import PAGE, Continuing, FanOut
 from tests.topics.conftest import run_of

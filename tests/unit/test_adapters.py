@@ -34,9 +34,9 @@ from notify.core.deadletter import UNDECODABLE
 from notify.core.message import Message
 from notify.delivery import amqp_internals, celery_internals, kombu_internals
 from notify.delivery.pool import GreenletPool
-from notify.ledger import redis_internals
 from notify.providers import pycurl_internals
 from notify.providers.smtplib_internals import OwnSocketSMTP
+from notify.redis_client import redis_internals
 from notify.schedules.redbeat_internals import SelfLockingScheduler, use_client
 from notify.telemetry.prometheus_client_internals import SandboxedProcessCollector
 from notify.templates.jinja2_internals import NodeTransformer, is_macro_or_block

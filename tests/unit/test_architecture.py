@@ -21,6 +21,8 @@ ROOMS = (
     "loop",
     "telemetry",
     "broker",
+    "redis_client",
+    "directory",
     "ledger",
     "limits",
     "templates",
@@ -72,7 +74,7 @@ OWNERS = {
     "pydantic_core": {"config", "templates", "schedules"},
     "python_calamine": {"tables"},
     "redbeat": {"schedules"},
-    "redis": {"ledger", "schedules"},
+    "redis": {"redis_client", "schedules"},
     "requests": {"broker"},
     "rich": {"testing", "cli"},
     "sqlalchemy": {"archive", "batches"},
@@ -186,7 +188,7 @@ def test_the_values_need_the_standard_library_only() -> None:
 
 
 def test_the_archive_talks_to_sql_only() -> None:
-    others = {"broker", "ledger", "limits"}
+    others = {"broker", "redis_client", "directory", "ledger", "limits"}
     assert [
         pair for pair in edges() if room(pair[0]) == "archive" and room(pair[1]) in others
     ] == []

@@ -25,7 +25,7 @@ from notify.compat.ledger import BOOKKEEPING, PUBLISHED, signature
 from notify.compat.schedules.entries import WATERMARK, current_values
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.ledger.connection import translated
+from notify.redis_client.connection import translated
 from notify.schedules.schedule import Schedule, occurrence_id
 from notify.schedules.store import (
     QUARANTINED,

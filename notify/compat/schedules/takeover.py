@@ -15,7 +15,7 @@ from typing import Final
 from notify.compat.ledger import BOOKKEEPING
 from notify.config import Settings
 from notify.errors import LedgerUnavailable, NotifyError
-from notify.ledger.connection import translated
+from notify.redis_client.connection import translated
 from notify.schedules.store import Schedules
 from notify.telemetry.logs import event, safe_traceback
 

@@ -11,9 +11,9 @@ from notify.broker.topology import DEAD
 from notify.config import Settings
 from notify.config.platform import sqlite_file
 from notify.errors import Unavailable
-from notify.ledger import SharedRedis
-from notify.ledger.archive_uses import ArchiveUses
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
+from notify.redis_client.connection import SharedRedis
+from notify.stores.archive_uses import ArchiveUses
 from notify.stores.sharing import archive_identity
 
 _MAX_BACKLOG: Final = 10_000

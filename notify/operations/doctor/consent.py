@@ -10,10 +10,10 @@ from notify.archive import SCHEMA
 from notify.config import EmailSettings, Settings
 from notify.config.platform import sqlite_file
 from notify.core.times import utc
+from notify.directory.watch import ConsentState
 from notify.errors import StoreUnavailable
-from notify.ledger.consent.watch import ConsentState
+from notify.operations.directory.consent import needs_restore
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
-from notify.operations.people.consent import needs_restore
 from notify.stores import Stores
 
 _MAX_BACKLOG: Final = 10_000

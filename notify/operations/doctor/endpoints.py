@@ -4,8 +4,8 @@ from typing import Final
 
 from notify.config import Settings
 from notify.errors import ConfigError
+from notify.operations.directory.endpoints import all_endpoints
 from notify.operations.doctor.checks import Finding, critical, fine
-from notify.operations.people.endpoints import all_endpoints
 from notify.stores import Stores
 
 _NAMED: Final = 10

@@ -13,8 +13,6 @@ from notify.config import Settings
 from notify.config.types import is_loopback, read_sentinel_url, redis_hosts
 from notify.errors import LedgerUnavailable
 from notify.ledger import LedgerHealth
-from notify.ledger.connection import online_replicas, open_redis, translated
-from notify.ledger.durability import WITHOUT_FILE
 from notify.operations.doctor.checks import (
     Finding,
     check_clock,
@@ -25,6 +23,8 @@ from notify.operations.doctor.checks import (
     unless_fine,
     warning,
 )
+from notify.redis_client.connection import online_replicas, open_redis, translated
+from notify.redis_client.durability import WITHOUT_FILE
 from notify.schedules.files import count_lost
 from notify.schedules.store import Schedules
 from notify.stores import Stores

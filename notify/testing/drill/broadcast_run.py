@@ -24,8 +24,8 @@ from notify.core.broadcasts import MAX_LISTED, run_id
 from notify.core.person import person_key
 from notify.core.record import NotificationRecord
 from notify.core.runs import message_id
+from notify.directory.people import PersonUpdate
 from notify.errors import PublishError, Unavailable
-from notify.ledger.consent.people import PersonUpdate
 from notify.operations.cancel import cancel_id
 from notify.stores import Stores
 from notify.testing.drill.account import RecordAccount

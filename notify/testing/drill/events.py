@@ -9,8 +9,8 @@ from standardwebhooks import Webhook
 
 from notify.client import Client
 from notify.core.endpoints import new_secret
-from notify.operations.people.endpoints import Endpoints
-from notify.operations.people.tenants import Tenants
+from notify.operations.directory.endpoints import Endpoints
+from notify.operations.directory.tenants import Tenants
 from notify.stores import Stores
 from notify.testing.drill.account import RecordAccount
 from notify.testing.drill.people_account import PeopleEvidence, excused_repeats

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from notify.errors import Unavailable
-from notify.ledger.connection import online_replicas, open_redis, translated
+from notify.redis_client.connection import online_replicas, open_redis, translated
 from notify.testing.local.ports import choose
 from notify.testing.local.process import POLL_SECONDS, START_SECONDS, ServerProcess
 from notify.testing.local.programs import Identity, find_executables, redis_program

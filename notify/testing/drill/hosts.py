@@ -19,7 +19,7 @@ from typing import Any, Final, Self
 from notify.broker.management import Management
 from notify.config import Settings, load_settings
 from notify.errors import Unavailable
-from notify.ledger import Command, SharedRedis
+from notify.redis_client.connection import Command, SharedRedis
 from notify.stores import Stores
 from notify.stores.provision import declare_all
 from notify.testing.drill.plan import Fault, FaultKind, PlannedFault

@@ -7,10 +7,10 @@ from math import inf
 from typing import Final
 
 from notify.core.person import person_key
+from notify.directory.people import Choices, PersonUpdate
 from notify.errors import LedgerUnavailable, Unavailable
-from notify.ledger.consent.people import Choices, PersonUpdate
-from notify.ledger.durability import wait_until_durable
-from notify.operations.people.directory import People
+from notify.operations.directory.people import People
+from notify.redis_client.durability import wait_until_durable
 from notify.stores import Stores
 from notify.testing.drill.people_account import PeopleEvidence
 from notify.testing.drill.people_traffic import CATEGORY, PlannedRun, RunCase, edited_files

@@ -13,8 +13,8 @@ from notify.client import Client
 from notify.core.person import person_key
 from notify.core.record import NotificationRecord
 from notify.core.runs import message_id
+from notify.directory.people import Choices, PersonUpdate
 from notify.errors import BrokerUnavailable, Unavailable
-from notify.ledger.consent.people import Choices, PersonUpdate
 from notify.stores import Stores
 from notify.testing.drill.account import Arrival, Evidence, recoveries
 from notify.testing.drill.people_account import (

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from notify.errors import Unavailable
-from notify.ledger.connection import online_replicas, open_redis, translated
 from notify.ledger.partitions import TAGS
+from notify.redis_client.connection import online_replicas, open_redis, translated
 from notify.testing.local.network import PrivateNetwork
 from notify.testing.local.ports import LOOPBACK, choose
 from notify.testing.local.process import POLL_SECONDS, START_SECONDS, ServerProcess

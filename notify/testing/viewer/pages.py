@@ -13,7 +13,7 @@ from notify.config.links import LINKS_PATH
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.segments import character_name, count
 from notify.errors import InvalidInput, NotFound
-from notify.operations.people.inbox import Inbox
+from notify.operations.directory.inbox import Inbox
 from notify.recipients import mask
 from notify.testing.sandbox import SandboxClient
 from notify.testing.viewer.emails import open_email

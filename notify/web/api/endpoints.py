@@ -18,7 +18,7 @@ from notify.intake import SendRequest
 from notify.intake.events import as_event
 from notify.intake.permissions import full_id, require_listed
 from notify.operations.deliveries import example_delivery, list_deliveries, require_enabled, resend
-from notify.operations.people.endpoints import Endpoints
+from notify.operations.directory.endpoints import Endpoints
 from notify.web.api.accepting import accept_all, single_answer, submit_request
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, key_with
 from notify.web.api.endpoint_models import (

@@ -8,8 +8,8 @@ from notify.config.api_keys import ApiKey
 from notify.core.person import Person
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.person_changes import read_choices
-from notify.operations.people.directory import People
-from notify.operations.people.person_facts import person_facts
+from notify.operations.directory.people import People
+from notify.operations.directory.person_facts import person_facts
 from notify.web.api.access import BODY_PROBLEMS, PeopleKey, require_scope
 from notify.web.api.inputs import TenantId
 from notify.web.api.people_models import (

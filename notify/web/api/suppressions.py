@@ -14,9 +14,9 @@ from notify.config.api_keys import ApiKey
 from notify.core.callbacks import callback_host
 from notify.core.channels import CHANNELS
 from notify.core.endpoints import ENDPOINT_HOST
+from notify.directory.suppressions import Suppression, check_scope
 from notify.errors import LedgerUnavailable
 from notify.intake.permissions import checked_recipient, require_listed
-from notify.ledger.consent.suppressions import Suppression, check_scope
 from notify.recipients import mask
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SuppressKey, key_with
 from notify.web.api.models import (

@@ -14,9 +14,9 @@ from notify.archive import RecordFilter, RecordPage
 from notify.core.channels import PREFERENCE_CHANNELS, channel_title
 from notify.core.person import ALL_CHANNELS, Person
 from notify.core.runs import PERSON
+from notify.directory.people import Choices, PersonUpdate
 from notify.errors import NotFound
 from notify.intake.person_changes import read_choices
-from notify.ledger.consent.people import Choices, PersonUpdate
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import how_long_kept
 from notify.operations.lookup.listing import recurring_for, scheduled_for

@@ -12,8 +12,8 @@ from fastapi import APIRouter, Form, Request, Response
 from notify.archive import RecordFilter
 from notify.archive.columns import micros
 from notify.core.channels import CHANNELS, RECIPIENT_CHECKS, ChannelName
+from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification, NotFound, StoreUnavailable
-from notify.ledger.consent.suppressions import Suppression
 from notify.recipients import channel_of, mask, read_recipient
 from notify.web.console.access import Support, Viewer
 from notify.web.console.pages import (

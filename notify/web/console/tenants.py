@@ -8,8 +8,8 @@ from fastapi import APIRouter, Request, Response
 from notify.core.endpoints import ENDPOINT_LABEL
 from notify.errors import ConfigError, StoreUnavailable
 from notify.operations.deliveries import list_deliveries
-from notify.operations.people.endpoints import Endpoints
-from notify.operations.people.tenants import Tenants
+from notify.operations.directory.endpoints import Endpoints
+from notify.operations.directory.tenants import Tenants
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, render
 from notify.web.services import ServicesDep

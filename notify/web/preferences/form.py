@@ -7,8 +7,8 @@ from notify.config.categories import Category, ChoiceSource, effective_choice
 from notify.core.channels import PREFERENCE_CHANNELS
 from notify.core.person import ALL_CHANNELS, Person
 from notify.core.tenant import Tenant
-from notify.ledger.consent.people import Choices
-from notify.operations.people.preferences import can_be_reached
+from notify.directory.people import Choices
+from notify.operations.directory.preferences import can_be_reached
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

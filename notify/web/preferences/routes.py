@@ -20,9 +20,9 @@ from markupsafe import Markup
 from notify.config.links import LINKS_PATH, TEST_PERSON, Link
 from notify.core.person import ALL_CHANNELS, Person
 from notify.core.tenant import Tenant
+from notify.directory.people import Choices
 from notify.errors import LedgerUnavailable
-from notify.ledger.consent.people import Choices
-from notify.operations.people.preferences import offered_channels
+from notify.operations.directory.preferences import offered_channels
 from notify.telemetry.logs import recurring
 from notify.web.preferences.branding import Branding
 from notify.web.preferences.form import changes, sections

@@ -10,7 +10,7 @@ from typing import Final
 
 from notify.config.preference_page import PageTexts
 from notify.core.channels import PREFERENCE_CHANNELS, channel_title
-from notify.operations.people.preferences import translated
+from notify.operations.directory.preferences import translated
 from notify.templates.formats import text_direction
 from notify.templates.languages import fallbacks, matches, read_language
 

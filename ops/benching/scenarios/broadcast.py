@@ -24,7 +24,7 @@ from benching.waiting import until
 from benching.work import TEXT, publish_all
 from notify import load_settings
 from notify.core.person import person_key
-from notify.ledger.consent.people import PersonUpdate
+from notify.directory.people import PersonUpdate
 from notify.stores import Stores
 
 SINGLY: Final = "Runs sent singly"

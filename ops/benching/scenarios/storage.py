@@ -21,10 +21,10 @@ from notify.archive import Store
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.ledger import SharedRedis
+from notify.directory.changes import log_key
 from notify.ledger.compaction import Archived, Compaction
-from notify.ledger.consent.changes import log_key
 from notify.ledger.scripts import STREAM
+from notify.redis_client.connection import SharedRedis
 from tests.postgres import PostgresServer
 
 _KEYS: Final = "storage"

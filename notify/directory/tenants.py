@@ -1,0 +1,112 @@
+"""Stored tenants.
+
+PREFIX:tenant:ID   a hash, written through the change log: ``settings`` as JSON while the tenant
+                   exists, and ``deleted``, the time of its latest deletion in microseconds
+PREFIX:tenants     a sorted set of the ids that exist, for lists
+"""
+
+import json
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final
+
+from notify.core.consent import ENDPOINTS, TENANTS
+from notify.core.tenant import TENANT_FIELDS, Tenant
+from notify.directory.changes import CHANGE_FUNCTIONS, log_key
+from notify.directory.erasures import read_mark
+from notify.redis_client.commands import Command, Script
+from notify.redis_client.connection import Replication, SharedRedis
+
+TENANT_INDEX_FUNCTIONS: Final = f"""
+-- Lists a tenant if it exists, and else takes it off the list. `prefix` ends with a colon.
+local function index_tenant(prefix, id)
+  if redis.call('HEXISTS', prefix .. '{TENANTS}' .. id, 'settings') == 1 then
+    redis.call('ZADD', prefix .. 'tenants', 0, id)
+  else
+    redis.call('ZREM', prefix .. 'tenants', id)
+  end
+end
+"""
+
+# KEYS: the log, the tenant and its endpoints. ARGV: the prefix, the id, the author, and the
+# settings or "".
+_WRITE: Final = Script(
+    CHANGE_FUNCTIONS
+    + TENANT_INDEX_FUNCTIONS
+    + """
+local log, key, prefix, id, by, settings = KEYS[1], KEYS[2], unpack(ARGV)
+local existed = redis.call('HEXISTS', key, 'settings')
+local state = string.sub(log, 1, -#':log' - 1)
+if settings ~= '' then
+  change(log, key, 'set', by, {settings = settings})
+-- During a restore, the tenant may exist only in the archive.
+elseif existed == 1 or redis.call('HEXISTS', state, 'lost') == 1 then
+  local t = redis.call('TIME')
+  forget(log, key, by, {deleted = string.format('%.0f', t[1] * 1000000 + t[2])})
+  forget(log, KEYS[3], by)
+end
+index_tenant(prefix .. ':', id)
+return existed
+"""
+)
+
+
+class TenantStore:
+    """Thread-safe. Methods raise ``LedgerUnavailable``. ``by`` is the author of a change."""
+
+    def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
+        self._redis = redis
+        self._replication = Replication(redis, replicas)
+        self._prefix = prefix
+
+    def get(self, id: str) -> Tenant:
+        """Returns a tenant without settings if none is stored."""
+        command = self.get_command(id)
+        self._redis.execute(command)
+        return command.reply
+
+    def get_command(self, id: str) -> Command[Tenant]:
+        """Like ``get``, as a command that can share a round trip."""
+        return Command("HGETALL", self._key(id), parse=partial(_read, id), read_only=True)
+
+    def page(self, after: str | None, limit: int) -> tuple[list[Tenant], str | None]:
+        """Returns the tenants that follow an id, and the ``after`` of the next page, if any."""
+        start = "-" if after is None else f"({after}"
+        ids: Command[list[str]] = Command(
+            *("ZRANGEBYLEX", f"{self._prefix}:tenants", start, "+", "LIMIT", 0, limit + 1),
+            read_only=True,
+        )
+        self._redis.execute(ids)
+        reads = [*map(self.get_command, ids.reply[:limit])]
+        if reads:
+            self._redis.execute(*reads)
+        following = ids.reply[limit - 1] if len(ids.reply) > limit else None
+        return [each.reply for each in reads if each.reply.stored], following
+
+    def put(self, tenant: Tenant, *, by: str) -> None:
+        settings = {name: value for name in TENANT_FIELDS if (value := getattr(tenant, name))}
+        self._write(tenant.id, by, json.dumps(settings, sort_keys=True, ensure_ascii=False))
+
+    def delete(self, id: str, *, by: str) -> bool:
+        """Deletes its settings and endpoints with their history. Returns whether it existed."""
+        return self._write(id, by, "")
+
+    def _write(self, id: str, by: str, settings: str) -> bool:
+        keys = log_key(self._prefix), self._key(id), f"{self._prefix}:{ENDPOINTS}{id}"
+        written = _WRITE.command(keys, (self._prefix, id, by, settings), bool)
+        self._replication.confirm(self._prefix, written)
+        return written.reply
+
+    def _key(self, id: str) -> str:
+        return f"{self._prefix}:{TENANTS}{id}"
+
+
+def _read(id: str, fields: Mapping[str, str]) -> Tenant:
+    """Ignores settings that only another version of Notify knows."""
+    settings: dict[str, Any] = json.loads(fields.get("settings", "{}"))
+    return Tenant(
+        id=id,
+        stored="settings" in fields,
+        deleted_at=read_mark(fields.get("deleted")),
+        **{name: settings[name] for name in TENANT_FIELDS if name in settings},
+    )

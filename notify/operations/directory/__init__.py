@@ -1,0 +1,8 @@
+"""Reads and edits the directory, for Python programs, the command line and the HTTP API.
+
+- ``people``, ``person_facts``, ``people_files``: the stored people, as JSON and as files
+- ``tenants``, ``topics``, ``endpoints``: organizations, subscriptions and webhook endpoints
+- ``inbox``: listing and marking a person's inbox items
+- ``consent``, ``suppression_files``: the history of consent, and suppressions as files
+- ``privacy``, ``privacy_people``: finding, exporting and erasing the data of one ``subject``
+"""

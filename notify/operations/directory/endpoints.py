@@ -1,0 +1,299 @@
+"""``Endpoints``: tenants' webhook endpoints, for Python programs, the command line and the API."""
+
+import secrets
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from pydantic import SecretStr
+
+from notify.config.profiles import shipped
+from notify.config.providers import EndpointProvider
+from notify.config.types import read_signing_secret
+from notify.core.endpoints import (
+    CHAT_PROFILES,
+    MAX_ENDPOINTS,
+    ROTATION,
+    SIGNED,
+    Credentials,
+    StoredEndpoint,
+    new_secret,
+    read_endpoint_id,
+    read_patterns,
+)
+from notify.core.tenant import read_tenant_id, unknown_tenant_text
+from notify.directory.suppressions import Suppression
+from notify.errors import ConfigError, IdReused, InvalidNotification, LedgerUnavailable, NotFound
+from notify.intake.permissions import checked_recipient
+from notify.operations.directory.editor import DirectoryEditor
+from notify.providers.addresses import AddressForbidden
+from notify.recipients import hash_recipient
+from notify.stores import Stores
+
+_CHANNEL: Final = "webhook"
+_PAGE: Final = 250
+_Change = Callable[[StoredEndpoint, Credentials], tuple[StoredEndpoint, Credentials]]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Endpoint:
+    """``events`` are the types that it gets; empty for all. ``profile`` names a chat service.
+
+    ``secret`` is set only when it has just been made. ``disabled_reason`` is ``disabled``,
+    ``endpoint_gone`` or ``endpoint_failing``.
+    """
+
+    id: str
+    tenant: str
+    url: str = field(repr=False)
+    events: tuple[str, ...]
+    profile: str | None
+    enabled: bool
+    disabled_reason: str | None
+    disabled_at: datetime | None
+    created_at: datetime
+    secret: str | None = field(default=None, repr=False)
+
+
+class Endpoints(DirectoryEditor):
+    """The endpoints that get their tenant's events. Needs Redis and the encryption key.
+
+        with Endpoints(settings) as endpoints:
+            endpoint = endpoints.create("acme", "https://acme.example/hook", events=["invoice.*"])
+
+    Thread-safe. Its arguments and errors are those of ``People``.
+    """
+
+    def create(
+        self,
+        tenant: str | int,
+        url: str,
+        *,
+        events: Sequence[str] = (),
+        secret: str | None = None,
+        profile: str | None = None,
+        id: str | None = None,
+    ) -> Endpoint:
+        """Stores an endpoint, and returns it with its secret. A chat's endpoint has none.
+
+        With an ``id`` and a ``secret`` of your own, the call is safe to repeat.
+        """
+        profile = profile or SIGNED
+        if profile not in (SIGNED, *CHAT_PROFILES):
+            raise InvalidNotification("profile", f"must be one of {', '.join(CHAT_PROFILES)}")
+        if secret is not None and profile != SIGNED:
+            raise InvalidNotification("secret", "is not used with a chat profile")
+        if profile == SIGNED:
+            secret = new_secret() if secret is None else _read_secret(secret)
+        credentials = Credentials(url=self._read_url(url, profile), secret=secret)
+        new = StoredEndpoint(
+            tenant=read_tenant_id(tenant),
+            id=f"ep_{secrets.token_hex(10)}" if id is None else read_endpoint_id(id),
+            events=read_patterns(events),
+            profile=profile,
+            created_at=datetime.now(UTC),
+            url_key=hash_recipient(_CHANNEL, credentials.url),
+            sealed=self._settings.encryption.seal(credentials),
+        )
+        if self._dry_run:
+            return replace(_describe(new, credentials, None), secret=secret)
+        if self._write(None, new):
+            self._stores.suppressions.remove(_CHANNEL, new.address, by=self._by)
+            return replace(_describe(new, credentials, None), secret=secret)
+        stored = self.stored(new.tenant, new.id)
+        found = stored.events, stored.profile, self._open(stored)
+        if found != (new.events, profile, credentials):
+            raise IdReused("id: belongs to another endpoint of this tenant")
+        return replace(self._describe_all([stored])[0], secret=secret)
+
+    def get(self, tenant: str | int, id: str) -> Endpoint:
+        """Raises ``NotFound``."""
+        return self._describe_all([self.stored(tenant, id)])[0]
+
+    def list(self, tenant: str | int) -> Sequence[Endpoint]:
+        """Returns a tenant's endpoints, oldest first. Raises ``NotFound``."""
+        tenant = read_tenant_id(tenant)
+        if self._dry_run or not self._stores.tenants.get(tenant).stored:
+            raise self._missing(unknown_tenant_text(tenant))
+        found = sorted(self._stores.endpoints.of_tenant(tenant), key=lambda each: each.created_at)
+        return self._describe_all(found)
+
+    def update(
+        self,
+        tenant: str | int,
+        id: str,
+        *,
+        url: str | None = None,
+        events: Sequence[str] | None = None,
+        enabled: bool | None = None,
+    ) -> Endpoint:
+        """Changes what is given. Retries that wait use the new URL, and end if it is disabled."""
+        stored = self.stored(tenant, id)
+        patterns = None if events is None else read_patterns(events)
+        target = None if url is None else self._read_url(url, stored.profile)
+
+        def change(old: StoredEndpoint, held: Credentials) -> tuple[StoredEndpoint, Credentials]:
+            held = replace(held, url=target or held.url)
+            wanted = old.events if patterns is None else patterns
+            return replace(old, events=wanted, url_key=hash_recipient(_CHANNEL, held.url)), held
+
+        if target is not None or patterns is not None:
+            self._change(tenant, id, change)
+        suppressions, by = self._stores.suppressions, self._by
+        if enabled:
+            suppressions.remove(_CHANNEL, stored.address, by=by)
+        elif enabled is not None:
+            suppressions.add(_CHANNEL, stored.address, reason="disabled", source="notify", by=by)
+        return self.get(tenant, id)
+
+    def rotate(
+        self, tenant: str | int, id: str, *, secret: str | None = None, end_old: bool = False
+    ) -> Endpoint:
+        """Gives it a new secret, and returns it with that. The old one signs too for a day, unless
+        ``end_old`` is set. With a ``secret`` of your own, the call is safe to repeat."""
+        new = new_secret() if secret is None else _read_secret(secret)
+
+        def change(old: StoredEndpoint, held: Credentials) -> tuple[StoredEndpoint, Credentials]:
+            if held.secret is None:
+                raise InvalidNotification("secret", "is not used with a chat profile")
+            if end_old:
+                return old, Credentials(url=held.url, secret=new)
+            until = (datetime.now(UTC) + ROTATION).timestamp()
+            rotated = replace(held, secret=new, previous=held.secret, previous_until=until)
+            return old, held if held.secret == new else rotated
+
+        self._change(tenant, id, change)
+        return replace(self.get(tenant, id), secret=new)
+
+    def secret(self, tenant: str | int, id: str) -> str | None:
+        """Returns its secret, and records that in the audit log. Needs the archive."""
+        from notify.archive.actions import note_action
+
+        stored = self.stored(tenant, id)
+        subject = f"{stored.tenant} {stored.id}"
+        note_action(self._stores.database, self._by, "endpoint secret", subject, "")
+        return self._open(stored).secret
+
+    def delete(self, tenant: str | int, id: str) -> bool:
+        """Returns whether it existed. Its deliveries that still wait are skipped."""
+        tenant, id = read_tenant_id(tenant), read_endpoint_id(id)
+        while not self._dry_run and (stored := self._stores.endpoints.get(tenant, id)):
+            if self._write(stored, None):
+                self._stores.suppressions.remove(_CHANNEL, stored.address, by=self._by)
+                return True
+        self._require_restored()
+        return False
+
+    def encrypt_again(self) -> int:
+        """Encrypts every endpoint with the current key, and returns their number."""
+        self._require_restored()
+        count = 0
+        for each in all_endpoints(self._stores):
+            with suppress(NotFound):  # it was deleted meanwhile
+                self._change(each.tenant, each.id, lambda old, held: (old, held))
+                count += 1
+        return count
+
+    def stored(self, tenant: str | int, id: str) -> StoredEndpoint:
+        """Returns it as it is stored, without decrypting it. Raises ``NotFound``."""
+        tenant, id = read_tenant_id(tenant), read_endpoint_id(id)
+        if self._dry_run or (found := self._stores.endpoints.get(tenant, id)) is None:
+            raise self._missing(f"the tenant {tenant} has no endpoint {id}")
+        return found
+
+    def _missing(self, text: str) -> NotFound:
+        self._require_restored()
+        return NotFound(text)
+
+    def _require_restored(self) -> None:
+        if not self._dry_run and self._stores.ledger.consent.state().waiting:
+            raise LedgerUnavailable("Redis has lost endpoints, and is not restored yet")
+
+    def _open(self, stored: StoredEndpoint) -> Credentials:
+        try:
+            return self._settings.encryption.open(stored.sealed)
+        except ConfigError as error:
+            raise ConfigError([f"{error} (tenant {stored.tenant}, endpoint {stored.id})"]) from None
+
+    def _change(self, tenant: str | int, id: str, change: _Change) -> None:
+        while True:
+            old = self.stored(tenant, id)
+            new, credentials = change(old, self._open(old))
+            if self._write(old, replace(new, sealed=self._settings.encryption.seal(credentials))):
+                return
+
+    def _write(self, seen: StoredEndpoint | None, new: StoredEndpoint | None) -> bool:
+        """Returns False if the endpoint has changed since it was ``seen``."""
+        result = self._stores.endpoints.write(seen, new, by=self._by)
+        if result == "full":
+            raise InvalidNotification("tenant", f"has {MAX_ENDPOINTS} endpoints, which is the most")
+        if result == "no tenant" and (named := new or seen):
+            raise NotFound(unknown_tenant_text(named.tenant))
+        return result == "ok"
+
+    def _describe_all(self, stored: Sequence[StoredEndpoint]) -> Sequence[Endpoint]:
+        addresses = [(_CHANNEL, each.address) for each in stored]
+        disabled = self._stores.suppressions.get_many(addresses) if stored else []
+        return [_describe(e, self._open(e), off) for e, off in zip(stored, disabled, strict=True)]
+
+    def _read_url(self, url: Any, profile: str) -> str:
+        # Imported late, because it brings in libcurl.
+        from notify.providers.endpoints import check_address
+
+        channel = self._settings.channels.get(_CHANNEL)
+        providers = channel.providers if channel else ()
+        provider = next((each for each in providers if isinstance(each, EndpointProvider)), None)
+        if provider is None:
+            raise ConfigError(["endpoints need encryption.key_file and the channel webhook"])
+        try:
+            if not isinstance(url, str):
+                raise InvalidNotification("url", "must be text")
+            checked = checked_recipient(_CHANNEL, url, self._settings)
+            if (match := shipped(profile).match) and not any(m.holds(checked) for m in match):
+                raise InvalidNotification("url", f"is not a webhook of {profile}")
+            check_address(checked, provider)
+        except InvalidNotification as error:
+            raise InvalidNotification("url", error.problem) from None
+        except AddressForbidden as error:
+            raise InvalidNotification("url", str(error)) from None
+        return checked
+
+
+def all_endpoints(stores: Stores) -> Iterator[StoredEndpoint]:
+    """Reads every tenant's endpoints. Raises ``LedgerUnavailable``."""
+    after = None
+    while True:
+        tenants, after = stores.tenants.page(after, _PAGE)
+        commands = [stores.endpoints.of_tenant_command(each.id) for each in tenants]
+        if commands:
+            stores.redis.execute(*commands)
+        for command in commands:
+            yield from command.reply
+        if after is None:
+            return
+
+
+def _read_secret(secret: Any) -> str:
+    try:
+        if not isinstance(secret, str):
+            raise ValueError("must be text")
+        read_signing_secret(SecretStr(secret))
+    except ValueError as error:
+        raise InvalidNotification("secret", str(error)) from None
+    return secret
+
+
+def _describe(stored: StoredEndpoint, held: Credentials, off: Suppression | None) -> Endpoint:
+    return Endpoint(
+        id=stored.id,
+        tenant=stored.tenant,
+        url=held.url,
+        events=stored.events,
+        profile=None if stored.profile == SIGNED else stored.profile,
+        enabled=off is None,
+        disabled_reason=off.reason if off else None,
+        disabled_at=off.since if off else None,
+        created_at=stored.created_at,
+    )

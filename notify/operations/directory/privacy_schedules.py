@@ -1,0 +1,97 @@
+"""The part of ``privacy`` that concerns schedules."""
+
+import re
+from dataclasses import replace
+from typing import Final
+
+from notify.core.broadcasts import without_people
+from notify.core.email_fields import COPY_FIELDS
+from notify.operations.directory.subject import DataSubject
+from notify.recipients import hash_recipient
+from notify.recipients.copies import without_copies
+from notify.schedules.schedule import Schedule
+from notify.schedules.store import Entry, Schedules
+
+_JSON_ESCAPE: Final = re.compile(r"\\+(?:u([0-9a-fA-F]{4})|[bfnrt])")
+
+
+def schedules_of(person: DataSubject, schedules: Schedules, *, search: bool) -> list[Entry]:
+    """Returns the schedules that send to the person. With ``search``, this reads all schedules,
+    and also returns those that name the person or cannot be searched."""
+    if search:
+        return [
+            each
+            for each in schedules.entries()
+            if may_name(person, each) or _is_only_to(person, each) or _without_copy(person, each)
+        ]
+    keys = *person.keys, *person.former
+    found = {each.name: each for key in keys for each in schedules.by_recipient.entries(key)}
+    return [e for e in found.values() if _is_only_to(person, e) or _without_copy(person, e)]
+
+
+def erase_schedules(person: DataSubject, schedules: Schedules) -> tuple[int, int]:
+    """Returns how many schedules were removed because they sent only to the person, and how many
+    no longer send them a copy. A schedule that is fired or edited meanwhile is read again."""
+    removed = changed = 0
+    while entries := schedules_of(person, schedules, search=False):
+        theirs = [each for each in entries if _is_only_to(person, each)]
+        # The notes go first: after a failure, only their schedules lead to them.
+        for each in theirs:
+            schedules.ledger.forget_admission(each.name)
+        # Writing an entry without a score removes it.
+        removed += sum(schedules.write(replace(each, score=None) for each in theirs))
+        copied = (each for each in entries if not _is_only_to(person, each))
+        changed += sum(
+            schedules.write(replace(e, schedule=_without_copy(person, e)) for e in copied)
+        )
+    return removed, changed
+
+
+def schedule_remark(person: DataSubject, entry: Entry) -> str:
+    """Tells the operator what erasing does with a schedule, or what to do about it."""
+    if _is_only_to(person, entry):
+        return "has no other recipient: erasing removes it"
+    if _without_copy(person, entry):
+        if entry.schedule and entry.schedule.broadcast:
+            return "is a broadcast that lists them: erasing removes their id"
+        return "sends them a copy: erasing removes that copy"
+    if entry.schedule is None:
+        finding = "names them" if entry.definition else "was not searched"
+        return f"cannot be read, and {finding}: notify schedule remove {entry.name} --yes"
+    if entry.schedule.origin == "file":
+        return "names them in config/schedules: edit it there, then notify schedule apply --yes"
+    return f"names them: notify schedule edit {entry.name}, or remove it"
+
+
+def _without_copy(person: DataSubject, entry: Entry) -> Schedule | None:
+    """Returns the schedule without the person's copy or listed id, if erasing may remove one."""
+    schedule = entry.schedule
+    if schedule is not None and schedule.broadcast:
+        others = without_people(schedule.broadcast, person.keys)
+        return None if others == schedule.broadcast else schedule.evolve(broadcast=others)
+    if schedule is None or schedule.origin == "file" or not (schedule.cc or schedule.bcc):
+        return None
+    copies = {name: getattr(schedule, name) for name in COPY_FIELDS}
+    kept = without_copies(copies, person.keys_at(entry.position.watermark))
+    changes = {name: tuple(kept.get(name, ())) for name in COPY_FIELDS}
+    return None if changes == copies else schedule.evolve(**changes)
+
+
+def may_name(person: DataSubject, entry: Entry) -> bool:
+    """Whether a stored schedule names the person, or has no text that could be searched."""
+    # The text is JSON within JSON, and may be too damaged to parse. Its escapes are undone, or
+    # the "n" of a line break would pass for the first letter of an address that follows it.
+    text = entry.definition
+    unescaped = _JSON_ESCAPE.sub(lambda match: chr(int(match[1], 16)) if match[1] else "\n", text)
+    return not text or person.is_in(text) or person.is_in(unescaped)
+
+
+def _is_only_to(person: DataSubject, entry: Entry) -> bool:
+    """Whether erasing may remove the schedule. One from a configuration file stays: it belongs to
+    the file's author, and the next ``schedule apply`` would bring it back."""
+    schedule = entry.schedule
+    if schedule is None or schedule.recipient is None or schedule.origin == "file":
+        return False
+    return hash_recipient(schedule.channel or "", schedule.recipient) in person.keys_at(
+        entry.position.watermark
+    )

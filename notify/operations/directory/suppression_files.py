@@ -1,0 +1,158 @@
+"""Reads and writes the suppression list as a table, to move it between services."""
+
+import csv
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Final, TextIO, cast
+
+from notify.batches import Row
+from notify.batches.recipient_cells import (
+    check_apostrophes,
+    likely_headings,
+    person_id_cell,
+    split_addresses,
+)
+from notify.core.channels import CHANNELS, PERSON_ID, RECIPIENT_CHECKS, recipient_kind
+from notify.core.consent import ERASED, Scope, shortened_reason
+from notify.core.recipient_syntax import trim
+from notify.core.times import utc
+from notify.directory.suppressions import ImportedSuppression, Suppression, check_scope
+from notify.errors import InvalidNotification
+from notify.operations.spreadsheets import csv_cell, id_cell, possible_texts
+from notify.recipients import channel_of, hash_recipient, read_recipient
+from notify.tables import NULLS, Columns, Table, TableRow, cell_text, plain_name
+
+COLUMNS: Final = ("channel", "recipient", "key", "reason", "source", "by", "since", "scope")
+# Our name for the recipients' column, and those in the exports of other services.
+_RECIPIENT_HEADINGS: Final = (
+    "recipient",
+    *("email", "e_mail", "email_address", "e_mail_address", "emailaddress", "address"),
+    *("phone", "phone_number", "mobile", "mobile_number", "number", "url"),
+)
+_NAMES: Final = {
+    **{name: name for name in COLUMNS},
+    **dict.fromkeys(_RECIPIENT_HEADINGS, "recipient"),
+    "unsub_reason": "reason",  # Mailchimp's, which says SPAM for a complaint
+}
+_KEY: Final = re.compile("[0-9a-f]{32}")
+_ESCAPED: Final = re.compile("(^|[;|])'(?=[-=+@])")
+_SOURCE: Final = "import"
+
+
+def import_columns(channel: str | None) -> Columns:
+    return Columns(
+        name_of=lambda heading: _NAMES.get(plain_name(heading)),
+        key="recipient",
+        likely_keys=likely_headings(channel or ""),
+        known=", ".join(COLUMNS),
+        optional=("channel", "key", "scope"),
+    )
+
+
+def read_suppressions(
+    table: Table, *, channel: str | None, reason: str, by: str, region: str | None
+) -> Iterator[ImportedSuppression | Row]:
+    """Yields each row's entries, or the invalid row. Raises ``InvalidInput`` for an invalid file.
+
+    ``channel``, ``reason`` and ``by`` fill empty cells. Without any channel, the form of the
+    recipient decides.
+    """
+    defaults = {"channel": channel or "", "reason": reason, "source": _SOURCE, "by": by}
+    for row in table.rows():
+        try:
+            if row.problem:
+                raise InvalidNotification(row.column, row.problem)
+            yield from _entries(row, defaults | _texts(row), region)
+        except InvalidNotification as error:
+            yield Row.invalid(row.number, error)
+
+
+def _texts(row: TableRow) -> dict[str, str]:
+    texts = {name: trim(cell_text(cell)) for name, cell in row.cells.items() if cell is not None}
+    return {name: text for name, text in texts.items() if text and text not in NULLS}
+
+
+def _entries(row: TableRow, cells: dict[str, str], region: str | None) -> list[ImportedSuppression]:
+    written, key = cells.get("recipient", ""), cells.get("key", "")
+    channel = cells["channel"].lower() or (channel_of(written) if written else "")
+    is_id = recipient_kind(channel) is PERSON_ID and row.cells.get("recipient") not in (None, "")
+    if not (written or key or is_id):
+        raise InvalidNotification("recipient", "is missing")
+    if channel not in CHANNELS:
+        raise InvalidNotification("channel", f"must be one of {', '.join(CHANNELS)}")
+    if key and not _KEY.fullmatch(key):
+        raise InvalidNotification("key", "must be a key from notify suppression export, or empty")
+    if key:
+        written = cell_text(row.cells["recipient"]) if is_id else written
+        recipients = {key: _exported(channel, written, key) if written else ERASED}
+    else:
+        check_apostrophes(row, {"recipient": channel})
+        texts = [person_id_cell(row, "recipient")] if is_id else split_addresses(written, channel)
+        read = (_recipient(channel, each, region) for each in texts)
+        recipients = {hash_recipient(channel, each): each for each in read}
+    scope = cells.get("scope", "all").lower()
+    check_scope(channel, scope)
+    # An opt-out is not refused because of a long comment, such as a whole SMTP reply.
+    return [
+        ImportedSuppression(
+            channel=channel,
+            recipient=recipient,
+            recipient_key=recipient_key,
+            reason=shortened_reason(_one_line(cells["reason"]), 32),
+            source=_one_line(cells["source"])[:32],
+            by=_one_line(cells["by"])[:64],
+            scope=cast("Scope", scope),
+        )
+        for recipient_key, recipient in recipients.items()
+    ]
+
+
+def _exported(channel: str, written: str, key: str) -> str:
+    """A recipient with a matching key is taken as it is: its number may no longer be valid."""
+    # The export puts an apostrophe before what a spreadsheet would run as a formula.
+    for spelling in (*possible_texts(written), _ESCAPED.sub(r"\1", written)):
+        if hash_recipient(channel, spelling) == key:
+            return spelling
+    raise InvalidNotification("key", "belongs to another recipient; leave it empty")
+
+
+def _recipient(channel: str, written: str, region: str | None) -> str:
+    recipient = read_recipient(channel, written, region)
+    if problem := RECIPIENT_CHECKS[channel](recipient):
+        raise InvalidNotification("recipient", problem)
+    return recipient
+
+
+def _one_line(text: str) -> str:
+    return "".join(filter(str.isprintable, " ".join(text.split())))
+
+
+def write_suppressions(entries: Iterable[Suppression], file: TextIO) -> int:
+    """Writes CSV that ``read_suppressions`` reads back, and returns the number of rows.
+
+    ``key`` is filled in only where the recipient's cell does not identify the entry. That cell is
+    empty if the recipient was erased, or is known only in masked form.
+    """
+    writer, count = csv.writer(file), 0
+    writer.writerow(COLUMNS)
+    for entry in entries:
+        is_known = hash_recipient(entry.channel, entry.recipient) == entry.recipient_key
+        escape = id_cell if recipient_kind(entry.channel) is PERSON_ID else csv_cell
+        recipient = escape(entry.recipient) if is_known else ""
+        key = "" if _identifies(recipient, entry) else entry.recipient_key
+        notes = map(csv_cell, (entry.reason, entry.source, entry.by))
+        writer.writerow((entry.channel, recipient, key, *notes, utc(entry.since), entry.scope))
+        count += 1
+    return count
+
+
+def _identifies(cell: str, entry: Suppression) -> bool:
+    if cell.startswith("'") or recipient_kind(entry.channel) is PERSON_ID:
+        return False
+    with suppress(InvalidNotification):
+        return (
+            hash_recipient(entry.channel, _recipient(entry.channel, cell, None))
+            == entry.recipient_key
+        )
+    return False

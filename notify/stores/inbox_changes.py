@@ -1,0 +1,61 @@
+"""Tells every API process whose inboxes have changed, through one Pub/Sub channel of Redis.
+
+A message is the hashes of people, separated by spaces. Nothing is stored: a subscriber that was
+disconnected must assume that everything has changed.
+"""
+
+import logging
+import threading
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from typing import Any, Final
+
+from notify.errors import LedgerUnavailable
+from notify.redis_client.connection import Command, SharedRedis, translated
+from notify.telemetry.logs import recurring
+
+log = logging.getLogger(__name__)
+
+_CHANNEL: Final = "inbox-changes"
+_PING_AFTER: Final = 5.0
+_POLL_SECONDS: Final = 0.5
+
+
+class InboxChanges:
+    """Thread-safe."""
+
+    def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
+        self._redis = redis
+        self._channel = f"{prefix}:{_CHANNEL}"
+
+    def announce(self, person_keys: Iterable[str]) -> None:
+        """Call it after the change is committed. A failure is only logged: browsers also poll."""
+        if message := " ".join({*person_keys}):
+            try:
+                self._redis.execute(Command[Any]("PUBLISH", self._channel, message))
+            except LedgerUnavailable as error:
+                log.warning("inbox change not announced", extra=recurring(problem=str(error)))
+
+    def follow(self, stop: threading.Event) -> Iterator[list[str] | None]:
+        """Yields None once it is subscribed, and then the hashes in each announcement.
+
+        Ends after ``stop`` is set. Raises ``LedgerUnavailable``, also if Redis falls silent.
+        """
+        with translated(self._redis.client), closing(self._redis.client.pubsub()) as subscription:
+            subscription.subscribe(self._channel)
+            heard = time.monotonic()
+            asked: float | None = heard
+            while not stop.is_set():
+                message, now = subscription.get_message(timeout=_POLL_SECONDS), time.monotonic()
+                if message is not None:
+                    heard, asked = now, None
+                    if message["type"] == "subscribe":
+                        yield None
+                    elif message["type"] == "message":
+                        yield message["data"].split()
+                elif asked is not None and now - asked > self._redis.timeout:
+                    raise LedgerUnavailable("Redis: TimeoutError")
+                elif asked is None and now - heard > _PING_AFTER:
+                    subscription.ping()
+                    asked = now

@@ -1,0 +1,45 @@
+"""When each API key was last used: one hash in Redis, by the key's id."""
+
+import logging
+import time
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from notify.errors import LedgerUnavailable
+from notify.redis_client.connection import SharedRedis, translated
+from notify.telemetry.logs import recurring
+
+log = logging.getLogger(__name__)
+
+_RESOLUTION: Final = 60.0
+
+
+class KeyUses:
+    """Each process writes a key's time at most once a minute, so requests pay nothing for it."""
+
+    def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
+        self._client: Any = redis.client
+        self._key = f"{prefix}:api-key-uses"
+        self._next_write: dict[str, float] = {}
+
+    def is_due(self, id: str) -> bool:
+        """Returns True once a minute for each key, and the caller then calls ``write``."""
+        now = time.monotonic()
+        if now < self._next_write.get(id, 0.0):
+            return False
+        self._next_write[id] = now + _RESOLUTION
+        return True
+
+    def write(self, id: str) -> None:
+        """Records a use at this moment. Without Redis, it is not recorded."""
+        try:
+            with translated(self._client):
+                self._client.hset(self._key, id, int(time.time()))
+        except LedgerUnavailable as error:
+            log.warning("an API key's use was not recorded", extra=recurring(problem=str(error)))
+
+    def read(self) -> dict[str, datetime]:
+        """Returns the last use of each key that has one. Raises ``LedgerUnavailable``."""
+        with translated(self._client):
+            stored = self._client.hgetall(self._key)
+        return {id: datetime.fromtimestamp(int(at), UTC) for id, at in stored.items()}

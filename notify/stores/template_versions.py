@@ -1,0 +1,74 @@
+"""The files of templates, so that a waiting run or a batch can be rendered after they changed.
+
+    template:VERSION         the packed files of one version
+    template-history:NAME    the versions that workers have read, by when they last were current
+    template-file:HASH       the versions with which a file of recipients was sent
+
+A publisher can supply a version's files, but only workers add to a history. A version that only a
+publisher has therefore renders nothing but the runs that name it.
+"""
+
+import time
+from typing import Any, Final
+
+from notify.redis_client.connection import Command, Replication, SharedRedis
+
+# A ``send_at`` may be five years ahead, and its run may then wait and be replayed.
+_KEPT: Final = 6 * 366 * 86400
+_MAX_HISTORY: Final = 50
+
+
+class TemplateVersions:
+    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+
+    def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
+        self._redis = redis
+        self._replication = Replication(redis, replicas)
+        self._prefix = prefix
+
+    def keep(self, version: str, packed: str, *, current_of: str | None = None) -> None:
+        """Stores a version. With ``current_of``, it also becomes the newest of that template."""
+        commands: list[Command[Any]] = [Command("SET", self._key(version), packed, "EX", _KEPT)]
+        if current_of is not None:
+            history = self._history_key(current_of)
+            commands += [
+                Command("ZADD", history, time.time(), version),
+                Command("ZREMRANGEBYRANK", history, 0, -_MAX_HISTORY - 1),
+                Command("EXPIRE", history, _KEPT),
+            ]
+        self._replication.confirm(self._prefix, *commands)
+
+    def get(self, version: str) -> str | None:
+        packed: Command[str | None] = Command("GET", self._key(version), read_only=True)
+        self._redis.execute(packed)
+        return packed.reply
+
+    def history(self, name: str) -> list[str]:
+        """Returns a template's latest versions, newest first."""
+        key = self._history_key(name)
+        versions: Command[list[str]] = Command("ZREVRANGE", key, 0, -1, read_only=True)
+        self._redis.execute(versions)
+        return versions.reply
+
+    def note_file(self, file_hash: str, version: str) -> None:
+        """Notes that a batch of this file has begun with this version."""
+        key = self._file_key(file_hash)
+        commands = Command[int]("SADD", key, version), Command[int]("EXPIRE", key, _KEPT)
+        self._replication.confirm(self._prefix, *commands)
+
+    def of_file(self, file_hash: str) -> list[str]:
+        """Returns the versions with which batches of this file have begun."""
+        versions: Command[list[str]] = Command(
+            "SMEMBERS", self._file_key(file_hash), read_only=True
+        )
+        self._redis.execute(versions)
+        return sorted(versions.reply)
+
+    def _file_key(self, file_hash: str) -> str:
+        return f"{self._prefix}:template-file:{file_hash}"
+
+    def _key(self, version: str) -> str:
+        return f"{self._prefix}:template:{version}"
+
+    def _history_key(self, name: str) -> str:
+        return f"{self._prefix}:template-history:{name}"

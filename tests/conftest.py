@@ -14,8 +14,8 @@ from uuid import uuid4
 import pytest
 from hypothesis import settings
 
+from notify.local.servers import Servers
 from notify.loop.runner import EventLoop
-from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox
 from tests.deployment import Deployment, new_archive
 from tests.looping import closing_transfers

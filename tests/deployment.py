@@ -30,10 +30,10 @@ from notify.config import BrokerSettings, Settings, load_settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.ledger import Ledger, Record
+from notify.local.servers import Servers
+from notify.local.servers.ports import choose
 from notify.redis_client import cluster
 from notify.stores import provision
-from notify.testing.local import Servers
-from notify.testing.local.ports import choose
 from notify.testing.sandbox import Sandbox
 from tests.amqpclient import connect, drop
 from tests.forking import Fork, run_python

@@ -3,7 +3,7 @@
 import socket
 
 from notify.config import PROCESSES
-from notify.testing.local.ports import choose, is_free
+from notify.local.servers.ports import choose, is_free
 
 _TRIES = 100
 

@@ -18,8 +18,8 @@ from uuid import uuid4
 import psycopg
 
 from notify.archive import Store
-from notify.testing.local import ports
-from notify.testing.local.process import GuardedProcess
+from notify.local.servers import ports
+from notify.local.servers.process import GuardedProcess
 from tests.waiting import eventually
 
 USER, PASSWORD = "notify", "hunter2 /@:%ß"

@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 
+from notify.drills.shards import PrivateCluster
 from notify.errors import Unavailable
-from notify.testing.drill.shards import PrivateCluster
-from notify.testing.local import PrivateServers, Servers, programs, servers_from_environment
+from notify.local.servers import PrivateServers, Servers, programs, servers_from_environment
 
 # Several nodes share the machine: each gets one scheduler, which is not bound to a processor.
 programs.ERLANG_FLAGS += " +S 1:1 +stbt u"

@@ -11,7 +11,7 @@ import requests
 from notify.broker import declare, topology
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable
-from notify.testing.local import PrivateServers, Servers
+from notify.local.servers import PrivateServers, Servers
 from tests.amqpclient import connect, drop
 from tests.deployment import Deployment
 from tests.waiting import eventually

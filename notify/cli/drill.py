@@ -8,10 +8,9 @@ from pathlib import Path
 import click
 
 from notify.cli.context import FAILED
-from notify.testing.demo import run_demo
-from notify.testing.drill.broadcast_run import run_broadcast_drill
-from notify.testing.drill.people_run import run_people_drill
-from notify.testing.drill.plan import (
+from notify.drills.broadcast_run import run_broadcast_drill
+from notify.drills.people_run import run_people_drill
+from notify.drills.plan import (
     DRILLS,
     HOST_LOSS_RATE,
     HOST_LOSS_SECONDS,
@@ -23,8 +22,9 @@ from notify.testing.drill.plan import (
     DrillPlan,
     FaultKind,
 )
-from notify.testing.drill.report import DrillScreen
-from notify.testing.drill.run import run_drill
+from notify.drills.report import DrillScreen
+from notify.drills.run import run_drill
+from notify.local.demo import run_demo
 
 _SEEDS = 10_000
 _MAX_HOST_LOSS_RATE = 1000

@@ -103,7 +103,7 @@ def api(context: Context, sandbox_viewer: str | None) -> None:
     if sandbox_viewer is None:
         run_api(context.settings)
     else:
-        from notify.testing.viewer.pages import add_viewer
+        from notify.local.viewer.pages import add_viewer
 
         run_api(context.settings, lambda console: add_viewer(console, sandbox_viewer))
 
@@ -126,6 +126,6 @@ def up(data: Path, real_webhooks: bool) -> None:
     API, and the address of the console. A process that exits is restarted. Webhooks go to the
     sandbox unless their URL is on this machine.
     """
-    from notify.testing.up import run_up
+    from notify.local.up import run_up
 
     run_up(data, echo, real_webhooks=real_webhooks)

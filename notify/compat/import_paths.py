@@ -20,6 +20,10 @@ MOVED_MODULES: Final = {
     "notify.ledger.consent": "notify.directory",
     "notify.operations.people": "notify.operations.directory",
     "notify.operations.people.directory": "notify.operations.directory.people",
+    "notify.testing.drill": "notify.drills",
+    "notify.testing.local": "notify.local.servers",
+    "notify.testing.local.servers": "notify.local.servers.private",
+    "notify.testing.viewer": "notify.local.viewer",
 }
 """A package's row also covers its modules."""
 

@@ -1,16 +1,9 @@
-"""A fake client, sandbox gateways, private servers and drills: for our tests and those of users.
+"""What applications use in their tests, as Notify does in its own.
 
-``FakeClient`` records what an application sends, without any server.
-
-``local`` runs a private RabbitMQ and Redis, ``sandbox`` plays the providers, and ``processes``
-runs Notify's own processes between the two. ``application`` plays a user of the HTTP API. ``up``,
-``demo`` and ``drill`` build on these four.
+``FakeClient`` records what an application sends, without any server. ``sandbox`` plays the
+providers on loopback ports, with aiosmtpd for email.
 
 Workers never load this package.
-
-Touches RabbitMQ and Redis (private ones, or its own virtual host and key prefix on given ones),
-loopback ports, child processes and a data directory. The drill host-loss also makes network
-namespaces, and runs a PostgreSQL in one. It uses aiosmtpd and rich.
 """
 
 from typing import TYPE_CHECKING, Any

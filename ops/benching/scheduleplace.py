@@ -13,8 +13,8 @@ import redis
 from benching.children import ROOT
 from benching.peers import redbeat
 from notify.config import Settings, load_settings
+from notify.local.servers import Servers
 from notify.stores import provision
-from notify.testing.local import Servers
 
 VHOST: Final = "schedules"
 

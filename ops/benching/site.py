@@ -20,8 +20,8 @@ from notify import load_settings
 from notify.archive import Store
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.receipts import ReceiptScope
+from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
-from notify.testing.local.ports import choose
 
 _APPLICATION: Final = "shop"
 _SECRET: Final = "c2VjcmV0IG9mIGEgYmVuY2htYXJrLCBub3Qgb2YgYW55Ym9keQ=="

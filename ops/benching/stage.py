@@ -23,9 +23,9 @@ from benching.saying import say
 from benching.sizes import Sizes
 from benching.waiting import until
 from notify.core.notification import PRIORITIES
+from notify.local.servers import PrivateServers, Servers
+from notify.local.servers.ports import choose, is_free
 from notify.redis_client.connection import online_replicas
-from notify.testing.local import PrivateServers, Servers
-from notify.testing.local.ports import choose, is_free
 
 VHOST: Final = "bench"
 PEERS: Final = "peers"

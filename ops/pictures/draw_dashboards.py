@@ -25,8 +25,8 @@ from PIL import Image
 from tenacity import Retrying, stop_after_delay, wait_fixed
 
 from notify import Client, Notification, load_settings
-from notify.testing import processes
-from notify.testing.local import PrivateServers, ports
+from notify.local import processes
+from notify.local.servers import PrivateServers, ports
 from notify.testing.sandbox import Answer, Sandbox
 
 HERE = Path(__file__).resolve().parent

@@ -23,11 +23,11 @@ from notify.archive.columns import micros
 from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, PROVIDER_ERRORS
 from notify.config import Settings
 from notify.config.folders import private_file
+from notify.local.processes import Supervisor, commands, environment, notify, wait_until_consumed
+from notify.local.servers import PrivateServers
+from notify.local.servers.ports import choose
 from notify.stores import Stores, provision
 from notify.templates import Templates
-from notify.testing.local import PrivateServers
-from notify.testing.local.ports import choose
-from notify.testing.processes import Supervisor, commands, environment, notify, wait_until_consumed
 from notify.testing.sandbox import Answer, Sandbox
 
 HERE = Path(__file__).parent

@@ -22,8 +22,8 @@ from notify import Attachment, Client, Inbox, Notification, load_settings
 from notify.config import Settings
 from notify.core.inbox import InboxItem, NewItem
 from notify.core.person import person_key
+from notify.local.processes import notify
 from notify.stores import Stores
-from notify.testing.processes import notify
 from notify.testing.sandbox.push import example_device
 
 HERE = Path(__file__).parent

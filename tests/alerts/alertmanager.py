@@ -9,7 +9,7 @@ from typing import Any
 
 import requests
 
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from tests.alerts.promtool import RULES, program
 from tests.waiting import eventually
 

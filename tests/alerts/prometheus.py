@@ -21,7 +21,7 @@ from typing import Any, Final
 
 import requests
 
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from tests.alerts.promtool import RULES, RUNBOOKS, program
 from tests.waiting import PATIENCE, eventually
 

@@ -29,7 +29,7 @@ from notify.config import load_settings
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from notify.testing.sandbox import Answer, Sandbox
 from tests.alerts.alertmanager import Alertmanager, running_alertmanager
 from tests.alerts.prometheus import Witness, faster, running, shipped_rules

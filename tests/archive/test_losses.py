@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from notify.archive import Filter, Store
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from tests.archive.conftest import on_sqlite
 from tests.archive.rabbit import Rabbit
 from tests.archive.running import FaultyStore, Outage, archiving

@@ -16,8 +16,8 @@ from notify.archive.copying import copy_archive
 from notify.archive.database import time_limit
 from notify.batches import Batch
 from notify.batches.store import BatchStore
-from notify.testing.local import ports, programs
-from notify.testing.local.process import GuardedProcess
+from notify.local.servers import ports, programs
+from notify.local.servers.process import GuardedProcess
 from tests.archive.letters import dead
 from tests.postgres import ACCOUNT, PASSWORD, USER, as_account
 from tests.waiting import eventually

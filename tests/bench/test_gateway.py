@@ -12,7 +12,7 @@ from benching.gateway import FAST, SLOW, Gateway, Watch
 from benching.mailsink import MailSink
 from benching.values import Facts, Unlike
 from benching.work import PROBE
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from tests.waiting import eventually
 
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, Literal
 
-from notify.testing.local import PrivateServers, programs
+from notify.local.servers import PrivateServers, programs
 from tests.waiting import eventually
 
 Resource = Literal["memory", "disk"]

@@ -16,7 +16,7 @@ from notify.broker.management import Management
 from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, ManagementUnavailable, TopologyMismatch
-from notify.testing.local import PrivateServers, Servers
+from notify.local.servers import PrivateServers, Servers
 from tests.broker.node import alarm
 from tests.broker.proxy import Proxy
 from tests.broker.rabbit import QUEUE, Rabbit

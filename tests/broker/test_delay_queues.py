@@ -11,7 +11,7 @@ from notify.broker.management import Management
 from notify.broker.topology import DEAD, delay_queue, work_queue
 from notify.config import BrokerSettings
 from notify.core.notification import Notification
-from notify.testing.local import Servers
+from notify.local.servers import Servers
 from tests.broker.rabbit import Rabbit, outgoing
 from tests.deployment import sms
 from tests.vhosts import Vhost

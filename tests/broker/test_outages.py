@@ -10,7 +10,7 @@ import pytest
 from notify.broker import Publisher
 from notify.config import BrokerSettings
 from notify.errors import BrokerBlocked, BrokerUnavailable, NotifyError, Unconfirmed
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from tests.broker.node import alarm, restart
 from tests.broker.rabbit import Rabbit, message, outgoing
 from tests.deployment import sms

@@ -15,8 +15,8 @@ from notify.broker import reach
 from notify.broker.management import Management
 from notify.config import Settings
 from notify.ledger import Ledger
+from notify.local.servers import Servers
 from notify.redis_client.connection import SharedRedis
-from notify.testing.local import Servers
 from tests.unit.configs import load, problems
 from tests.vhosts import Vhost
 

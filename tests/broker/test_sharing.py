@@ -13,7 +13,7 @@ import pytest
 from notify.broker import Publisher
 from notify.core.notification import Notification
 from notify.errors import BrokerBlocked, NotifyError, QueueFull, Unconfirmed, Unroutable
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from tests.broker.node import alarm
 from tests.broker.proxy import Proxy
 from tests.broker.rabbit import Rabbit, message

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Self
 
 from notify.errors import Unavailable
-from notify.testing.local import ports, programs
-from notify.testing.local.process import ServerProcess
-from notify.testing.local.programs import PORTS, Identity, epmd_program, rabbitmq_program
-from notify.testing.local.servers import lock_directory
+from notify.local.servers import ports, programs
+from notify.local.servers.private import lock_directory
+from notify.local.servers.process import ServerProcess
+from notify.local.servers.programs import PORTS, Identity, epmd_program, rabbitmq_program
 from tests.broker.node import ErlangError, evaluate_in
 from tests.waiting import eventually
 

@@ -8,7 +8,7 @@ from uuid import uuid4
 import pytest
 
 from notify.errors import Unavailable
-from notify.testing.local import Servers, programs, servers_from_environment
+from notify.local.servers import Servers, programs, servers_from_environment
 from notify.testing.sandbox import Sandbox
 from tests.cluster.cluster import Cluster
 from tests.cluster.deployment import ClusterDeployment

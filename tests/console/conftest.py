@@ -11,7 +11,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, ConsoleMessage, Page, expect, sync_playwright
 
-from notify.testing.local import Servers
+from notify.local.servers import Servers
 from notify.testing.sandbox import Sandbox
 from tests.console.browser import DESK
 from tests.deployment import Deployment

@@ -19,8 +19,8 @@ from notify.batches import Batch, open_batches
 from notify.batches.store import StoredRow
 from notify.core.deadletter import DeadLetter
 from notify.core.notification import Notification
+from notify.local.servers.ports import choose
 from notify.schedules.store import Schedules
-from notify.testing.local.ports import choose
 from tests.console.browser import HOSTILE, check_page
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually

@@ -13,8 +13,8 @@ from notify.config import load_settings
 from notify.config.links import TEST_PERSON
 from notify.core.person import person_key
 from notify.directory.people import PersonUpdate
+from notify.local.servers.ports import choose
 from notify.stores import Stores
-from notify.testing.local.ports import choose
 from notify.testing.sandbox import Sandbox
 from tests.console.browser import HOSTILE, check_page
 from tests.console.conftest import watched_page

@@ -12,8 +12,8 @@ import pytest
 from playwright.sync_api import expect
 
 from notify import Attachment, Notification, load_settings
+from notify.local.application import replies_url
 from notify.stores import Stores
-from notify.testing.application import replies_url
 from notify.testing.sandbox import Answer, Sandbox
 from notify.testing.sandbox.push import example_device
 from tests.console.browser import DESK, HOSTILE, PHONE, check_page

@@ -2,9 +2,9 @@
 
 import pytest
 
-from notify.testing import demo
-from notify.testing.drill import site
-from notify.testing.local import Servers
+from notify.drills import site
+from notify.local import demo
+from notify.local.servers import Servers
 from tests.vhosts import Vhost
 
 

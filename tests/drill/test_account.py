@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from notify.testing.drill.account import (
+from notify.drills.account import (
     LATE_LOG,
     SETTLING,
     TRANSIT,
@@ -17,7 +17,7 @@ from notify.testing.drill.account import (
     recoveries,
     take_account,
 )
-from notify.testing.drill.plan import Fault, FaultKind
+from notify.drills.plan import Fault, FaultKind
 
 DELAY = 0.4
 QUEUES = {

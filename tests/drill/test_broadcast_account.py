@@ -7,9 +7,9 @@ import pytest
 from standardwebhooks import Webhook
 
 from notify.core.endpoints import new_secret
-from notify.testing.drill.broadcast_run import take_broadcast_account
-from notify.testing.drill.events import DrillEndpoint, take_event_account
-from notify.testing.drill.people_account import PeopleEvidence
+from notify.drills.broadcast_run import take_broadcast_account
+from notify.drills.events import DrillEndpoint, take_event_account
+from notify.drills.people_account import PeopleEvidence
 
 RIGHT = ("b:p1:email", "ada@example.com")
 

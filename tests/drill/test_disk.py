@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from notify.archive import Filter, Store
+from notify.drills.disk import SmallDisk, limit_pages
 from notify.errors import StoreUnavailable
-from notify.testing.drill.disk import SmallDisk, limit_pages
 from tests.archive.letters import dead
 
 

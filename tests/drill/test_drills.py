@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from notify.drills.people_traffic import RunCase
+from notify.drills.plan import FaultKind
 from notify.errors import UsageError
-from notify.testing.drill.people_traffic import RunCase
-from notify.testing.drill.plan import FaultKind
-from notify.testing.local import servers_from_environment
+from notify.local.servers import servers_from_environment
 from tests.drill.command import invoke_drill
 
 COUNT = 300

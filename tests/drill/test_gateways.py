@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 import requests
 
-from notify.testing.drill.faults import DrillGateways
-from notify.testing.drill.traffic import Fate, TrafficItem
+from notify.drills.faults import DrillGateways
+from notify.drills.traffic import Fate, TrafficItem
 from notify.testing.sandbox import read_record
 
 
@@ -24,7 +24,7 @@ SPARE_RECORD = "received-spare.jsonl"
 
 @pytest.fixture(autouse=True)
 def answers_without_delay(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("notify.testing.drill.faults.delays", lambda _seed: repeat(0.0))
+    monkeypatch.setattr("notify.drills.faults.delays", lambda _seed: repeat(0.0))
 
 
 @pytest.fixture

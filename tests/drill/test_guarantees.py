@@ -3,7 +3,7 @@
 import inspect
 from pathlib import Path
 
-from notify.testing.drill.plan import DRILLS
+from notify.drills.plan import DRILLS
 from tests.drill import test_drills, test_host_loss, test_noisy, test_outage_replay, test_shards
 
 GUARANTEES = Path(__file__).parents[2] / "ops/guides/guarantees.md"

@@ -10,11 +10,11 @@ import pytest
 from notify.archive import Store
 from notify.archive.records.writing import lock_records
 from notify.errors import StoreUnavailable
-from notify.testing.local.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS, ClusterPrograms
-from notify.testing.local.network import PrivateNetwork
-from notify.testing.local.process import ServerProcess
-from notify.testing.local.servers import lock_directory
-from notify.testing.processes import notify
+from notify.local.processes import notify
+from notify.local.servers.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS, ClusterPrograms
+from notify.local.servers.network import PrivateNetwork
+from notify.local.servers.private import lock_directory
+from notify.local.servers.process import ServerProcess
 from tests.waiting import eventually
 
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from notify.testing.drill.account import Arrival
-from notify.testing.drill.plan import DrillPlan, Fault, FaultKind
-from notify.testing.drill.report import latencies_of_others, p99
-from notify.testing.drill.traffic import MISBEHAVIOURS, traffic
+from notify.drills.account import Arrival
+from notify.drills.plan import DrillPlan, Fault, FaultKind
+from notify.drills.report import latencies_of_others, p99
+from notify.drills.traffic import MISBEHAVIOURS, traffic
 from tests.drill.test_drills import run
 
 

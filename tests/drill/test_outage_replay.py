@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from notify.archive import Store
+from notify.drills.account import RecordAccount, take_account
+from notify.drills.plan import DRILLS, DrillPlan
+from notify.drills.replay import ReplayReport, expected
+from notify.drills.report import DrillResult
+from notify.drills.traffic import traffic
 from notify.errors import UsageError
-from notify.testing.drill.account import RecordAccount, take_account
-from notify.testing.drill.plan import DRILLS, DrillPlan
-from notify.testing.drill.replay import ReplayReport, expected
-from notify.testing.drill.report import DrillResult
-from notify.testing.drill.traffic import traffic
 from tests.archive.letters import dead
 from tests.drill.command import invoke_drill
 from tests.drill.test_account import GOOD as EVIDENCE

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from notify.core.record import State
-from notify.testing.drill.account import OpenLetter
-from notify.testing.drill.people_account import PeopleEvidence, take_people_account
-from notify.testing.drill.people_traffic import RunCase, people_traffic
-from notify.testing.drill.plan import DrillPlan, Fault, FaultKind
+from notify.drills.account import OpenLetter
+from notify.drills.people_account import PeopleEvidence, take_people_account
+from notify.drills.people_traffic import RunCase, people_traffic
+from notify.drills.plan import DrillPlan, Fault, FaultKind
 from notify.testing.sandbox import Received
 
 RUNS = people_traffic(DrillPlan(name="people", count=70, every=1, rate=1, seed=1, run="r"))

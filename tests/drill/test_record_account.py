@@ -8,10 +8,10 @@ import pytest
 
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import State
-from notify.testing.drill.account import take_record_account
-from notify.testing.drill.plan import FaultKind
-from notify.testing.drill.receipts import take_receipt_account
-from notify.testing.drill.traffic import ReceiptCase
+from notify.drills.account import take_record_account
+from notify.drills.plan import FaultKind
+from notify.drills.receipts import take_receipt_account
+from notify.drills.traffic import ReceiptCase
 from notify.testing.sandbox import PostedReceipt
 from tests.drill.test_account import GOOD, fault
 

@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from notify.testing.drill.account import Arrival
-from notify.testing.drill.stopping import Stop, sent_after_stop
-from notify.testing.processes import notify
+from notify.drills.account import Arrival
+from notify.drills.stopping import Stop, sent_after_stop
+from notify.local.processes import notify
 from tests.drill.test_drills import drill, on_own_servers, run
 
 

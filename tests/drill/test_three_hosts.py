@@ -12,11 +12,11 @@ import pytest
 
 from notify.cli import main
 from notify.config import load_settings
-from notify.testing.drill.account import Arrival, Evidence, host_recoveries, take_account
-from notify.testing.drill.plan import Fault, FaultKind
-from notify.testing.drill.site import THREE_HOSTS
-from notify.testing.local import cluster, programs
-from notify.testing.local.network import PrivateNetwork
+from notify.drills.account import Arrival, Evidence, host_recoveries, take_account
+from notify.drills.plan import Fault, FaultKind
+from notify.drills.site import THREE_HOSTS
+from notify.local.servers import cluster, programs
+from notify.local.servers.network import PrivateNetwork
 from tests.runbooks.reading import ROOT, RUNBOOKS
 
 KILL = Fault(kind=FaultKind.HOST_KILL, host="notify-1", at=0, struck=0, returned=40, until=80)

@@ -11,9 +11,9 @@ from notify.archiver.inbox import InboxArchive
 from notify.archiver.retention import purge
 from notify.core.person import person_key
 from notify.errors import LedgerUnavailable, StoreUnavailable
+from notify.local.servers.ports import choose
 from notify.stores import Stores
 from notify.telemetry.metrics import ArchiverMetrics
-from notify.testing.local.ports import choose
 from tests.deployment import new_archive
 from tests.inbox.items import ids, new_item
 

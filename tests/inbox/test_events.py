@@ -15,7 +15,7 @@ import requests
 
 from notify import Inbox, Notification, load_settings
 from notify.core.person import person_key
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from notify.web import inbox_streams
 from notify.web.api.app import build_api
 from notify.web.api.inbox_events import HeldStreams

@@ -11,8 +11,8 @@ from urllib.parse import quote
 
 import redis
 
-from notify.testing.local.ports import LOOPBACK, choose
-from notify.testing.local.programs import find_redis, probe_redis
+from notify.local.servers.ports import LOOPBACK, choose
+from notify.local.servers.programs import find_redis, probe_redis
 from tests.waiting import eventually
 
 PASSWORD, SENTINEL_PASSWORD = "hunter2/@:,", "other?&=,"

@@ -19,8 +19,8 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
+from notify.local.servers import PrivateServers
 from notify.redis_client.connection import Command, Script, SharedRedis, open_redis, translated
-from notify.testing.local import PrivateServers
 from tests.ledger.relay import Relay
 from tests.providers.peers import Peer, make_certificate, reading, server_side
 from tests.waiting import eventually

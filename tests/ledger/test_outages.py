@@ -13,8 +13,8 @@ import redis
 
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger
+from notify.local.servers import PrivateServers
 from notify.redis_client.connection import SharedRedis
-from notify.testing.local import PrivateServers
 from tests.ledger.driver import ID, LedgerDriver
 from tests.waiting import eventually
 

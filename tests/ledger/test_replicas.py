@@ -15,10 +15,10 @@ import redis
 from notify.config import RedisSettings, load_settings
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger
+from notify.local.servers.ports import choose
+from notify.local.servers.programs import find_redis
 from notify.redis_client.connection import Replication, SharedRedis
 from notify.schedules.store import Schedules
-from notify.testing.local.ports import choose
-from notify.testing.local.programs import find_redis
 from tests import provision
 from tests.deployment import sms
 from tests.ledger.driver import ID, LedgerDriver

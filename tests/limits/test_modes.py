@@ -7,7 +7,7 @@ import pytest
 
 from notify.errors import InvalidInput
 from notify.limits import Limits, Mode, ProviderState
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from tests.limits.driver import SMS, START, LimitsDriver
 
 pytestmark = pytest.mark.redis

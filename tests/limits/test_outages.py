@@ -12,8 +12,8 @@ import redis
 from notify.config import BreakerSettings, ThrottleSettings, Window
 from notify.errors import LedgerUnavailable
 from notify.limits import Granted, Limits, Sample
+from notify.local.servers import PrivateServers
 from notify.redis_client.connection import SharedRedis
-from notify.testing.local import PrivateServers
 from tests.limits.driver import SMS, limited
 
 pytestmark = pytest.mark.redis

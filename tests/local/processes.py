@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from notify.testing.local import guard
+from notify.local.servers import guard
 
 LISTEN = "0A"
 

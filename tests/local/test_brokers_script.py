@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.testing.local.process import GuardedProcess
+from notify.local.servers.process import GuardedProcess
 
 from .processes import runs, wait_for
 

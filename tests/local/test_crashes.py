@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.testing.local import ports
+from notify.local.servers import ports
 
 from .processes import family, read_line, survivors, wait_for
 
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 OWNER = textwrap.dedent("""\
     import sys, threading
     from pathlib import Path
-    from notify.testing.local import PrivateServers
+    from notify.local.servers import PrivateServers
 
     servers = PrivateServers(Path(sys.argv[1]))
     with servers:

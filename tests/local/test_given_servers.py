@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.testing.local import Servers, servers_from_environment
+from notify.local.servers import Servers, servers_from_environment
 
 GIVEN = {
     "NOTIFY_BROKER_URLS": "amqp://a:b@one:5672/, amqp://a:b@two:5672/",

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.testing.local import guard
+from notify.local.servers import guard
 
 from .processes import family, read_line, runs, survivors, wait_for
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from notify.testing.local import ports
-from notify.testing.local.programs import IDENTITY_FILE, Identity
+from notify.local.servers import ports
+from notify.local.servers.programs import IDENTITY_FILE, Identity
 
 
 def test_ports_are_different_free_and_below_the_ephemeral_range() -> None:

@@ -21,7 +21,7 @@ import requests
 from hatchling.builders.wheel import WheelBuilder
 
 from notify.config.settings import MetricsSettings
-from notify.testing.local.process import GuardedProcess
+from notify.local.servers.process import GuardedProcess
 from notify.testing.sandbox import read_record
 from notify.web.api.browser_scripts import SCRIPTS
 from tests.deployment import ROOT

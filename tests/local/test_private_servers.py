@@ -14,7 +14,7 @@ import pytest
 import redis
 
 from notify.errors import Unavailable
-from notify.testing.local import PrivateServers, Servers, ports
+from notify.local.servers import PrivateServers, Servers, ports
 
 from .processes import family, listening_addresses, runs, survivors, wait_for
 
@@ -156,7 +156,7 @@ def test_a_stopped_redis_can_be_started_again(owner: PrivateServers, servers: Se
 def test_a_second_owner_of_the_directory_is_refused(
     directory: Path, servers: Servers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("notify.testing.local.servers.LOCK_TIMEOUT", 0.1)
+    monkeypatch.setattr("notify.local.servers.private.LOCK_TIMEOUT", 0.1)
     with pytest.raises(Unavailable, match="already running for another process"):
         PrivateServers(directory).__enter__()
 

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 import pytest
 
 from notify.errors import Unavailable
-from notify.testing.local import PrivateServers, ports, programs
-from notify.testing.local.process import failure_reason
-from notify.testing.local.programs import Identity
+from notify.local.servers import PrivateServers, ports, programs
+from notify.local.servers.process import failure_reason
+from notify.local.servers.programs import Identity
 
 
 def refusal(directory: Path, *, rabbitmq: bool = True, redis: bool = True) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.testing.processes import Supervisor
+from notify.local.processes import Supervisor
 from tests.waiting import eventually
 
 LASTING = ["/bin/sh", "-c", "echo $$ >> pids; exec sleep 1000"]

@@ -14,15 +14,15 @@ from notify.config import load_settings
 from notify.config.api_keys import find_key
 from notify.config.shipped import shipped_config
 from notify.errors import ConfigError
+from notify.local.application import SampleApplication
+from notify.local.linked_config import link_config, sync_api_keys
+from notify.local.processes import environment, find_config
+from notify.local.second_terminal import write_instructions
+from notify.local.servers import Servers, servers_from_environment
+from notify.local.servers.ports import reserve
+from notify.local.up import run_up
 from notify.operations.api_keys import create_key, revoke_key
-from notify.testing.application import SampleApplication
-from notify.testing.linked_config import link_config, sync_api_keys
-from notify.testing.local import Servers, servers_from_environment
-from notify.testing.local.ports import reserve
-from notify.testing.processes import environment, find_config
 from notify.testing.sandbox import Sandbox
-from notify.testing.second_terminal import write_instructions
-from notify.testing.up import run_up
 from tests.deployment import ROOT
 
 
@@ -109,7 +109,7 @@ def test_a_new_run_forgets_the_variables_of_an_earlier_one(tmp_path, monkeypatch
     environ = dev.environ | {"NOTIFY_LOG_LEVEL": "INFO", "NOTIFY_CONSOLE_LISTEN": "127.0.0.1:2"}
     write_instructions(tmp_path, environ, dev)
     program = (
-        "import os; from notify.testing.second_terminal import forget_earlier_run as forget;"
+        "import os; from notify.local.second_terminal import forget_earlier_run as forget;"
         " forget(); names = 'CONFIG', 'LOG_LEVEL', 'API_LISTEN';"
         " print(*(os.environ.get(f'NOTIFY_{name}') for name in names))"
     )

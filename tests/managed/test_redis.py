@@ -8,10 +8,10 @@ import pytest
 import requests
 
 from notify import Schedules, load_settings
+from notify.drills.failover import ManagedRedis
 from notify.errors import ConfigError, LedgerUnavailable
+from notify.local.servers import programs
 from notify.stores import Stores
-from notify.testing.drill.failover import ManagedRedis
-from notify.testing.local import programs
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
 

@@ -8,7 +8,7 @@ import pytest
 
 from notify.core.person import person_key
 from notify.errors import LedgerUnavailable
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from tests.people.digesting import send_item, until_all_listed, write_digest
 from tests.people.site import people_site
 from tests.waiting import eventually

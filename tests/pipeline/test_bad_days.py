@@ -11,7 +11,7 @@ import redis
 from notify.broker.topology import work_queue
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from notify.testing.sandbox import Answer, gateway
 from tests.broker.node import restart
 from tests.deployment import Deployment, sms

@@ -11,8 +11,8 @@ import pytest
 
 from notify.broker.topology import work_queue
 from notify.core.outcomes import Reason
+from notify.local.servers import PrivateServers
 from notify.stores import provision
-from notify.testing.local import PrivateServers
 from notify.testing.sandbox import Answer
 from tests.amqpclient import connect, drop
 from tests.broker.node import evaluate

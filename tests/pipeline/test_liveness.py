@@ -12,7 +12,7 @@ import pytest
 
 from notify.broker import QueueDepth, consumers
 from notify.config import BrokerSettings
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from tests.broker.proxy import Proxy
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually

@@ -6,7 +6,7 @@ import pytest
 import requests
 from prometheus_client.parser import text_string_to_metric_families
 
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from notify.testing.sandbox import Answer
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually

@@ -11,7 +11,7 @@ from threading import Event, Thread
 import pytest
 
 from notify.client import Client
-from notify.testing.local import Servers
+from notify.local.servers import Servers
 from tests.deployment import Deployment, sms
 from tests.ledger.sentinels import Watched
 

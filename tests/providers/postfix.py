@@ -9,8 +9,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from notify.testing.local import ports
-from notify.testing.local.process import GuardedProcess
+from notify.local.servers import ports
+from notify.local.servers.process import GuardedProcess
 from tests.waiting import eventually
 
 MAIN = """

@@ -20,8 +20,8 @@ import requests
 from playwright.sync_api import expect
 
 from notify import Client, People, load_settings
+from notify.local.servers.process import GuardedProcess
 from notify.stores import Stores
-from notify.testing.local.process import GuardedProcess
 from notify.testing.sandbox import SandboxClient
 from tests.console.conftest import browser as browser
 from tests.deployment import sms

@@ -17,9 +17,9 @@ import redis
 
 from notify.broker.topology import work_queue
 from notify.core.message import ID
+from notify.local.servers import PrivateServers
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import Schedules
-from notify.testing.local import PrivateServers
 from notify.testing.sandbox import EVERYONE, Answer
 from tests.amqpclient import connect, drop
 from tests.broker.proxy import Proxy

@@ -28,9 +28,9 @@ from notify.core.outcomes import Reason
 from notify.core.receipts import encode_receipt
 from notify.core.record import State
 from notify.errors import BrokerUnavailable, StoreUnavailable
+from notify.local.servers import Servers
 from notify.providers.standard_webhooks import rejection_reason
 from notify.telemetry.metrics import ArchiverMetrics
-from notify.testing.local import Servers
 from notify.testing.sandbox import Answer, Sandbox
 from tests.archive.test_records import sent
 from tests.deployment import Deployment, new_archive, sms

@@ -15,6 +15,7 @@ from notify.archiver.settling import ReceiptArchive
 from notify.config import RedisSettings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
+from notify.drills.shards import PrivateCluster
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import Busy, Claimed, ClaimTerms, Duplicate, Unpublished
 from notify.ledger.admissions import IdUse
@@ -25,7 +26,6 @@ from notify.operations.doctor.checks import Severity
 from notify.operations.exporter import Sampler
 from notify.redis_client.cluster import Cluster
 from notify.telemetry.metrics import ArchiverMetrics, ExporterMetrics
-from notify.testing.drill.shards import PrivateCluster
 from tests import looping
 from tests.ledger.driver import ID
 from tests.ledger.test_key_families import admission, cancellation

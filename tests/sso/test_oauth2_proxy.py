@@ -12,7 +12,7 @@ from uuid import uuid4
 import httpx
 import pytest
 
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from notify.testing.sandbox import Sandbox
 from tests.deployment import ROOT, Deployment
 from tests.vhosts import new_vhost

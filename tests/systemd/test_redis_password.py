@@ -11,8 +11,8 @@ import pytest
 import redis
 
 from notify.ledger import Ledger
+from notify.local.servers.ports import choose
 from notify.redis_client.connection import SharedRedis
-from notify.testing.local.ports import choose
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.redis

@@ -9,7 +9,7 @@ from importlib.resources import files
 
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from tests.ports import is_listening
 from tests.waiting import eventually
 

@@ -39,11 +39,13 @@ ROOMS = (
     "operations",
     "web",
     "testing",
+    "local",
+    "drills",
     "cli",
     "__main__",
 )
 # Programs beside the pipeline: they know its errors and nothing else of it.
-BESIDE = ("notify.testing.local", "notify.testing.sandbox")
+BESIDE = ("notify.local.servers", "notify.testing.sandbox")
 
 OWNERS = {
     "aiosmtpd": {"testing"},
@@ -56,7 +58,7 @@ OWNERS = {
     "cronsim": {"config", "schedules"},
     "cryptography": {"config", "providers", "testing", "web"},
     "css_inline": {"templates"},
-    "fastapi": {"testing", "web"},
+    "fastapi": {"local", "web"},
     "greenlet": {"loop"},
     "idna": {"recipients", "providers"},
     "jinja2": {"templates", "web"},
@@ -76,9 +78,9 @@ OWNERS = {
     "redbeat": {"schedules"},
     "redis": {"redis_client", "schedules"},
     "requests": {"broker"},
-    "rich": {"testing", "cli"},
+    "rich": {"local", "drills", "cli"},
     "sqlalchemy": {"archive", "batches"},
-    "standardwebhooks": {"providers", "testing"},
+    "standardwebhooks": {"providers", "drills"},
     "starlette": {"web"},
     "tenacity": {"archive", "broker"},
     "uvicorn": {"web"},

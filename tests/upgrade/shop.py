@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 import requests
 
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from tests.deployment import Deployment
 from tests.waiting import eventually
 

@@ -16,8 +16,8 @@ from notify.broker import Publisher
 from notify.broker.topology import RECEIPTS
 from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
 from notify.core.replies import Reply, encode_reply
-from notify.testing.drill.site import to_toml
-from notify.testing.local.ports import choose
+from notify.drills.site import to_toml
+from notify.local.servers.ports import choose
 from tests.compat.samples import RELEASES, load
 from tests.upgrade.releases import TODAY, feed, logged_errors, release
 from tests.waiting import eventually

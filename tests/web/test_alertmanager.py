@@ -17,7 +17,7 @@ from notify.config.channels import TextSettings
 from notify.core.notification import Notification
 from notify.core.segments import count
 from notify.errors import ConfigError
-from notify.testing.local import Servers
+from notify.local.servers import Servers
 from notify.testing.sandbox import Answer, Sandbox
 from notify.web.api.alert_texts import AlertGroup, built_in_content
 from tests.alerts.alertmanager import running_alertmanager

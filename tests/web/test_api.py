@@ -22,9 +22,9 @@ import pytest
 import requests
 
 from notify.core.callbacks import callback_for
+from notify.local.servers import Servers
 from notify.operations.api_keys import create_key
 from notify.stores import Stores
-from notify.testing.local import Servers
 from notify.testing.sandbox import Answer, Sandbox
 from notify.web.api.callback_schema import CallbackBody
 from notify.web.api.problems import PROBLEM_TYPES

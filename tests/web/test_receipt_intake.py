@@ -22,8 +22,8 @@ from notify.config import ProfileProvider, load_settings
 from notify.config.receipts import ReceiptScope
 from notify.core.message import Envelope
 from notify.core.receipts import DeliveryReceipt, decode_receipt
+from notify.local.servers import Servers
 from notify.providers.http_provider import RequestComposer
-from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox, bounce
 from tests.amqpclient import connect, drop
 from tests.deployment import Deployment, sms

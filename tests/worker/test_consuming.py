@@ -9,7 +9,7 @@ import pytest
 import requests
 
 from notify.broker.topology import work_queue
-from notify.testing.local import PrivateServers, Servers
+from notify.local.servers import PrivateServers, Servers
 from notify.testing.sandbox import Answer
 from tests.amqpclient import connect, drop
 from tests.broker.node import alarm

@@ -13,7 +13,7 @@ from celery.events.state import State
 
 from notify.broker.topology import work_queue
 from notify.delivery.app import make_app
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from notify.testing.sandbox import Answer
 from tests.broker.node import evaluate
 from tests.deployment import Deployment, sms

@@ -19,7 +19,7 @@ UNNEEDED = {
     *("rich", "aiosmtpd"),
     *("dkim", "dns", "nacl"),
     *(f"notify.{room}" for room in ("archive", "archiver", "batches", "client", "operations")),
-    *(f"notify.{room}" for room in ("schedules", "templates", "testing")),
+    *(f"notify.{room}" for room in ("schedules", "templates", "testing", "local", "drills")),
 }
 HTTP = {"notify.providers.http_provider", "notify.providers.http", "pycurl"}
 MAIL = {"notify.providers.mail_message", "notify.providers.smtp"}

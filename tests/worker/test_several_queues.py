@@ -10,7 +10,7 @@ import pytest
 import requests
 
 from notify.core.notification import Notification
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from notify.testing.sandbox import Answer
 from tests.deployment import Deployment, Process, sms
 from tests.waiting import eventually

@@ -12,7 +12,7 @@ import pytest
 import redis
 
 from notify.broker.topology import DEAD, work_queue
-from notify.testing.local import PrivateServers
+from notify.local.servers import PrivateServers
 from tests.amqpclient import connect, drop
 from tests.broker.fronts import Fronts
 from tests.deployment import Deployment, sms

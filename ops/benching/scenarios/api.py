@@ -15,8 +15,8 @@ from benching.rounds import Contestant, alternate
 from benching.stage import QUEUE, Stage
 from benching.values import Aim, Figure, Findings, Run
 from benching.work import ids
+from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
-from notify.testing.local.ports import choose
 
 OURS: Final = "`notify api`"
 BARE: Final = "FastAPI handler that only validates"

@@ -22,9 +22,9 @@ from notify import load_settings
 from notify.archive import Filter, Store
 from notify.archive.columns import micros
 from notify.config.folders import private_file
+from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
 from notify.schedules.store import Schedules
-from notify.testing.local.ports import choose
 from tests.postgres import PostgresServer
 
 # Common values, rare ones, those that nobody has, and common ones that no row has together.

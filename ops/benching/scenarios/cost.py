@@ -13,7 +13,7 @@ from benching.ours import READY
 from benching.rounds import Contestant, alternate
 from benching.stage import QUEUE, VHOST, Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
-from notify.testing.local.programs import (
+from notify.local.servers.programs import (
     IDENTITY_FILE,
     Identity,
     find_executables,

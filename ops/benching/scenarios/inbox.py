@@ -25,7 +25,7 @@ from notify.archive.database import disable_timeouts
 from notify.archive.inbox import InboxStore, View
 from notify.archive.schema import INBOX_ITEMS
 from notify.core.inbox import DEFAULT_PAGE_SIZE
-from notify.testing.local.ports import choose
+from notify.local.servers.ports import choose
 from tests.links import links_environ
 from tests.postgres import PostgresServer
 

@@ -10,8 +10,8 @@ from benching.ours import READY
 from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 from notify import load_settings
+from notify.local.servers.ports import choose
 from notify.stores import Stores
-from notify.testing.local.ports import choose
 
 _API: Final = "API with the console"
 _TOGETHER: Final = "All but the API"

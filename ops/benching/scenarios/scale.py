@@ -28,8 +28,8 @@ from notify.archiver.mover import LARGEST_BATCH
 from notify.core.partitions import partition_of
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord
+from notify.drills.shards import PrivateCluster
 from notify.telemetry.memory import tune_garbage_collector
-from notify.testing.drill.shards import PrivateCluster
 from tests.postgres import PostgresServer
 
 _SHARDS: Final = (1, 4, 8)

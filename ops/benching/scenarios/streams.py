@@ -23,8 +23,8 @@ from benching.scenarios.api import PATH, measure_sending, with_key
 from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 from notify import Inbox, Notification, load_settings
+from notify.local.servers.ports import choose
 from notify.telemetry.open_files import raise_file_limit
-from notify.testing.local.ports import choose
 from tests.links import links_environ
 from tests.postgres import PostgresServer
 

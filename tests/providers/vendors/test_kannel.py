@@ -14,9 +14,9 @@ import pytest
 
 from notify.config.profiles import shipped
 from notify.config.receipts import ReceiptScope
+from notify.local.servers.ports import choose
 from notify.providers.receipt_signatures import VendorRequest
 from notify.providers.receipts import read_receipt
-from notify.testing.local.ports import choose
 from tests.ports import is_listening
 from tests.providers.peers import Peer
 from tests.providers.values import failure, sms

@@ -1,0 +1,194 @@
+"""``notify up``: everything on this machine in the foreground, for development."""
+
+import os
+import secrets
+import signal
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, suppress
+from itertools import cycle
+from pathlib import Path
+from typing import Final
+
+from rich.console import Console
+from rich.text import Text
+
+from notify.config import PROCESSES, Settings, load_settings
+from notify.config.callbacks import CALLBACKS_FILE
+from notify.config.folders import private_file
+from notify.config.load import WEBHOOK_SANDBOX
+from notify.config.providers import ProfileProvider
+from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
+from notify.errors import ConfigError
+from notify.local.application import SampleApplication, replies_url
+from notify.local.linked_config import LINKED_CONFIG, link_config, sync_api_keys
+from notify.local.processes import (
+    Supervisor,
+    api_with_viewer,
+    commands,
+    count_consumers,
+    environment,
+    find_config,
+    notify,
+)
+from notify.local.second_terminal import forget_earlier_run, write_instructions
+from notify.local.servers import PrivateServers, Servers, servers_from_environment
+from notify.local.servers.ports import LOOPBACK, reserve
+from notify.local.servers.private import lock_directory
+from notify.stores import provision
+from notify.templates import check_templates
+from notify.testing.sandbox import Sandbox
+from notify.workflows.checks import check_workflows
+
+_NAME: Final = "notify-up"
+_APPLICATION: Final = "dev"
+_CONSOLE: Final = "127.0.0.1:8461"
+# Stand-ins for checking the configuration before the servers have addresses. Nothing connects.
+_NOT_STARTED: Final = Servers(
+    broker_urls=(f"amqp://notify:notify@{LOOPBACK}:1/",),
+    management_url=f"http://notify:notify@{LOOPBACK}:1",
+    redis_url=f"redis://{LOOPBACK}:1/0",
+)
+_POLL_SECONDS: Final = 0.2
+_PATIENCE: Final = 120.0
+_COLOURS: Final = ("cyan", "yellow", "green", "magenta", "blue", "bright_red")
+
+
+def run_up(
+    directory: Path, announce: Callable[[str], None], *, real_webhooks: bool = False
+) -> None:
+    """Runs until SIGINT or SIGTERM.
+
+    Raises ``ConfigError`` before any server is started, or ``Unavailable`` with one line that says
+    what does not start.
+    """
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    forget_earlier_run()
+    with ExitStack() as stack, suppress(KeyboardInterrupt):
+        config = directory / LINKED_CONFIG
+        source = _checked_source(config, announce)
+        if servers := servers_from_environment():
+            stack.enter_context(lock_directory(directory / "servers"))
+        else:
+            servers = stack.enter_context(PrivateServers(directory / "servers", progress=announce))
+        sandbox = stack.enter_context(Sandbox(directory / "received.jsonl"))
+        environ = {"NOTIFY_LOG_FORMAT": "text", **os.environ}
+        environ |= environment(servers, sandbox, directory, _namespace(directory))
+        environ[WEBHOOK_SANDBOX] = "" if real_webhooks else sandbox.http_url
+
+        link_config(source, config)
+        sync_api_keys(source, config)
+        if (source / CALLBACKS_FILE).exists():
+            with private_file(config / CALLBACKS_FILE) as copy:
+                copy.write((source / CALLBACKS_FILE).read_bytes())
+        settings = load_settings(config, environ)
+        provision.declare_all(settings)
+
+        needs_callback = "webhook" in settings.channels and _APPLICATION not in settings.callbacks
+        application = SampleApplication(
+            _APPLICATION,
+            config,
+            _reserve_address(settings.api.listen, stack),
+            callbacks_to=sandbox if needs_callback else None,
+            receipts=_needs_local_receipts(settings, sandbox),
+            links=settings.links.url is None,
+        )
+        environ |= application.environ
+        for problem in check_workflows(load_settings(config, environ)):
+            announce(f"warning: {problem}")
+        if "NOTIFY_RECEIPTS_URL" in application.environ:
+            sandbox.post_replies_to(replies_url(load_settings(config, environ)))
+        console = settings.console.listen or _CONSOLE
+        environ["NOTIFY_CONSOLE_LISTEN"] = _reserve_address(console, stack)
+        if first_port := settings.metrics.first_port:
+            environ["NOTIFY_METRICS_FIRST_PORT"] = str(reserve(first_port, len(PROCESSES), stack))
+        wanted = commands() | {"exporter": notify("exporter"), "api": api_with_viewer(sandbox)}
+        logs = directory / "log"
+        stack.enter_context(Supervisor(wanted, logs=logs, environ=environ, announce=announce))
+
+        # The instructions come last, where the lines of the starting processes do not bury them.
+        following, deadline = _follow_logs(logs, wanted), time.monotonic() + _PATIENCE
+        while not (application.api_answers() and all(count_consumers(settings).values())):
+            next(following)
+            if time.monotonic() > deadline:
+                announce("not every process has started; the lines above say why")
+                break
+        next(following)
+        announce(write_instructions(directory, environ, application))
+        reported = ""
+        for _ in following:
+            try:
+                sync_api_keys(source, config)
+            except ConfigError as error:
+                if str(error) != reported:
+                    reported = str(error)
+                    announce(f"cannot copy the API keys of {source}: {reported}")
+
+
+def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:
+    """Returns the configuration that ``config`` is to link to. Raises ``ConfigError``."""
+    source = find_config(os.environ)
+    if source.resolve() == config.resolve():
+        source = (config / MAIN_FILE).readlink().parent
+    with Sandbox() as sandbox:
+        settings = load_settings(source, environment(_NOT_STARTED, sandbox, config.parent, _NAME))
+    if settings.problems:
+        raise ConfigError(settings.problems)
+    if settings.redis.cluster_url and not servers_from_environment():
+        problem = "notify up starts its own Redis, and must not use that cluster; remove the key"
+        raise ConfigError([f"{MAIN_FILE}: redis.cluster_url: {problem}"])
+    settings.console.check_login()
+    if source != DEFAULT_DIRECTORY and source == shipped_config():
+        announce('configuration: the default one; "notify init" writes a copy to edit')
+    else:
+        announce(f"configuration: {source}")
+    # An invalid template affects only the notifications that use it.
+    for problem in check_templates(settings.templates) if settings.templates.is_dir() else ():
+        announce(f"warning: {problem}")
+    return source
+
+
+def _namespace(directory: Path) -> str:
+    """Returns this directory's own virtual host and Redis prefix, so runs can share servers."""
+    path = directory / "namespace"
+    if not path.exists():
+        # The data of earlier releases is under the plain name.
+        is_new = not (directory / "archive.sqlite3").exists()
+        with private_file(path) as file:
+            file.write((f"{_NAME}-{secrets.token_hex(4)}" if is_new else _NAME).encode())
+    return path.read_text(encoding="utf-8").strip()
+
+
+def _reserve_address(preferred: str, held: ExitStack) -> str:
+    """Returns HOST:PORT on loopback, with the port of ``preferred`` if it has one that is free."""
+    port = preferred.rpartition(":")[2]
+    return f"{LOOPBACK}:{reserve(int(port) if port.isdecimal() else 0, 1, held)}"
+
+
+def _needs_local_receipts(settings: Settings, sandbox: Sandbox) -> bool:
+    """Whether to ask for receipts at a loopback URL, for which a real gateway may refuse a text."""
+    if settings.receipts.url or not settings.archive.keep_sent or "sms" not in settings.channels:
+        return False
+    return all(
+        isinstance(each, ProfileProvider) and sandbox.http_url in str(each.values.get("url"))
+        for each in settings.channel("sms").providers
+    )
+
+
+def _follow_logs(logs: Path, names: Iterable[str]) -> Iterator[None]:
+    """Each step waits a moment and shows the new lines, each with the name of its process."""
+    console = Console(highlight=False, soft_wrap=True)
+    colours = dict(zip(names, cycle(_COLOURS), strict=False))
+    shown: dict[Path, int] = {}
+    while True:
+        time.sleep(_POLL_SECONDS)
+        for path in sorted(logs.glob("*.log")):
+            name = path.name.partition(".")[0]
+            with path.open("rb") as log:
+                log.seek(shown.get(path, 0))
+                lines = log.read().rpartition(b"\n")[0]
+            if lines:
+                shown[path] = shown.get(path, 0) + len(lines) + 1
+            for line in lines.decode(errors="replace").splitlines():
+                console.print(Text.assemble((f"{name:<8} | ", colours.get(name, "")), line))
+        yield

@@ -7,13 +7,13 @@ from notify.cli.tables import show_rows
 from notify.config import ProfileProvider, SmtpProvider, load_settings, settings_directory
 from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
-from notify.delivery.stopping import stop_problem
 from notify.errors import ConfigError, UsageError
 from notify.operations.libcurl import libcurl_problems
 from notify.operations.push_keys import push_key_problems
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
 from notify.templates import check_templates
+from notify.worker.stopping import stop_problem
 from notify.workflows.checks import check_workflows, workflow_warnings
 
 

@@ -50,7 +50,7 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
     channel has its own concurrency and pauses independently. Use "sms urgent" or "sms-urgent" for
     one channel, and "urgent.2" or "sms-urgent.2" for a second such worker on this host.
     """
-    from notify.delivery.worker import run_worker
+    from notify.worker.process import run_worker
 
     channel, number = name, ""
     if kind is None:

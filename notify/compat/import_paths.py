@@ -14,7 +14,7 @@ from typing import Any, Final
 from notify.compat import deprecated
 
 MOVED_MODULES: Final = {
-    "notify.app": "notify.delivery.app",
+    "notify.app": "notify.worker.app",
     "notify.outcomes": "notify.core.outcomes",
     "notify.sandbox": "notify.testing.sandbox",
     "notify.ledger.consent": "notify.directory",
@@ -24,6 +24,7 @@ MOVED_MODULES: Final = {
     "notify.testing.local": "notify.local.servers",
     "notify.testing.local.servers": "notify.local.servers.private",
     "notify.testing.viewer": "notify.local.viewer",
+    "notify.delivery.app": "notify.worker.app",
 }
 """A package's row also covers its modules."""
 

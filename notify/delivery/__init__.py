@@ -1,11 +1,8 @@
-"""The worker: takes notifications from RabbitMQ and carries them to a provider.
+"""The pipeline: what happens to one notification between its queue and its provider.
 
-A message passes ``celery_internals`` (Celery's side), ``queue`` (a greenlet on the event loop),
-``claiming`` (reserve, claim), ``pipeline`` (send, decide, record) and ``providers``. Read
-``pipeline`` first. ``worker`` puts the process together, and ``watchdog`` ends it when it only
-looks alive.
+Read ``pipeline`` (send, decide, record) first, and then ``claiming`` (reserve, claim).
+``providers`` chooses the provider. The package ``worker`` runs the pipelines.
 
-Touches RabbitMQ through Celery, kombu and py-amqp (consuming) and ``broker`` (publishing), Redis
-through ``ledger`` and ``limits``, gateways through ``providers``, and systemd through
-``telemetry``. It starts a child process for a message that is suspected of being poison.
+Touches RabbitMQ through ``broker``, Redis through ``ledger``, ``directory`` and ``limits``, and
+gateways through ``providers``.
 """

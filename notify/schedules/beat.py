@@ -35,7 +35,6 @@ from notify.config import Settings
 from notify.config.platform import waits_for_servers
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
-from notify.delivery.app import make_app
 from notify.errors import (
     InvalidNotification,
     NotifyError,
@@ -61,6 +60,7 @@ from notify.telemetry.port import open_port
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.templates import Templates
+from notify.worker.app import make_app
 
 log = logging.getLogger(__name__)
 

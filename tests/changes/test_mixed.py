@@ -19,12 +19,12 @@ from notify.broker.topology import DEAD
 from notify.core.message import decode
 from notify.core.quiet_hours import quiet_period
 from notify.core.runs import message_ids
-from notify.delivery.assembly import PipelineFactory
 from notify.delivery.health import ProviderHealth
 from notify.loop import on_loop
 from notify.operations.cancel import cancel_one
 from notify.templates import Template
 from notify.testing.sandbox import Answer
+from notify.worker.assembly import PipelineFactory
 from tests.looping import results
 from tests.people.site import Someone, people_site, write_workflow
 

@@ -17,7 +17,7 @@ except new.PermanentFailure as failure:
 """
 CELERY = """
 from celery.app.utils import find_app
-import notify.delivery.app as new
+import notify.worker.app as new
 print(find_app("notify.app") is new.app)
 """
 
@@ -26,7 +26,7 @@ print(find_app("notify.app") is new.app)
     ("arguments", "printed", "old", "new"),
     [
         (["-c", PLUGIN], "refused", "notify.outcomes", "notify.core.outcomes"),
-        (["-c", CELERY], "True", "notify.app", "notify.delivery.app"),
+        (["-c", CELERY], "True", "notify.app", "notify.worker.app"),
         (["-m", "notify.sandbox", "-h"], "--smtp-port", "notify.sandbox", "notify.testing.sandbox"),
     ],
     ids=["outcomes", "app", "sandbox"],

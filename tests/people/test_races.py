@@ -10,10 +10,10 @@ import pytest
 from notify.core.message import Envelope
 from notify.core.outcomes import Routed, Waiting
 from notify.core.runs import message_ids
-from notify.delivery.assembly import PipelineFactory
 from notify.delivery.health import ProviderHealth
 from notify.ledger.ledger import ClaimTerms
 from notify.testing.sandbox import Answer
+from notify.worker.assembly import PipelineFactory
 from notify.workflows.router import Router
 from tests.people.site import PERSON_CHANNEL, Someone, people_site, sms_then_email, write_workflow
 from tests.waiting import eventually

@@ -154,7 +154,7 @@ def test_nothing_is_sent_while_redis_is_away_and_all_of_it_after(
 STUCK = """
 import time
 from notify.cli import main
-from notify.delivery import assembly
+from notify.worker import assembly
 
 class Stuck:
     name = "stuck"

@@ -25,8 +25,8 @@ from notify.broker import Publisher
 from notify.config.channels import SendSettings
 from notify.providers.http_provider import HttpProvider
 from notify.ledger import Ledger
-from notify.delivery import worker
-from notify.delivery.celery_internals import WorkerConsumer
+from notify.worker import process as worker
+from notify.worker.celery_internals import WorkerConsumer
 
 STEPS = {{
     "claim": (Ledger, "claim"),

@@ -37,8 +37,8 @@ main(["worker", "sms", "normal"])
 # The consuming channel swallows all that arrives, probes included.
 DUMB = """
 from notify.cli import main
-from notify.delivery import watchdog
-from notify.delivery.probe import Probe
+from notify.worker import watchdog
+from notify.worker.probe import Probe
 
 watchdog.MAX_SILENCE = 5.0
 Probe.on_return = lambda self, message: None

@@ -21,9 +21,9 @@ from notify import (
     load_settings,
 )
 from notify.config.load import ENVIRONMENT_KEYS
-from notify.delivery.worker import run_worker
 from notify.testing import FakeClient
 from notify.testing.sandbox import Sandbox
+from notify.worker.process import run_worker
 from tests.cli.test_commands import loaded
 from tests.deployment import Deployment, sms
 from tests.runbooks.reading import ROOT, RUNBOOKS

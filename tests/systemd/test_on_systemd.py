@@ -283,7 +283,7 @@ def install_broken(host: Host, checkout: str, like: str) -> str:
 
     Built by hand, as a copy: to build a third one takes as long as the two before.
     """
-    module = "lib/python3*/site-packages/notify/delivery/worker.py"
+    module = "lib/python3*/site-packages/notify/worker/process.py"
     plan = host.run(f"{checkout}/ops/install", "--root", "/nowhere")
     found = re.search(r"would: build /opt/notify/(\S+)", plan)
     assert found

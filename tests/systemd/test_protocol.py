@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from notify.delivery.watchdog import Activity, StatusLine
 from notify.telemetry import systemd
 from notify.telemetry.systemd import Reporter
+from notify.worker.watchdog import Activity, StatusLine
 
 
 @pytest.fixture

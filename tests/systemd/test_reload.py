@@ -11,14 +11,14 @@ from typing import Any
 import pytest
 
 from notify.config import Settings, load_settings
-from notify.delivery import worker
 from notify.delivery.health import ProviderHealth
 from notify.delivery.providers import Providers
-from notify.delivery.stopping import stop_problem
-from notify.delivery.worker import adoptable, make_reloader
 from notify.errors import ConfigError
 from notify.telemetry.reloading import Reloader, differing
 from notify.telemetry.systemd import supervised
+from notify.worker import process as worker
+from notify.worker.process import adoptable, make_reloader
+from notify.worker.stopping import stop_problem
 
 SHIPPED = Path(__file__).parents[2] / "config"
 

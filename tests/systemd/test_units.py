@@ -14,10 +14,10 @@ from notify.config import load_settings
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS
-from notify.delivery import watchdog
-from notify.delivery.stopping import stop_problem
 from notify.errors import ConfigError, UsageError
 from notify.telemetry.systemd import STOP_TIMEOUT
+from notify.worker import watchdog
+from notify.worker.stopping import stop_problem
 
 ROOT = Path(__file__).parents[2]
 SYSTEMD = ROOT / "systemd"

@@ -3,7 +3,7 @@
 import pytest
 
 from notify.core.notification import Notification
-from notify.delivery.pacing import BURST, HEAD_START, LONGEST_WAIT, RECENT, BroadcastPacing
+from notify.worker.pacing import BURST, HEAD_START, LONGEST_WAIT, RECENT, BroadcastPacing
 
 VIA = {"due": "2027-03-01T09:00:00+00:00"}
 

@@ -32,8 +32,6 @@ from notify.archive.sqlalchemy_internals import write_hints
 from notify.broker import pika_internals
 from notify.core.deadletter import UNDECODABLE
 from notify.core.message import Message
-from notify.delivery import amqp_internals, celery_internals, kombu_internals
-from notify.delivery.pool import GreenletPool
 from notify.providers import pycurl_internals
 from notify.providers.smtplib_internals import OwnSocketSMTP
 from notify.redis_client import redis_internals
@@ -42,6 +40,8 @@ from notify.telemetry.prometheus_client_internals import SandboxedProcessCollect
 from notify.templates.jinja2_internals import NodeTransformer, is_macro_or_block
 from notify.web import uvicorn_internals
 from notify.web.api.fastapi_internals import body_model, dependencies_of, methods_at
+from notify.worker import amqp_internals, celery_internals, kombu_internals
+from notify.worker.pool import GreenletPool
 from tests.waiting import eventually
 
 # The library calls these. If it renamed one, our override would be skipped without an error.

@@ -11,8 +11,8 @@ from notify.core import deadletter
 from notify.core.message import TASK, decode
 from notify.core.notification import Notification
 from notify.core.untrusted_json import MAX_JSON_DEPTH, TooDeep, read_json
-from notify.delivery.amqp_internals import read_properties
 from notify.errors import InvalidNotification
+from notify.worker.amqp_internals import read_properties
 from tests.unit.values import CREATED
 
 HOOK: dict[str, Any] = {"channel": "webhook", "recipient": "https://example.com/hook"}

@@ -9,7 +9,7 @@ from notify.broker.topology import Binding, Exchange, Queue
 from notify.config import Settings
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
-from notify.delivery.app import make_app
+from notify.worker.app import make_app
 
 PAIRS = [("sms", "urgent"), ("sms", "normal")]
 ALL_PAIRS = [(channel, priority) for channel in CHANNELS for priority in PRIORITIES]

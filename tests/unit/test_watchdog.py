@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from notify.delivery.watchdog import Liveness, Watchdog, fault
 from notify.errors import BrokerBlocked, BrokerUnavailable, NotifyError, Unconfirmed, Unroutable
+from notify.worker.watchdog import Liveness, Watchdog, fault
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.delivery.acks import Acknowledger
+from notify.worker.acks import Acknowledger
 
 
 class Channel:

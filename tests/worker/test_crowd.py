@@ -12,9 +12,9 @@ import pytest
 from celery.events.state import State
 
 from notify.broker.topology import work_queue
-from notify.delivery.app import make_app
 from notify.local.servers import PrivateServers
 from notify.testing.sandbox import Answer
+from notify.worker.app import make_app
 from tests.broker.node import evaluate
 from tests.deployment import Deployment, sms
 from tests.vhosts import Vhost

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.delivery import worker as workers
+from notify.worker import process as workers
 from tests.deployment import Deployment, Process, sms
 
 ROOT = Path(__file__).parents[2]
@@ -47,7 +47,7 @@ def test_how_nice_can_be_configured(deploy: Callable[..., Deployment]) -> None:
 
 def test_it_is_never_less_nice_than_it_was_started() -> None:
     code = (
-        "import os; from notify.delivery.worker import renice;"
+        "import os; from notify.worker.process import renice;"
         "os.nice(7); renice(3); print(os.getpriority(os.PRIO_PROCESS, 0))"
     )
     done = subprocess.run(

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from notify.delivery.health import Consuming
-from notify.delivery.pause import QueuePause
+from notify.worker.pause import QueuePause
 from tests.waiting import eventually
 
 QUEUE = "notify.sms.normal"

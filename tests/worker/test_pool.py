@@ -7,8 +7,8 @@ import pytest
 from kombu.asynchronous import Hub
 
 from notify.core.message import TASK
-from notify.delivery.pool import GreenletPool
 from notify.loop import Flag
+from notify.worker.pool import GreenletPool
 from tests.waiting import eventually
 
 SMS, EMAIL = "notify.sms.normal", "notify.email.normal"

@@ -14,8 +14,8 @@ from notify.broker.management import Management
 from notify.broker.topology import work_queue
 from notify.config import BrokerSettings
 from notify.core.message import Envelope, encode
-from notify.delivery.app import make_app
 from notify.testing.sandbox import Answer
+from notify.worker.app import make_app
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
 from tests.worker.tools import TO_WORKER, WORKER, celery, flower

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from notify.config import BrokerSettings, Settings
-from notify.delivery.amqp_internals import UntrustedServer
-from notify.delivery.app import make_app
-from notify.delivery.kombu_internals import VerifiedConnection
+from notify.worker.amqp_internals import UntrustedServer
+from notify.worker.app import make_app
+from notify.worker.kombu_internals import VerifiedConnection
 from tests.broker.fronts import Fronts
 from tests.broker.rabbit import Rabbit
 from tests.vhosts import Vhost

@@ -23,7 +23,7 @@ def celery(deployment: Deployment, *commands: Sequence[str]) -> list[tuple[int, 
     """Runs commands of Celery's; each one's exit code and all that it printed."""
 
     def run(command: Sequence[str]) -> tuple[int, str]:
-        program = ("-m", "celery", "-A", "notify.delivery.app")
+        program = ("-m", "celery", "-A", "notify.worker.app")
         done = run_python(*program, *command, environ=deployment.environ)
         return done.returncode, done.stdout + done.stderr
 
@@ -49,7 +49,7 @@ def flower(deployment: Deployment, port: int, log: Path) -> Iterator[subprocess.
     options = [f"--port={port}", "--address=127.0.0.1"]
     with log.open("wb") as output:
         process = subprocess.Popen(
-            [sys.executable, "-m", "celery", "-A", "notify.delivery.app", "flower", *options],
+            [sys.executable, "-m", "celery", "-A", "notify.worker.app", "flower", *options],
             cwd=ROOT,
             env=environ,
             stdout=output,

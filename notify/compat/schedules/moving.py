@@ -1,6 +1,6 @@
 """Moves all that release 4202b41 knew of its schedules into today's entries in Redis.
 
-It first lists what the old beat published, for ``compat.delivery``, and deletes the old bookkeeping
+It first lists what the old beat published, for ``compat.worker``, and deletes the old bookkeeping
 last. So it can be interrupted and repeated, and may run beside a beat or another takeover.
 """
 

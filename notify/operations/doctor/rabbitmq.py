@@ -14,7 +14,6 @@ from notify.broker.queues import consumers
 from notify.broker.topology import ARCHIVER_QUEUES, Topology, archiver_queues, work_queue
 from notify.config import BrokerSettings, Settings
 from notify.config.types import is_loopback
-from notify.delivery.stopping import GRACE
 from notify.errors import BrokerUnavailable, BrokerUntrusted, LedgerUnavailable
 from notify.operations.doctor.checks import (
     Finding,
@@ -28,6 +27,7 @@ from notify.operations.doctor.checks import (
 )
 from notify.operations.queues import paused_queues
 from notify.stores import Stores, provision
+from notify.worker.stopping import GRACE
 
 _OLDEST: Final = (3, 10)
 _NEWEST: Final = (4, 3)

@@ -33,6 +33,7 @@ MODULES = {
     "notify.errors": ("InvalidInput", "LedgerUnavailable", "NotFound", "StoreUnavailable"),
     "notify.testing": None,
     "notify.testing.sandbox": None,
+    "notify.worker.app": ("app",),
     "notify.app": ("app",),
     "notify.outcomes": OUTCOMES,
     "notify.sandbox": None,

@@ -21,9 +21,9 @@ from notify.config import load_settings
 from notify.core.message import Envelope, decode, encode_parts
 from notify.core.outcomes import Reason
 from notify.delivery.claiming import BasePipeline, PauseQueue, Requeue
-from notify.delivery.stopping import GRACE
 from notify.loop import Flag, in_thread
 from notify.telemetry.logs import set_up_logging
+from notify.worker.stopping import GRACE
 
 # The exit codes of the child.
 _REQUEUED: Final = 75
@@ -58,7 +58,7 @@ def deliver_alone(
 
 def _run_child(channel: str, document: str, pause: Callable[[float], bool]) -> int:
     """Runs the child and returns its exit code. Sends it SIGTERM when the worker stops."""
-    command = [sys.executable, "-m", "notify.delivery.alone", channel]
+    command = [sys.executable, "-m", "notify.worker.alone", channel]
     give_up = time.monotonic() + _CHILD_TIMEOUT
     # The child has its own process group, so that Ctrl-C reaches only the worker.
     with subprocess.Popen(
@@ -79,7 +79,7 @@ def _run_child(channel: str, document: str, pause: Callable[[float], bool]) -> i
 
 def main(channel: str, document: dict[str, Any]) -> int:
     """Delivers the notification in the child, and returns the exit code."""
-    from notify.delivery.assembly import PipelineFactory
+    from notify.worker.assembly import PipelineFactory
 
     settings = load_settings()
     set_up_logging(settings.log.level, settings.log.format)

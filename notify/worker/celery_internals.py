@@ -28,13 +28,13 @@ from celery.worker.request import Request
 from celery.worker.state import task_ready, task_reserved
 
 from notify.core.message import ID, TASK
-from notify.delivery.acks import Acknowledger
-from notify.delivery.kombu_internals import ControlMailbox
 from notify.loop import Flag
 from notify.telemetry.logs import event
+from notify.worker.acks import Acknowledger
+from notify.worker.kombu_internals import ControlMailbox
 
 if TYPE_CHECKING:
-    from notify.delivery.queue import Settlement, WorkQueue
+    from notify.worker.queue import Settlement, WorkQueue
 
 log = logging.getLogger(__name__)
 

@@ -1,7 +1,7 @@
 """The Celery application: settings, and ``app`` for the ``celery`` command and Flower.
 
-    celery -A notify.delivery.app status
-    celery -A notify.delivery.app inspect active
+    celery -A notify.worker.app status
+    celery -A notify.worker.app inspect active
 
 Workers are started by ``notify worker``, never by ``celery worker``.
 """
@@ -15,7 +15,7 @@ from kombu.entity import Exchange, Queue, binding
 
 from notify.broker import topology
 from notify.config import Settings, load_settings
-from notify.delivery.kombu_internals import VerifiedConnection
+from notify.worker.kombu_internals import VerifiedConnection
 
 # A read or write on a broker connection that takes longer than this many seconds fails.
 _SOCKET_TIMEOUT = 10
@@ -68,7 +68,7 @@ def celery_settings(settings: Settings) -> dict[str, Any]:
         "result_backend": None,
         "enable_utc": True,
         "timezone": "UTC",
-        "worker_consumer": "notify.delivery.celery_internals:WorkerConsumer",
+        "worker_consumer": "notify.worker.celery_internals:WorkerConsumer",
         "worker_prefetch_multiplier": 1,
         "worker_detect_quorum_queues": True,
         "worker_disable_rate_limits": True,

@@ -13,7 +13,6 @@ from notify.core.inbox import INBOX_CHANNEL
 from notify.core.notification import Notification
 from notify.core.runs import PERSON
 from notify.delivery.claiming import BasePipeline
-from notify.delivery.consent import start_watching
 from notify.delivery.endpoints import WebhookPipeline
 from notify.delivery.health import ProviderHealth
 from notify.delivery.inbox import InboxProvider
@@ -23,6 +22,7 @@ from notify.delivery.providers import Providers
 from notify.providers import Provider, build_provider
 from notify.stores import Stores
 from notify.telemetry.metrics import WorkerMetrics
+from notify.worker.consent import start_watching
 
 if TYPE_CHECKING:
     from notify.workflows.router import Router

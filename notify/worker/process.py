@@ -16,17 +16,7 @@ from notify.config import WORKERS, AnyProvider, ChannelSettings, Settings
 from notify.config.platform import in_container
 from notify.config.providers import CallbackProvider
 from notify.core.message import TASK
-from notify.delivery.amqp_internals import tolerate_unreadable_properties
-from notify.delivery.app import make_app
-from notify.delivery.assembly import PipelineFactory
-from notify.delivery.celery_internals import DeliveryStrategy, RemoteControl, Worker
 from notify.delivery.claiming import BasePipeline
-from notify.delivery.kombu_internals import PrefetchQueue
-from notify.delivery.pacing import BroadcastPacing
-from notify.delivery.probe import Probe, ProbeStep
-from notify.delivery.queue import WorkQueue
-from notify.delivery.stopping import stop_problem
-from notify.delivery.watchdog import EXIT_NOT_ALIVE, Watchdog
 from notify.errors import ConfigError, TopologyMismatch, Unavailable, UsageError
 from notify.loop import Flag
 from notify.stores.provision import check_services
@@ -39,6 +29,16 @@ from notify.telemetry.open_files import file_limit, files_needed, raise_file_lim
 from notify.telemetry.port import open_port
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import supervised, tell_status
+from notify.worker.amqp_internals import tolerate_unreadable_properties
+from notify.worker.app import make_app
+from notify.worker.assembly import PipelineFactory
+from notify.worker.celery_internals import DeliveryStrategy, RemoteControl, Worker
+from notify.worker.kombu_internals import PrefetchQueue
+from notify.worker.pacing import BroadcastPacing
+from notify.worker.probe import Probe, ProbeStep
+from notify.worker.queue import WorkQueue
+from notify.worker.stopping import stop_problem
+from notify.worker.watchdog import EXIT_NOT_ALIVE, Watchdog
 
 log = logging.getLogger(__name__)
 
@@ -247,7 +247,7 @@ def make_celery_worker(
     worker = Worker(
         app=app,
         hostname=f"{name}@{socket.gethostname()}",
-        pool_cls="notify.delivery.pool:GreenletPool",
+        pool_cls="notify.worker.pool:GreenletPool",
         concurrency=sum(queue.concurrency for queue in queues),
         queues=[queue.name for queue in queues],
         without_mingle=True,

@@ -16,14 +16,14 @@ from datetime import UTC, datetime
 from typing import Final
 
 from notify.broker import QueueDepth
-from notify.delivery.probe import Probe
-from notify.delivery.queue import WorkQueue
-from notify.delivery.stopping import GRACE
 from notify.errors import BrokerUnavailable, Unconfirmed
 from notify.loop import Flag
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.systemd import since, tell_ready, tell_status, tell_stopping
 from notify.telemetry.vitals import VITALS
+from notify.worker.probe import Probe
+from notify.worker.queue import WorkQueue
+from notify.worker.stopping import GRACE
 
 log = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ from kombu.pidbox import Mailbox as KombuMailbox
 from kombu.transport import pyamqp
 
 from notify.core.untrusted_json import check_depth
-from notify.delivery.amqp_internals import TlsSocket, read_arrived, write_acks
+from notify.worker.amqp_internals import TlsSocket, read_arrived, write_acks
 
 
 class PrefetchQueue(Queue):

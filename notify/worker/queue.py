@@ -9,20 +9,20 @@ from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from notify.broker.topology import RETURN_EXCHANGE, work_queue
-from notify.compat.delivery import is_old_heartbeat, is_unverified, own_envelope
+from notify.compat.worker import is_old_heartbeat, is_unverified, own_envelope
 from notify.core.message import EXCHANGE, Envelope, decode, decode_published, pinned_provider
 from notify.core.runs import PERSON
 from notify.core.traces import trace_id
 from notify.core.untrusted_json import read_json
-from notify.delivery.alone import deliver_alone
 from notify.delivery.claiming import BasePipeline, PauseQueue, Postponed, Requeue
 from notify.delivery.health import Consuming
 from notify.delivery.heartbeats import deliver_heartbeat
-from notify.delivery.pacing import BroadcastPacing
-from notify.delivery.pause import QueuePause
 from notify.errors import LedgerUnavailable, MessageError
 from notify.loop import Flag
 from notify.telemetry.logs import event, safe_traceback
+from notify.worker.alone import deliver_alone
+from notify.worker.pacing import BroadcastPacing
+from notify.worker.pause import QueuePause
 
 log = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from functools import partial
 from unittest.mock import patch
 from weakref import WeakSet
 
-from notify.providers.http_loop import LoopTransfers
+from notify.providers.http.loop import LoopTransfers
 
 
 def start(loop, *functions):

@@ -259,7 +259,7 @@ def vapid_key(context: Context, file: str, as_json: bool) -> None:
     The private key is written to FILE, for the provider's secrets.key_file. Browsers subscribe with
     the public key. An existing FILE is only read: a new key would end all subscriptions.
     """
-    from notify.providers.web_push import new_key, public_key
+    from notify.providers.push.web_push import new_key, public_key
 
     path = Path(file)
     if created := context.caller.is_missing(path):
@@ -302,7 +302,7 @@ def verify_webhook(
     Pass its body, byte for byte, on standard input. Signatures follow
     https://www.standardwebhooks.com. The exit code is 0 if it is valid, and 1 if not.
     """
-    from notify.providers.standard_webhooks import rejection_reason
+    from notify.providers.webhooks.standard_webhooks import rejection_reason
 
     try:
         secret = read_signing_secret(context.caller.read_secret(Path(secret_file)))

@@ -360,8 +360,8 @@ def _show_request(context: Context, notification: Notification) -> None:
 
 def _show_mail(context: Context, notification: Notification, target: str) -> None:
     """Writes the mail as the first mail server or email API would get it."""
-    from notify.providers.email_requests import EmailRequests
-    from notify.providers.mail_message import MailComposer
+    from notify.providers.email.api_requests import EmailRequests
+    from notify.providers.email.message import MailComposer
 
     providers = context.settings.channel("email").providers
     provider = next((p for p in providers if isinstance(p, SmtpProvider) or p.is_email_api), None)

@@ -6,8 +6,8 @@ from notify.compat.config.providers import OldAnswerRule, OldAnswers
 from notify.config.profiles import CodeRule, ResponseSpec
 from notify.core.outcomes import Reason
 from notify.core.untrusted_json import read_json
-from notify.providers.answers import find, same_code
-from notify.providers.http import Response
+from notify.providers.http.answers import find, same_code
+from notify.providers.http.client import Response
 
 
 def has_old_rules(answers: ResponseSpec) -> bool:

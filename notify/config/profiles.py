@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from datetime import date, time
 from functools import cache, cached_property
 from importlib.resources import files
+from importlib.resources.abc import Traversable
 from math import isfinite
 from typing import Annotated, Any, Literal, Self
 from urllib.parse import parse_qs, unquote, urlsplit
@@ -61,6 +62,7 @@ _BODIES = ("content", "form", "multipart", "plain")
 _WITH_PLACEHOLDERS = {"url", "headers", "basic", "bearer", "query", *_BODIES}
 _START = re.compile(r"https?://[^/?#{}]+|\{(?:recipient|value\.[a-z0-9_]+|secret\.[a-z0-9_]+)\}")
 _FOLDER = files("notify").joinpath("providers", "profiles")
+_MAIL_FOLDER = _FOLDER.joinpath("email", "receipts")
 
 # The reasons that each outcome allows; the first is the default.
 REASONS: dict[str, tuple[Reason, ...]] = {
@@ -736,18 +738,21 @@ def _require_known(
 
 
 @cache
+def _shipped_files() -> dict[str, Traversable]:
+    """The files of the profiles by their names. Each channel has a folder."""
+    found = (file for folder in _FOLDER.iterdir() if folder.is_dir() for file in folder.iterdir())
+    return {file.name.removesuffix(".toml"): file for file in found if file.name.endswith(".toml")}
+
+
 def shipped_names() -> frozenset[str]:
     """The names of all profiles that come with the package."""
-    found = (item.name for item in _FOLDER.iterdir())
-    return frozenset(name.removesuffix(".toml") for name in found if name.endswith(".toml"))
+    return frozenset(_shipped_files())
 
 
 @cache
 def shipped(name: str) -> Profile:
     """A profile that comes with the package. Raises ``KeyError``."""
-    if name not in shipped_names():
-        raise KeyError(name)
-    text = _FOLDER.joinpath(f"{name}.toml").read_text(encoding="utf-8")
+    text = _shipped_files()[name].read_text(encoding="utf-8")
     return Profile.model_validate({**tomllib.loads(text), "name": name})
 
 
@@ -786,8 +791,8 @@ def mail_profile_named(value: Any, info: ValidationInfo) -> MailProfile | None:
 
 
 def _mail_names() -> list[str]:
-    return [path.name.removesuffix(".toml") for path in _FOLDER.joinpath("mail").iterdir()]
+    return [path.name.removesuffix(".toml") for path in _MAIL_FOLDER.iterdir()]
 
 
 def _read_mail_profile(name: str) -> dict[str, Any]:
-    return tomllib.loads(_FOLDER.joinpath("mail", f"{name}.toml").read_text(encoding="utf-8"))
+    return tomllib.loads(_MAIL_FOLDER.joinpath(f"{name}.toml").read_text(encoding="utf-8"))

@@ -28,7 +28,7 @@ from notify.stores import Stores
 
 if TYPE_CHECKING:
     from notify.delivery.events import EventPipeline
-    from notify.providers.endpoints import EndpointSender
+    from notify.providers.webhooks.endpoints import EndpointSender
 
 _REMEMBERED: Final = 2000
 # A URL gets these by failing for somebody else, which says nothing about this endpoint.
@@ -155,7 +155,7 @@ class WebhookPipeline(Pipeline):
 
     @cached_property
     def _sender(self) -> "EndpointSender":
-        from notify.providers.endpoints import EndpointSender
+        from notify.providers.webhooks.endpoints import EndpointSender
 
         assert self._provider is not None
         return EndpointSender(self._provider)

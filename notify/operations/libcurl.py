@@ -14,7 +14,7 @@ def libcurl_problems(settings: Settings) -> list[str]:
     if not names:
         return []
     # Imported here, because the console runs this check, and otherwise needs no libcurl.
-    from notify.providers.pycurl_internals import http2_problem
+    from notify.providers.http.pycurl_internals import http2_problem
 
     problem = http2_problem()
     return [f"provider {name}: {problem}" for name in names] if problem else []

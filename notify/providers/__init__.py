@@ -1,13 +1,9 @@
 """Providers hand one notification to a gateway or a mail server, and report the outcome.
 
-Over HTTP, ``http_provider`` builds the request that a profile in ``profiles/`` describes, ``http``
-sends it, and ``answers`` maps the response to an outcome. ``placeholders`` fills the request, and
-``email_requests`` and ``push_requests`` supply the parts of an email or a push notification, which
-``web_push`` encrypts for a browser. For mail servers, ``mail_message`` writes the message with
-``mime_bytes``, ``smtp`` sends it, and ``smtp_replies`` maps the replies. Both use ``redaction`` to
-remove personal data and secrets from what the other side said. What a vendor reports later is read
-by ``receipts`` and ``bounces``; ``smtp_reports`` gives the replies that they quote the same
-meaning.
+``http_provider`` sends the request that a profile describes, with ``http`` and ``signatures``. An
+SMS provider is only such a profile, in ``profiles/sms/``. The other channels have profiles too, and
+code of their own in ``email``, ``push`` and ``webhooks``. ``receipts`` reads what a vendor reports
+later. ``redaction`` removes personal data and secrets from what the other side said.
 
 Touches gateways and webhook receivers (pycurl), mail servers (``smtplib``), attachment files, and
 the endpoints, files or commands that supply tokens. It also uses certifi, cryptography, idna,
@@ -72,7 +68,7 @@ def build_provider(
         raise InvalidInput(f'{settings.name} is built into the workers; test it with "notify send"')
     # The imports are lazy, so that a worker loads libcurl or the mail modules only if it uses them.
     if isinstance(settings, SmtpProvider):
-        from notify.providers.smtp import MailProvider
+        from notify.providers.email.smtp import MailProvider
 
         return MailProvider(settings, attachments)
     if isinstance(settings, ProfileProvider):

@@ -42,16 +42,16 @@ from notify.core.outcomes import (
 from notify.core.segments import count
 from notify.core.traces import TRACEPARENT
 from notify.errors import ConfigError
-from notify.providers.addresses import AddressGuard
-from notify.providers.answers import (
+from notify.providers.http.addresses import AddressGuard
+from notify.providers.http.answers import (
     NeedsNewConnection,
     TemplateRefused,
     TokenRefused,
     classify,
     read_body,
 )
-from notify.providers.http import HttpClient, Request, Response
-from notify.providers.placeholders import (
+from notify.providers.http.client import HttpClient, Request, Response
+from notify.providers.http.placeholders import (
     Placeholders,
     add_query,
     as_text,
@@ -61,7 +61,8 @@ from notify.providers.placeholders import (
     fill_text,
     fill_url,
 )
-from notify.providers.push_requests import for_sandbox, push_values
+from notify.providers.http.tokens import TokenCache, profile_tokens
+from notify.providers.push.requests import for_sandbox, push_values
 from notify.providers.redaction import (
     PrivateData,
     excerpt,
@@ -71,12 +72,11 @@ from notify.providers.redaction import (
     url_credentials,
 )
 from notify.providers.signatures import SIGNERS, SigningContext
-from notify.providers.tokens import TokenCache, profile_tokens
 from notify.recipients import destination
 
 if TYPE_CHECKING:
-    from notify.providers.email_requests import EmailRequests
-    from notify.providers.mail_message import Email
+    from notify.providers.email.api_requests import EmailRequests
+    from notify.providers.email.message import Email
 
 # Stands in for the token in a request that is only checked or shown.
 NO_TOKEN: Final = "***"
@@ -312,7 +312,7 @@ class RequestComposer:
         self.emails: EmailRequests | None = None
         if settings.is_email_api:
             # The import is lazy, so that other channels' workers do not load the mail modules.
-            from notify.providers import email_requests
+            from notify.providers.email import api_requests as email_requests
 
             self.emails = email_requests.EmailRequests(
                 settings, attachments or AttachmentSettings()
@@ -329,7 +329,7 @@ class RequestComposer:
         except PermanentFailure as failure:
             problem = failure.detail
         if self._profile.request.signer == "web-push":
-            from notify.providers import web_push
+            from notify.providers.push import web_push
 
             try:
                 web_push.check_keys(self._keys)

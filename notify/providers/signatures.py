@@ -17,7 +17,7 @@ from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
 from notify.core.devices import Device
 from notify.core.outcomes import PermanentFailure, Reason
-from notify.providers.http import Request
+from notify.providers.http.client import Request
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -70,7 +70,7 @@ def feishu(request: Request, signing: SigningContext) -> Request:
 def standard_webhooks(request: Request, signing: SigningContext) -> Request:
     """Add the Standard Webhooks headers, signed with the current and the previous secret."""
     # The import is lazy, so that workers that do not sign this way save the library's memory.
-    from notify.providers.standard_webhooks import headers
+    from notify.providers.webhooks.standard_webhooks import headers
 
     secrets = [signing.keys[name] for name in ("secret", "previous") if name in signing.keys]
     signed = headers(signing.id, int(signing.now), request.body, secrets)
@@ -80,7 +80,7 @@ def standard_webhooks(request: Request, signing: SigningContext) -> Request:
 def web_push(request: Request, signing: SigningContext) -> Request:
     """Encrypt the body for the recipient's browser, with random keys, and add a VAPID token."""
     # The import is lazy, for the same reason.
-    from notify.providers.web_push import seal
+    from notify.providers.push.web_push import seal
 
     return seal(request, Device.parse(signing.recipient), signing.keys, signing.now)
 

@@ -46,8 +46,9 @@ from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
 from notify.operations import cancel, deliveries
 from notify.operations.directory.editor import DirectoryEditor
-from notify.providers import answers, http
 from notify.providers.explanations import explain
+from notify.providers.http import answers
+from notify.providers.http import client as http
 from notify.schedules import once, recurrence
 from notify.tables import rows as table_rows
 from notify.tables import survey

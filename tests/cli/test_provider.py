@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from notify.config.profiles import shipped_names
-from notify.providers.web_push import new_key
+from notify.providers.push.web_push import new_key
 from notify.testing.sandbox import Answer, Sandbox
 from tests.cli.conftest import Ran
 from tests.unit.configs import SMS, WEBHOOK, write

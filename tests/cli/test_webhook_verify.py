@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.providers.standard_webhooks import headers
+from notify.providers.webhooks.standard_webhooks import headers
 from tests.forking import run_python
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"

@@ -16,7 +16,7 @@ from notify.core.replies import Reply
 from notify.directory.suppressions import SuppressionList
 from notify.directory.sync import ConsentSync
 from notify.errors import InvalidNotification, LedgerUnavailable
-from notify.providers.receipts import read_receipt
+from notify.providers.receipts.reading import read_receipt
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import SharedRedis
 

@@ -17,7 +17,7 @@ from notify.core.outcomes import PermanentFailure
 from notify.errors import NotAllowed
 from notify.intake import SendRequest
 from notify.intake.permissions import authorize
-from notify.providers.mail_message import MailComposer
+from notify.providers.email.message import MailComposer
 from notify.providers.redaction import excerpt, private_to
 from notify.testing import FakeClient
 from tests.providers.values import ADDRESS, mail, mail_settings, sms, written

@@ -12,7 +12,7 @@ from notify.config import load_settings
 from notify.config.environment import key_variables
 from notify.config.reference import reference
 from notify.errors import ConfigError
-from notify.providers.tokens import access_tokens
+from notify.providers.http.tokens import access_tokens
 from tests.cli.test_environment import options
 from tests.unit.configs import EMAIL, SMS, load, problems, write
 

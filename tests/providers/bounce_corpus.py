@@ -21,7 +21,7 @@ from click import echo
 
 from notify.config.receipts import ReceiptScope
 from notify.errors import InvalidInput
-from notify.providers.bounces import read_bounces
+from notify.providers.receipts.bounces import read_bounces
 from tests.unit.configs import EMAIL, load
 
 EXPECTED = re.compile(r"'(\d+)'\s*=> \[\['[^']*',\s*'[^']*',\s*'(\w+)',\s*([01])")

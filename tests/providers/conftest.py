@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from notify.providers import Provider, build_provider
-from notify.providers.http import HttpClient
+from notify.providers.http.client import HttpClient
 from notify.testing.sandbox import Sandbox
 from tests.looping import results
 

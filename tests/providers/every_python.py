@@ -77,7 +77,7 @@ def check_all(count: int) -> int:
 
 def _check(text: str, folder: Path) -> None:
     from notify.core.notification import Notification
-    from notify.providers.mail_message import MailComposer
+    from notify.providers.email.message import MailComposer
 
     notification = Notification(
         channel="email",

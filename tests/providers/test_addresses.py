@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import InvalidNotification
 from notify.providers import build_provider
-from notify.providers.addresses import FORBIDDEN, AddressForbidden, AddressGuard, is_public
+from notify.providers.http.addresses import FORBIDDEN, AddressForbidden, AddressGuard, is_public
 
 from .names import Opened, Resolver
 from .peers import OK, Peer, answering

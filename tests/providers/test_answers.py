@@ -15,8 +15,8 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.providers.answers import classify, read_body
-from notify.providers.http import Response, to_utf8
+from notify.providers.http.answers import classify, read_body
+from notify.providers.http.client import Response, to_utf8
 
 from .values import kind
 

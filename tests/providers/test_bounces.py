@@ -5,9 +5,9 @@ from base64 import encodebytes
 import pytest
 
 from notify.errors import ForgedReceipt, InvalidInput
-from notify.providers.bounces import read_bounces
-from notify.providers.receipts import read_receipt
-from notify.providers.smtp_replies import SmtpStage, refusal
+from notify.providers.email.smtp_replies import SmtpStage, refusal
+from notify.providers.receipts.bounces import read_bounces
+from notify.providers.receipts.reading import read_receipt
 from notify.recipients import hash_recipient
 from tests.providers.test_receipts import NOW, provider_named, settings, written
 from tests.providers.test_smtp_refusals import REPLIES

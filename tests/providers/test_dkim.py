@@ -124,7 +124,7 @@ def _broken(*_: object, **__: object) -> bytes:
 def test_a_mail_that_cannot_be_signed_is_not_sent(
     sandbox: Sandbox, rsa: DkimSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("notify.providers.dkim._signing_function", lambda key: _broken)
+    monkeypatch.setattr("notify.providers.email.dkim._signing_function", lambda key: _broken)
     provider = build_provider(mail_settings(sandbox.smtp_port, dkim=rsa))
     error = failure(provider, mail())
     assert kind(error) == (PermanentFailure, Reason.INTERNAL_ERROR)
@@ -136,7 +136,7 @@ def test_a_mail_that_cannot_be_signed_is_not_sent(
 def test_a_key_that_cannot_sign_is_noticed_before_anything_is_sent(
     rsa: DkimSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("notify.providers.dkim.load_pem_private_key", _broken)
+    monkeypatch.setattr("notify.providers.email.dkim.load_pem_private_key", _broken)
     with pytest.raises(ConfigError, match="provider relay: dkim: the key cannot sign") as caught:
         build_provider(mail_settings(25, dkim=rsa))
     assert "SECRET" not in str(caught.value)

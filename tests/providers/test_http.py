@@ -20,7 +20,7 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.providers.http import MAX_BODY, HttpClient, Request, Response
+from notify.providers.http.client import MAX_BODY, HttpClient, Request, Response
 from tests.capabilities import UNSHARE
 from tests.providers.names import Resolver
 from tests.providers.peers import (
@@ -333,7 +333,7 @@ with socket.socket() as any_socket:
 server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 server.bind(("127.0.0.1", 53))
 from notify.core.outcomes import TemporaryFailure
-from notify.providers.http import HttpClient, Request
+from notify.providers.http.client import HttpClient, Request
 def send():
     started = time.monotonic()
     client = HttpClient()
@@ -381,7 +381,7 @@ def test_ctrl_c_ends_a_request() -> None:
 
     with Peer(serve) as peer:
         code = f"""
-from notify.providers.http import HttpClient, Request
+from notify.providers.http.client import HttpClient, Request
 HttpClient().send(Request(url={peer.url!r}), 60)
 """
         process = subprocess.Popen([sys.executable, "-c", code], cwd=ROOT, stderr=subprocess.PIPE)
@@ -395,7 +395,7 @@ HttpClient().send(Request(url={peer.url!r}), 60)
 
 _FORKING = """
 import os, sys
-from notify.providers.http import HttpClient, Request
+from notify.providers.http.client import HttpClient, Request
 client = HttpClient(certificates=open(sys.argv[2]).read())
 def send():
     return client.send(Request(url=sys.argv[1]), 10).status
@@ -472,6 +472,6 @@ def test_a_machine_that_trusts_nobody_trusts_whom_certifi_does(
 ) -> None:
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "none"))
     monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path))
-    monkeypatch.setattr("notify.providers.http._FEDORA_CERTIFICATES", str(tmp_path / "none"))
+    monkeypatch.setattr("notify.providers.http.client._FEDORA_CERTIFICATES", str(tmp_path / "none"))
     monkeypatch.setattr(certifi, "where", lambda: str(certificate[0]))
     assert _send_over_tls(certificate).status == 200

@@ -16,7 +16,8 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.providers import Provider, build_provider, http
+from notify.providers import Provider, build_provider
+from notify.providers.http import client as http
 from notify.testing.sandbox import Sandbox
 
 from .peers import (

@@ -253,4 +253,4 @@ def test_the_answers_of_the_configuration_come_first(sandbox: Sandbox) -> None:
 
 def test_what_is_shipped_is_packaged() -> None:
     root = Path(profiles.__file__).parents[1]
-    assert (root / "providers" / "profiles" / "twilio.toml").is_file()
+    assert (root / "providers" / "profiles" / "sms" / "twilio.toml").is_file()

@@ -21,7 +21,8 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.errors import ConfigError
-from notify.providers import Provider, build_provider, smtp
+from notify.providers import Provider, build_provider
+from notify.providers.email import smtp
 from notify.testing.sandbox import Sandbox
 from tests.waiting import eventually
 

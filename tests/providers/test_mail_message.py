@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from notify.config import AttachmentSettings, SmtpProvider
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.errors import ConfigError, InvalidNotification
-from notify.providers.mail_message import MailComposer
+from notify.providers.email.message import MailComposer
 
 from .values import NOW, TEXTS, mail, mail_settings, written
 

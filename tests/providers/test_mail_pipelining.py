@@ -5,7 +5,8 @@ import os
 import pytest
 
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure, UnknownOutcome
-from notify.providers import build_provider, smtp
+from notify.providers import build_provider
+from notify.providers.email import smtp
 
 from . import postfix as private_postfix
 from .mailpeers import mail_server, say_nothing

@@ -6,7 +6,7 @@ from email.message import MIMEPart
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from notify.providers.mime_bytes import as_bytes, set_text
+from notify.providers.email.mime_bytes import as_bytes, set_text
 
 PIECES = [*"a. é😀\t\n\r\0\x0c\x7f\x85\u2028", "\r\n", "From ", "x" * 75, "y" * 997]
 TEXTS = st.lists(st.sampled_from(PIECES), min_size=1, max_size=8).map("".join)

@@ -10,9 +10,9 @@ import pytest
 
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.loop import in_thread
-from notify.providers.addresses import AddressGuard
-from notify.providers.http import HttpClient, Request
-from notify.providers.tokens import Token, TokenCache
+from notify.providers.http.addresses import AddressGuard
+from notify.providers.http.client import HttpClient, Request
+from notify.providers.http.tokens import Token, TokenCache
 from tests.capabilities import UNSHARE
 from tests.looping import results, start
 
@@ -79,8 +79,8 @@ _SILENT_NAMES = """
 import fcntl, ipaddress, os, socket, struct, threading
 from functools import partial
 from notify.loop.runner import EventLoop
-from notify.providers.addresses import AddressGuard
-from notify.providers.http import HttpClient, Request
+from notify.providers.http.addresses import AddressGuard
+from notify.providers.http.client import HttpClient, Request
 from tests.looping import results, start
 from tests.providers.peers import OK, Peer, answering
 with socket.socket() as any_socket:

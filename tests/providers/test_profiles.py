@@ -9,8 +9,8 @@ import pytest
 
 from notify.config.profiles import Action, CodeRule, shipped, shipped_names
 from notify.core.outcomes import DeliveryFailure, TemporaryFailure
-from notify.providers.answers import ParsedBody, lookup, read_body
-from notify.providers.http import Response
+from notify.providers.http.answers import ParsedBody, lookup, read_body
+from notify.providers.http.client import Response
 from notify.testing.sandbox import Answer as Scripted
 from notify.testing.sandbox import Sandbox
 from tests.push.errors import PUSH_ERRORS

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import decode_receipt, encode_receipt
 from notify.errors import ForgedReceipt, InvalidInput
-from notify.providers.bounces import read_bounces
-from notify.providers.receipt_events import split_events
-from notify.providers.receipts import IgnoredEvent, authorize, read_events, read_receipt
-from notify.providers.smtp_reports import judge_report
+from notify.providers.receipts.bounces import read_bounces
+from notify.providers.receipts.events import split_events
+from notify.providers.receipts.reading import IgnoredEvent, authorize, read_events, read_receipt
+from notify.providers.receipts.smtp_reports import judge_report
 from tests.providers.test_bounces import ADA, EXIM, bounced, complaint, original, plain
 from tests.providers.test_receipts import (
     EXAMPLES,

@@ -15,11 +15,11 @@ from notify.config.profiles import ReceiptSpec, shipped, shipped_names
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, decode_receipt, encode_receipt
 from notify.errors import ForgedReceipt, InvalidInput
+from notify.providers.email.message import MailComposer
 from notify.providers.http_provider import HttpProvider
-from notify.providers.mail_message import MailComposer
-from notify.providers.receipt_events import split_events
-from notify.providers.receipt_signatures import CHECKS, VendorRequest
-from notify.providers.receipts import read_events, read_receipt
+from notify.providers.receipts.events import split_events
+from notify.providers.receipts.reading import read_events, read_receipt
+from notify.providers.receipts.signatures import CHECKS, VendorRequest
 from notify.recipients import hash_recipient
 from notify.testing.sandbox import Answer, Sandbox
 from tests.providers.values import mail, sms, sms_settings

@@ -15,9 +15,9 @@ from notify.config.providers import ProfileProvider
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.errors import ConfigError
-from notify.providers.http import Request
+from notify.providers.http.client import Request
+from notify.providers.http.placeholders import add_query, fill_url
 from notify.providers.http_provider import RequestComposer
-from notify.providers.placeholders import add_query, fill_url
 
 from .contracts import composer_of, described
 from .values import PHONE, hook, kind, sms

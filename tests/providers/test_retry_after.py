@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.providers.answers import MAX_WAIT, retry_after
+from notify.providers.http.answers import MAX_WAIT, retry_after
 
 NOW = datetime(2026, 5, 1, 12, tzinfo=UTC)
 

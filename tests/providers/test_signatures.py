@@ -13,7 +13,7 @@ import pytest
 
 from notify.config import profiles
 from notify.core.outcomes import PermanentFailure
-from notify.providers.http import Request
+from notify.providers.http.client import Request
 from notify.providers.signatures import (
     SIGNERS,
     SigningContext,
@@ -23,7 +23,7 @@ from notify.providers.signatures import (
     standard_webhooks,
     tencent,
 )
-from notify.providers.standard_webhooks import rejection_reason
+from notify.providers.webhooks.standard_webhooks import rejection_reason
 
 ROBOT = Request(url="https://robot.example/send?access_token=x", body=b"{}")
 

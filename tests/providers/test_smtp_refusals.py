@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason, TemporaryFailure
-from notify.providers.smtp_replies import SmtpStage, own_words, refusal
+from notify.providers.email.smtp_replies import SmtpStage, own_words, refusal
 
 from .values import ADDRESS
 

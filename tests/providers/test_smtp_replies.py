@@ -11,7 +11,7 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.providers.smtp_replies import (
+from notify.providers.email.smtp_replies import (
     SmtpStage,
     connection_failure,
     enhanced_code,

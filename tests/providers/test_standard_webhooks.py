@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from standardwebhooks import Webhook, WebhookVerificationError
 
-from notify.providers.standard_webhooks import TOLERANCE, headers, rejection_reason
+from notify.providers.webhooks.standard_webhooks import TOLERANCE, headers, rejection_reason
 
 # The published example: secret, id, timestamp, body and the signature that they make.
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"

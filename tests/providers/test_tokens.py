@@ -17,8 +17,8 @@ from pydantic import SecretStr
 from notify.config.profiles import Profile
 from notify.config.providers import ProfileProvider
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason, TemporaryFailure
+from notify.providers.http.tokens import Token, TokenCache
 from notify.providers.http_provider import HttpProvider
-from notify.providers.tokens import Token, TokenCache
 
 from .contracts import answer_of
 from .peers import Peer, Serve, blackhole, drip, read_request, reading, refused_port

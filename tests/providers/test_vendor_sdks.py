@@ -15,7 +15,7 @@ import pytest
 
 from notify.config.profiles import shipped
 from notify.core.outcomes import DeliveryFailure
-from notify.providers.answers import ParsedBody, lookup
+from notify.providers.http.answers import ParsedBody, lookup
 
 from .contracts import answer_of, contract, localised
 from .peers import Peer, read_request

@@ -10,7 +10,7 @@ from notify.config.providers import ProfileProvider, SmtpProvider
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.providers import Provider
-from notify.providers.mail_message import MailComposer
+from notify.providers.email.message import MailComposer
 
 PHONE = "+491701234567"
 ADDRESS = "ada.lovelace@example.com"

@@ -15,8 +15,9 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
-from notify.providers import http, tokens
-from notify.providers.http import HttpClient
+from notify.providers.http import client as http
+from notify.providers.http import tokens
+from notify.providers.http.client import HttpClient
 from notify.providers.http_provider import HttpProvider
 from tests.looping import results
 from tests.providers.peers import make_certificate

@@ -8,8 +8,8 @@ import pytest
 from notify import InvalidNotification, Notification
 from notify.config.profiles import shipped
 from notify.core.devices import Device
-from notify.providers.answers import lookup, read_body
-from notify.providers.http import Response
+from notify.providers.http.answers import lookup, read_body
+from notify.providers.http.client import Response
 from notify.recipients import channel_of, hash_recipient, mask
 from notify.testing import FakeClient
 from notify.testing.sandbox import example_device

@@ -12,7 +12,7 @@ from notify.batches.replay_rules import ReplayEdits
 from notify.core.person import person_key
 from notify.directory.people import PersonUpdate
 from notify.operations.heartbeat import heartbeat
-from notify.providers.web_push import public_key
+from notify.providers.push.web_push import public_key
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox, example_device
 from tests.deployment import ROOT, Deployment

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from notify import InvalidNotification
 from notify.providers.http_provider import HttpProvider
-from notify.providers.web_push import public_key
+from notify.providers.push.web_push import public_key
 from tests.providers.peers import Peer
 from tests.providers.values import LOOPBACK, failure
 from tests.providers.vendors.loopback import Vendor

@@ -12,7 +12,7 @@ from pydantic import SecretStr
 
 from notify import Notification
 from notify.config import ProfileProvider
-from notify.providers.web_push import new_key
+from notify.providers.push.web_push import new_key
 
 HERE = Path(__file__).parent
 # Playwright's package contains Node, so its version is pinned with the Python packages.

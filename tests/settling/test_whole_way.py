@@ -29,7 +29,7 @@ from notify.core.receipts import encode_receipt
 from notify.core.record import State
 from notify.errors import BrokerUnavailable, StoreUnavailable
 from notify.local.servers import Servers
-from notify.providers.standard_webhooks import rejection_reason
+from notify.providers.webhooks.standard_webhooks import rejection_reason
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.testing.sandbox import Answer, Sandbox
 from tests.archive.test_records import sent

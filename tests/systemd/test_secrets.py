@@ -195,6 +195,6 @@ def test_a_unit_gets_the_secrets_that_it_uses(tmp_path: Path, unit: str, given: 
 
 def test_the_api_gets_the_key_of_each_shipped_profile_whose_receipts_are_signed() -> None:
     (known,) = re.findall(r"local keys='(.*)'", (ROOT / "ops/select-secrets").read_text())
-    profiles = "".join(path.read_text() for path in ROOT.glob("notify/providers/profiles/*.toml"))
+    profiles = "".join(path.read_text() for path in ROOT.glob("notify/providers/profiles/*/*.toml"))
     signing = re.findall(r'(?m)^(?:handshake .*)?secret = "(\w+)"', profiles)
     assert {*signing, "receipts_secret"} == set(known.split("|"))

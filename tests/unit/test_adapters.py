@@ -32,8 +32,8 @@ from notify.archive.sqlalchemy_internals import write_hints
 from notify.broker import pika_internals
 from notify.core.deadletter import UNDECODABLE
 from notify.core.message import Message
-from notify.providers import pycurl_internals
-from notify.providers.smtplib_internals import OwnSocketSMTP
+from notify.providers.email.smtplib_internals import OwnSocketSMTP
+from notify.providers.http import pycurl_internals
 from notify.redis_client import redis_internals
 from notify.schedules.redbeat_internals import SelfLockingScheduler, use_client
 from notify.telemetry.prometheus_client_internals import SandboxedProcessCollector

@@ -265,5 +265,5 @@ def test_the_manual_has_every_placeholder_and_every_signer() -> None:
 
 
 def test_the_manual_names_every_profile() -> None:
-    for path in (ROOT / "notify/providers/profiles").glob("*.toml"):
+    for path in (ROOT / "notify/providers/profiles").glob("*/*.toml"):
         assert f"`{path.stem}`" in README

@@ -21,8 +21,8 @@ UNNEEDED = {
     *(f"notify.{room}" for room in ("archive", "archiver", "batches", "client", "operations")),
     *(f"notify.{room}" for room in ("schedules", "templates", "testing", "local", "drills")),
 }
-HTTP = {"notify.providers.http_provider", "notify.providers.http", "pycurl"}
-MAIL = {"notify.providers.mail_message", "notify.providers.smtp"}
+HTTP = {"notify.providers.http_provider", "notify.providers.http.client", "pycurl"}
+MAIL = {"notify.providers.email.message", "notify.providers.email.smtp"}
 MAIL |= {"smtplib"}
 CASES = {
     "sms": (sms(), HTTP, MAIL | {"standardwebhooks"}),

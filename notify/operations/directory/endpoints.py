@@ -28,7 +28,7 @@ from notify.directory.suppressions import Suppression
 from notify.errors import ConfigError, IdReused, InvalidNotification, LedgerUnavailable, NotFound
 from notify.intake.permissions import checked_recipient
 from notify.operations.directory.editor import DirectoryEditor
-from notify.providers.addresses import AddressForbidden
+from notify.providers.http.addresses import AddressForbidden
 from notify.recipients import hash_recipient
 from notify.stores import Stores
 
@@ -240,7 +240,7 @@ class Endpoints(DirectoryEditor):
 
     def _read_url(self, url: Any, profile: str) -> str:
         # Imported late, because it brings in libcurl.
-        from notify.providers.endpoints import check_address
+        from notify.providers.webhooks.endpoints import check_address
 
         channel = self._settings.channels.get(_CHANNEL)
         providers = channel.providers if channel else ()

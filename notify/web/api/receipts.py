@@ -33,15 +33,15 @@ from notify.errors import (
     PublishError,
     Unavailable,
 )
-from notify.providers.receipt_signatures import VendorRequest
-from notify.providers.receipts import (
+from notify.providers.receipts.reading import (
     IgnoredEvent,
     answer_handshake,
     authorize,
     read_events,
     read_receipt,
 )
-from notify.providers.replies import read_reply
+from notify.providers.receipts.replies import read_reply
+from notify.providers.receipts.signatures import VendorRequest
 from notify.telemetry.logs import recurring
 from notify.web.api.body_limits import RECEIPT_LIMITS
 from notify.web.api.json_outline import outline_of

@@ -16,8 +16,8 @@ from notify.config.receipts import ReceiptAddress
 from notify.core.attachments import Attachment
 from notify.core.notification import Notification
 from notify.providers import build_provider
-from notify.providers.answers import lookup, read_body
-from notify.providers.http import Response
+from notify.providers.http.answers import lookup, read_body
+from notify.providers.http.client import Response
 from notify.providers.http_provider import HttpProvider
 from tests.providers.contracts import contract, settings_of
 from tests.providers.peers import Peer, read_request

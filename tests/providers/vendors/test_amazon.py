@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from notify.providers.http import Request
+from notify.providers.http.client import Request
 from notify.providers.signatures import SIGNERS, SigningContext
 from tests.providers.contracts import contract
 from tests.providers.values import PHONE, TEXTS, failure, mail, sms

@@ -15,8 +15,8 @@ import pytest
 from notify.config.profiles import shipped
 from notify.config.receipts import ReceiptScope
 from notify.local.servers.ports import choose
-from notify.providers.receipt_signatures import VendorRequest
-from notify.providers.receipts import read_receipt
+from notify.providers.receipts.reading import read_receipt
+from notify.providers.receipts.signatures import VendorRequest
 from tests.ports import is_listening
 from tests.providers.peers import Peer
 from tests.providers.values import failure, sms

@@ -13,8 +13,8 @@ import pytest
 from notify.config.profiles import shipped
 from notify.errors import ForgedReceipt
 from notify.providers import build_provider
-from notify.providers.receipt_signatures import VendorRequest
-from notify.providers.receipts import read_events
+from notify.providers.receipts.reading import read_events
+from notify.providers.receipts.signatures import VendorRequest
 from tests.providers.contracts import contract, described, settings_of
 from tests.providers.values import HERE, LOOPBACK, PHONE, TEXTS, failure, hook, sms
 

@@ -21,8 +21,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from notify.config import ProfileProvider
 from notify.errors import ForgedReceipt, Unavailable
-from notify.providers.receipt_signatures import VendorRequest
-from notify.providers.receipts import read_events
+from notify.providers.receipts.reading import read_events
+from notify.providers.receipts.signatures import VendorRequest
 from tests.providers.contracts import contract, settings_of
 from tests.providers.peers import Peer, make_certificate, server_side
 from tests.providers.proxies import Proxying

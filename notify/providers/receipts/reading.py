@@ -24,7 +24,7 @@ from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.errors import ForgedReceipt, InvalidInput
-from notify.providers.answers import (
+from notify.providers.http.answers import (
     PROVIDER_ID,
     ParsedBody,
     first,
@@ -32,9 +32,9 @@ from notify.providers.answers import (
     read_parts,
     same_code,
 )
-from notify.providers.receipt_events import has_values, split_events
-from notify.providers.receipt_signatures import CHECKS, VendorRequest
-from notify.providers.smtp_reports import judge_report
+from notify.providers.receipts.events import has_values, split_events
+from notify.providers.receipts.signatures import CHECKS, VendorRequest
+from notify.providers.receipts.smtp_reports import judge_report
 from notify.recipients import hash_recipient
 
 _GENERATION: Final = re.compile(r"[1-9][0-9]{0,8}")
@@ -103,7 +103,7 @@ def read_events(request: VendorRequest, provider: AnyProvider, spec: ReceiptSpec
         raise InvalidInput(f"the body cannot be read as {spec.format}") from None
     if spec.format == "sns" and isinstance(provider, ProfileProvider | SmtpProvider):
         # Imported here: it is all that the API needs libcurl for.
-        from notify.providers.sns import open_message
+        from notify.providers.receipts.sns import open_message
 
         event = open_message(content, provider, request.received_at)
         content = [event] if isinstance(event, dict) else []

@@ -33,9 +33,8 @@ from notify.config.receipts import ReceiptAddress
 from notify.core.copies import LeftOut
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure
-from notify.providers.mail_message import Mail, MailComposer
-from notify.providers.redaction import excerpt, private_to
-from notify.providers.smtp_replies import (
+from notify.providers.email.message import Mail, MailComposer
+from notify.providers.email.smtp_replies import (
     SmtpStage,
     connection_failure,
     is_reusable_after,
@@ -43,10 +42,11 @@ from notify.providers.smtp_replies import (
     readable,
     refusal,
 )
-from notify.providers.smtplib_internals import OwnSocketSMTP
+from notify.providers.email.smtplib_internals import OwnSocketSMTP
+from notify.providers.redaction import excerpt, private_to
 
 if TYPE_CHECKING:
-    from notify.providers.tokens import TokenCache
+    from notify.providers.http.tokens import TokenCache
 
 # Servers close a connection that is idle for a few minutes.
 MAX_IDLE: Final = 60.0
@@ -159,7 +159,7 @@ class SmtpPool:
         self._tokens: TokenCache | None = None
         if settings.oauth2 is not None:
             # The import is lazy, because it loads libcurl, which mail does not otherwise need.
-            from notify.providers.tokens import access_tokens
+            from notify.providers.http.tokens import access_tokens
 
             self._tokens = access_tokens(settings.oauth2)
         self._reset()

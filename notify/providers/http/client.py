@@ -36,10 +36,10 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.loop import in_thread, on_loop
-from notify.providers.addresses import AddressForbidden, AddressGuard
-from notify.providers.http2_gate import ConnectionGate
-from notify.providers.http_loop import LoopTransfers
-from notify.providers.pycurl_internals import QUICK_EXIT, reports_refused_stream
+from notify.providers.http.addresses import AddressForbidden, AddressGuard
+from notify.providers.http.http2_gate import ConnectionGate
+from notify.providers.http.loop import LoopTransfers
+from notify.providers.http.pycurl_internals import QUICK_EXIT, reports_refused_stream
 
 MAX_BODY: Final = 65536
 # These limit all header lines together, including interim responses and trailers.

@@ -7,7 +7,7 @@ from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
 from notify.core.notification import Notification
-from notify.providers.http import Request
+from notify.providers.http.client import Request
 
 _URGENCIES: Final = {"urgent": "high", "normal": "normal", "bulk": "low"}
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from notify.config.profiles import ReceiptSpec
 from notify.errors import InvalidInput
-from notify.providers.answers import find, same_code
+from notify.providers.http.answers import find, same_code
 
 _MAX_EVENTS: Final = 5000
 

@@ -22,8 +22,8 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from notify.core.devices import Device
-from notify.providers.http import Request
-from notify.providers.signing_keys import load_key
+from notify.providers.http.client import Request
+from notify.providers.http.signing_keys import load_key
 from notify.recipients import canonical
 
 _RECORD_SIZE: Final = 4096

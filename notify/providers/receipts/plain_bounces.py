@@ -8,9 +8,9 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from notify.providers.returned_mail import Fields, ReturnedMail, subject_of
-from notify.providers.smtp_replies import phrases
-from notify.providers.smtp_reports import REPLY_CODE
+from notify.providers.email.smtp_replies import phrases
+from notify.providers.receipts.returned_mail import Fields, ReturnedMail, subject_of
+from notify.providers.receipts.smtp_reports import REPLY_CODE
 
 _MAX_EXAMINED: Final = 20_000
 _MAIL_SYSTEM: Final = re.compile(r"mail(?:er)?[-_. ]?(?:daemon|delivery)|post_?master", re.I)

@@ -31,7 +31,7 @@ from notify.core.media_types import outgoing_type
 from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import ConfigError
-from notify.providers.mime_bytes import as_bytes, set_text
+from notify.providers.email.mime_bytes import as_bytes, set_text
 from notify.recipients.copies import copies_of
 
 # The limits for a header's text and a piece of a file name leave room for the rest of the line.
@@ -126,7 +126,7 @@ class MailComposer:
         self._dkim = None
         if settings.dkim:
             # The import is lazy, because only signing needs OpenSSL's bindings.
-            from notify.providers.dkim import DkimSigner
+            from notify.providers.email.dkim import DkimSigner
 
             self._dkim = DkimSigner(settings.name, settings.dkim)
 

@@ -31,7 +31,7 @@ from notify.core.outcomes import (
 from notify.core.untrusted_json import read_json
 
 if TYPE_CHECKING:  # The API reads receipts with this module, and need not load libcurl.
-    from notify.providers.http import Response
+    from notify.providers.http.client import Response
 
 PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")
 # Numeric codes that arrive as strings.

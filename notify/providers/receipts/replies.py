@@ -14,9 +14,9 @@ from notify.config.receipts import ReceiptScope
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.replies import Reply, keyword_form
 from notify.errors import InvalidNotification
-from notify.providers.answers import first
-from notify.providers.receipt_events import has_values
-from notify.providers.receipts import IgnoredEvent, read_time
+from notify.providers.http.answers import first
+from notify.providers.receipts.events import has_values
+from notify.providers.receipts.reading import IgnoredEvent, read_time
 from notify.recipients import read_recipient
 
 

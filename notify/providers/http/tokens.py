@@ -27,9 +27,9 @@ from notify.core.outcomes import (
 )
 from notify.core.untrusted_json import read_json
 from notify.loop import Lock
-from notify.providers.answers import classify, find, read_body
-from notify.providers.http import HttpClient, Request
-from notify.providers.placeholders import add_query, encode_body, fill_pairs, fill_url
+from notify.providers.http.answers import classify, find, read_body
+from notify.providers.http.client import HttpClient, Request
+from notify.providers.http.placeholders import add_query, encode_body, fill_pairs, fill_url
 
 # A token must fit into a URL, a header and JSON, and be long enough to be redacted.
 _TOKEN: Final = re.compile(r"[!-~]{3,8192}")
@@ -144,7 +144,7 @@ def profile_tokens(
     signer = None
     if spec.jwt is not None:
         # The import is lazy, so that other workers do not load the cryptography.
-        from notify.providers.signing_keys import JwtSigner
+        from notify.providers.http.signing_keys import JwtSigner
 
         try:
             signer = JwtSigner(spec.jwt, given)

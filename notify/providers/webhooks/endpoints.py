@@ -11,7 +11,7 @@ from notify.config.types import is_loopback
 from notify.core.endpoints import SIGNED, Credentials, chat_text
 from notify.core.notification import Notification
 from notify.core.outcomes import Receipt
-from notify.providers.addresses import AddressForbidden, AddressGuard
+from notify.providers.http.addresses import AddressForbidden, AddressGuard
 from notify.providers.http_provider import HttpProvider
 
 

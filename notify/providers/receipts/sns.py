@@ -21,7 +21,7 @@ from notify.config import ProfileProvider, SmtpProvider
 from notify.core.outcomes import DeliveryFailure
 from notify.core.untrusted_json import read_json
 from notify.errors import ForgedReceipt, Unavailable
-from notify.providers.http import HttpClient, Request, Response
+from notify.providers.http.client import HttpClient, Request, Response
 
 # SNS waits 15 seconds for our response, and a subscription needs two requests.
 _TIMEOUT: Final = 6.0

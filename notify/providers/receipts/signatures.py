@@ -15,8 +15,8 @@ from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
 from notify.core.untrusted_json import read_json
-from notify.providers.answers import find
-from notify.providers.standard_webhooks import rejection_reason
+from notify.providers.http.answers import find
+from notify.providers.webhooks.standard_webhooks import rejection_reason
 
 _MAX_FIELDS: Final = 1000
 

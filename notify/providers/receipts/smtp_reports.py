@@ -4,8 +4,8 @@ import re
 from typing import Final
 
 from notify.core.outcomes import DeliveryFailure, Reason
+from notify.providers.email.smtp_replies import NO_MAILBOX, SmtpStage, judge
 from notify.providers.explanations import enhanced_code, enhanced_meaning
-from notify.providers.smtp_replies import NO_MAILBOX, SmtpStage, judge
 
 _MAX_EXAMINED: Final = 4000
 # A basic code stands alone, unlike the digits in a host name, a size or a time.

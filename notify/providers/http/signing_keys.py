@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from notify.config.profiles import OF_KEY, PLACEHOLDER, JwtSpec
 from notify.core.untrusted_json import read_json
-from notify.providers.placeholders import fill_pairs
+from notify.providers.http.placeholders import fill_pairs
 
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 # 32 bytes in base64url, as the Web Push libraries store a private key.

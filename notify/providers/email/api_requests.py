@@ -20,7 +20,7 @@ from notify.core.notification import Notification
 from notify.core.outcomes import Outcome, PermanentFailure, Reason, Receipt
 from notify.core.recipient_syntax import address_problem
 from notify.errors import ConfigError
-from notify.providers.mail_message import Email, MailComposer, encode_mailbox
+from notify.providers.email.message import Email, MailComposer, encode_mailbox
 
 _ADDRESS_VALUES: Final = ("sender", "reply_to", "unsubscribe_mailto")
 

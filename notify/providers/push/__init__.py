@@ -1,0 +1,1 @@
+"""Push notifications: the parts of their ``requests``, and ``web_push`` for browsers."""

@@ -1,0 +1,1 @@
+"""Webhooks: the signatures of ``standard_webhooks``, and tenants' ``endpoints``."""

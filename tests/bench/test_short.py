@@ -26,7 +26,7 @@ GROUPS = {
 def bench(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "benching", *arguments],
-        env=dict(os.environ) | {"PYTHONPATH": "ops"},
+        env=dict(os.environ) | {"PYTHONPATH": "ops/dev"},
         cwd=ROOT,
         capture_output=True,
         text=True,

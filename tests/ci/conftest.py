@@ -16,15 +16,15 @@ import json, os, sys
 with open("calls", "a") as file:
     file.write(json.dumps([sys.argv, dict(os.environ)]) + "\\n")
 """
-RECORDED = ("ops/check", "ops/docs", "ops/in-debian", "ops/versions", ".venv/bin/pytest")
+RECORDED = ("ops/check", "ops/docs", "ops/dev/in-debian", "ops/versions", ".venv/bin/pytest")
 # These print where they keep what they have built.
 BUILDERS = {
     "ops/setup": "",
-    "ops/brokers": "echo $PWD/broker/rabbitmq-server",
-    "ops/valkey": "echo $PWD/valkey",
-    "ops/conda": "mkdir -p conda/bin; ln -sf /bin/true conda/bin/npm; echo $PWD/conda",
-    "ops/containers": 'stage=$1; shift; NOTIFY_TEST_STAGE=$stage exec "$@"',
-    "ops/systemd-image": "echo $PWD/image",
+    "ops/dev/brokers": "echo $PWD/broker/rabbitmq-server",
+    "ops/dev/valkey": "echo $PWD/valkey",
+    "ops/dev/conda": "mkdir -p conda/bin; ln -sf /bin/true conda/bin/npm; echo $PWD/conda",
+    "ops/dev/containers": 'stage=$1; shift; NOTIFY_TEST_STAGE=$stage exec "$@"',
+    "ops/dev/systemd-image": "echo $PWD/image",
     "broker/rabbitmqctl": "echo 4.3.0",
 }
 

@@ -86,7 +86,7 @@ def log_of(service):
 
 
 def remove_everything():
-    """The storage is that of ops/containers, and holds nothing else."""
+    """The storage is that of ops/dev/containers, and holds nothing else."""
     run("podman", "pod", "rm", "--all", "--force", "--time", "0", check=False)
     run("podman", "rm", "--all", "--force", "--time", "0", check=False)
     run("podman", "volume", "rm", "--all", "--force")

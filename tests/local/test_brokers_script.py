@@ -1,4 +1,4 @@
-"""ops/brokers: one line says what is wrong, an interrupted build is done again; and the wrapper
+"""ops/dev/brokers: one line says what is wrong, an interrupted build is done again; and the wrapper
 becomes the program in the root directory, which leaves no mount and no process behind."""
 
 import os
@@ -31,7 +31,7 @@ AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change its
 def run(commands: str, cache: Path, *, user: int | None = None) -> list[str]:
     """The last line is the exit code; the lines before, what these commands printed.
 
-    They have the functions of ops/brokers at hand.
+    They have the functions of ops/dev/brokers at hand.
     """
     done = subprocess.run(
         ["bash", "-c", f"source <(cat)\nset -u\n{commands}"],
@@ -47,8 +47,8 @@ def run(commands: str, cache: Path, *, user: int | None = None) -> list[str]:
 
 
 def script() -> str:
-    """ops/brokers with ops/setup in it, for a user who may not read either."""
-    code = (OPS / "brokers").read_text()
+    """ops/dev/brokers with ops/setup in it, for a user who may not read either."""
+    code = (OPS / "dev/brokers").read_text()
     (source,) = re.findall(r"^source .*$", code, re.MULTILINE)
     return code.replace(source, (OPS / "setup").read_text())
 
@@ -62,11 +62,11 @@ def script() -> str:
     ],
 )
 def test_only_supported_versions(arguments: str, problem: str, tmp_path: Path) -> None:
-    assert run(f"check_known {arguments}", tmp_path) == [f"ops/brokers: {problem}", "1"]
+    assert run(f"check_known {arguments}", tmp_path) == [f"ops/dev/brokers: {problem}", "1"]
 
 
 def test_one_that_is_not_there_is_said_to_be_missing(tmp_path: Path) -> None:
-    problem = "ops/brokers: RabbitMQ 4.3 is not there: run 'ops/brokers 4.3' as root"
+    problem = "ops/dev/brokers: RabbitMQ 4.3 is not there: run 'ops/dev/brokers 4.3' as root"
     assert run("own_server() { return 1; }\nserver_of 4.3", tmp_path) == [problem, "1"]
 
 
@@ -74,7 +74,8 @@ def test_one_that_is_not_there_is_said_to_be_missing(tmp_path: Path) -> None:
 def test_who_is_not_root_is_told_so_in_one_line(tmp_path: Path) -> None:
     lines = run("check_root 4.3", tmp_path, user=65534)
     assert lines == [
-        "ops/brokers: RabbitMQ 4.3 is not this system's own and gets a root directory of its own: "
+        "ops/dev/brokers: RabbitMQ 4.3 is not this system's own and gets a root directory "
+        "of its own: "
         "run this as root",
         "1",
     ]
@@ -107,7 +108,7 @@ def test_the_mirror_is_the_one_that_apt_uses(sources: str, mirror: str, tmp_path
 
 
 def test_no_mirror_is_one_line(tmp_path: Path) -> None:
-    problem = "ops/brokers: found no Debian mirror in apt's sources"
+    problem = "ops/dev/brokers: found no Debian mirror in apt's sources"
     assert run("apt_sources() { :; }\nmirror=$(find_mirror)", tmp_path) == [problem, "1"]
 
 
@@ -135,7 +136,7 @@ def test_a_failed_build_is_told_and_not_taken_for_a_broker(tmp_path: Path) -> No
     steps = BUILDING.replace("step() {", "unused() {")
     failed = run(f"{steps}install_broker() {{ echo why; return 3; }}\nprovide 4.3", tmp_path)
     assert "    why" in failed
-    assert failed[-2].startswith("ops/brokers: failed: [2/2] RabbitMQ 4.3: rabbitmq-server")
+    assert failed[-2].startswith("ops/dev/brokers: failed: [2/2] RabbitMQ 4.3: rabbitmq-server")
     assert failed[-1] == "1"
     assert run(f"{BUILDING}built_server 4.3", tmp_path) == ["1"]
 
@@ -163,7 +164,7 @@ def copy_with_libraries(name: str, root: Path) -> None:
 
 @pytest.fixture
 def bin_directory(tmp_path: Path) -> Path:
-    """What ops/brokers builds, with a shell and three commands instead of Debian."""
+    """What ops/dev/brokers builds, with a shell and three commands instead of Debian."""
     broker = tmp_path / "cache" / "with space"
     for name in ("proc", "sys", "dev", "tmp", "bin"):
         (broker / "root" / name).mkdir(parents=True)
@@ -259,7 +260,7 @@ def test_a_signal_reaches_the_program_itself(bin_directory: Path, node: Path) ->
 def test_the_wrapper_says_that_it_needs_root() -> None:
     done = subprocess.run(
         ["bash", "-c", "source <(cat)"],
-        input=(OPS / "broker-in-root").read_text(),
+        input=(OPS / "dev/broker-in-root").read_text(),
         capture_output=True,
         text=True,
         cwd="/",

@@ -1,11 +1,11 @@
-"""ops/in-debian: what another Debian gets of this checkout."""
+"""ops/dev/in-debian: what another Debian gets of this checkout."""
 
 import subprocess
 from pathlib import Path
 
 import pytest
 
-SCRIPT = Path(__file__).parents[2] / "ops/in-debian"
+SCRIPT = Path(__file__).parents[2] / "ops/dev/in-debian"
 
 
 def git(folder: Path, *arguments: str) -> None:
@@ -37,4 +37,4 @@ def test_the_copy_is_what_git_would_commit_and_keeps_what_was_set_up(tmp_path: P
 )
 def test_wrong_arguments_are_one_line(arguments: list[str], problem: str) -> None:
     done = subprocess.run([SCRIPT, *arguments], capture_output=True, text=True)
-    assert (done.returncode, done.stderr) == (1, f"ops/in-debian: {problem}\n")
+    assert (done.returncode, done.stderr) == (1, f"ops/dev/in-debian: {problem}\n")

@@ -13,7 +13,7 @@ from typing import Final
 
 import requests
 
-from benching.children import Child, ending, python
+from benching.children import ROOT, Child, ending, python
 from benching.filling import CUSTOMER, ON_CALL, fill
 from benching.saying import say
 from benching.stage import Stage
@@ -87,7 +87,7 @@ def run(stage: Stage) -> Findings:
 
 
 def _add_template_and_callback(config: Path) -> None:
-    shipped = Path(__file__).parents[3] / "config" / "templates"
+    shipped = ROOT / "config" / "templates"
     for name in ("_shared", "welcome"):
         shutil.copytree(shipped / name, config / "templates" / name, dirs_exist_ok=True)
     secret = config / "callback-secret"

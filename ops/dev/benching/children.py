@@ -15,7 +15,7 @@ from benching.meters import family
 from benching.values import Broken
 from benching.waiting import until
 
-ROOT: Final = Path(__file__).parents[2]
+ROOT: Final = Path(__file__).parents[3]
 _ENDS_WITH_US: Final = ("setpriv", "--pdeathsig", "TERM")
 _TAIL: Final = 2000
 _STOP_SECONDS: Final = 40.0

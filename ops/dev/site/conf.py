@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-_ROOT: Final = Path(__file__).parents[2]
+_ROOT: Final = Path(__file__).parents[3]
 _MANUAL: Final = "ops/guides/README"
 _RUNBOOKS: Final = "ops/runbooks/README"
 _LINK: Final = re.compile(r"\[([^]]+)\]\(([^):#]+)\.md\)")

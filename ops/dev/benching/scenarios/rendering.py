@@ -19,7 +19,7 @@ def _renderer(stage: Stage, *, text_from_html: bool) -> Contestant:
     templates, count = stage.new_file("templates"), stage.sizes.rendered
     write_template(templates, text_from_html=text_from_html)
     command = str(stage.checkout.python), "-m", "benching.renderer", str(templates), str(count)
-    environ = {**os.environ, "PYTHONPATH": str(ROOT / "ops")}
+    environ = {**os.environ, "PYTHONPATH": str(ROOT / "ops/dev")}
     environ.pop("PYTHONSAFEPATH", None)
 
     def render(_number: int) -> Run:

@@ -16,6 +16,7 @@ from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
 from notify.redis_client.cluster import ClusteredRedis, unanswered
 from notify.redis_client.connection import Command, Replication, Script, SharedRedis, translated
+from notify.redis_client.rewriting import rewrite_append_only_file
 
 _T = TypeVar("_T")
 
@@ -106,6 +107,14 @@ class Partitions:
         for each in items:
             grouped[self.of(id_of(each))].append(each)
         return grouped
+
+    def rewrite_append_only_files(self) -> str | None:
+        """Like ``rewrite_append_only_file``, for home and for the primary of each shard."""
+        problems = [self.on_server(self.home, rewrite_append_only_file)]
+        for shard, (first, *_) in self.by_shard().items() if self.cluster else ():
+            problem = self.on_server(first, rewrite_append_only_file)
+            problems.append(problem and f"shard {shard}: {problem}")
+        return next(filter(None, problems), None)
 
     def by_shard(self) -> dict[str, list[Partition]]:
         """Returns the partitions of each shard, by a new map. A single Redis has the name ""."""

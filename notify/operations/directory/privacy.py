@@ -24,7 +24,6 @@ from notify.core.runs import PERSON
 from notify.directory.suppressions import Suppression
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import Record
-from notify.ledger.rewriting import rewrite_append_only_files
 from notify.operations.directory.consent import erase_history, history
 from notify.operations.directory.privacy_people import PeopleData, PeopleReport, Recipient, own_runs
 from notify.operations.directory.privacy_schedules import (
@@ -372,7 +371,7 @@ class PersonalData:
         redis_file: str | None = "only notify privacy erase rewrites it"
         left = []
         if report.searched:
-            redis_file = rewrite_append_only_files(self._ledger.partitions)
+            redis_file = self._ledger.partitions.rewrite_append_only_files()
             naming = (each for each in self._schedules.entries() if may_name(person, each))
             left = [f"schedule {each.name} {schedule_remark(person, each)}" for each in naming]
         if others and not mentions:

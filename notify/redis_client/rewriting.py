@@ -6,20 +6,10 @@ from typing import Any, Final
 
 from redis.exceptions import ResponseError
 
-from notify.ledger.partitions import Partitions
 from notify.redis_client.connection import SharedRedis, translated
 
 _TIMEOUT: Final = 300.0
 _POLL_SECONDS: Final = 0.05
-
-
-def rewrite_append_only_files(partitions: Partitions) -> str | None:
-    """Like ``rewrite_append_only_file``, for home and for the primary of each shard."""
-    problems = [partitions.on_server(partitions.home, rewrite_append_only_file)]
-    for shard, (first, *_) in partitions.by_shard().items() if partitions.cluster else ():
-        problem = partitions.on_server(first, rewrite_append_only_file)
-        problems.append(problem and f"shard {shard}: {problem}")
-    return next(filter(None, problems), None)
 
 
 def rewrite_append_only_file(redis: SharedRedis) -> str | None:

@@ -44,16 +44,16 @@ from notify.errors import (
     Unavailable,
 )
 from notify.ledger import AttemptRecord, NextStep
-from notify.ledger.ledger import (
+from notify.ledger.claims import (
     AwaitingConsent,
     Busy,
     Claim,
     Claimed,
     ClaimTerms,
     Conflict,
-    Ledger,
     Unpublished,
 )
+from notify.ledger.ledger import Ledger
 from notify.loop import caller_id, in_thread
 from notify.recipients import mask
 from notify.redis_client.connection import Command

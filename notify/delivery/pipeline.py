@@ -52,9 +52,7 @@ from notify.delivery.reservation import Reservation
 from notify.delivery.tracing import begin_attempt, end_attempt
 from notify.errors import LedgerUnavailable
 from notify.ledger import AttemptRecord, NextStep
-from notify.ledger.ledger import (
-    Claimed,
-)
+from notify.ledger.claims import Claimed
 from notify.redis_client.connection import Command
 from notify.workflows.audiences import TopicCheck
 

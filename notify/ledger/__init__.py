@@ -9,20 +9,19 @@ Touches Redis, through ``notify.redis_client``.
 
 from notify.compat.import_paths import moved_names
 from notify.ledger.cancellations import BATCH, REPLAY, Cancellation
-from notify.ledger.health import LedgerHealth
-from notify.ledger.ledger import (
+from notify.ledger.claims import (
     Busy,
     Claim,
     Claimed,
     ClaimTerms,
     Conflict,
     Duplicate,
-    Ledger,
-    NewGeneration,
-    ReplayResult,
     Stale,
     Unpublished,
 )
+from notify.ledger.corrections import NewGeneration, ReplayResult
+from notify.ledger.health import LedgerHealth
+from notify.ledger.ledger import Ledger
 from notify.ledger.records import AttemptRecord, NextStep, Record, RecordSummary
 
 __all__ = [

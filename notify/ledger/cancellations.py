@@ -9,13 +9,23 @@ same label or template is sent.
 """
 
 import json
-from collections.abc import Iterable
+from base64 import b64encode
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, fields
 from datetime import UTC, datetime
+from hashlib import blake2b
 from typing import Final, Self
 
+from notify.core.conditions import without_conditions
 from notify.core.message import Envelope
-from notify.core.runs import RUN_LABEL
+from notify.core.runs import BROADCAST_LABEL, RUN_LABEL
+from notify.errors import LedgerUnavailable
+from notify.ledger import scripts
+from notify.ledger.base import LedgerBase
+from notify.redis_client.connection import (
+    Command,
+    translated,
+)
 
 ID: Final = "id"
 BATCH: Final = "batch"
@@ -77,6 +87,81 @@ class Cancellation:
         values = json.loads(text)
         values["before"] = datetime.fromisoformat(values["before"])
         return cls(**{each.name: values[each.name] for each in fields(cls) if each.name in values})
+
+
+class CancellationSteps(LedgerBase):
+    """Stores, lists and lifts cancellations."""
+
+    def cancel(self, cancellation: Cancellation) -> None:
+        """Makes workers archive the notifications that match, instead of sending them.
+
+        The cancellation replaces an earlier one with the same selector.
+        """
+        arguments = cancellation.selector, cancellation.to_json(), cancellation.kept_until
+        stored: Command[int] = scripts.CANCEL.command([self._cancelled], arguments)
+        if self.partitions.replicate("a cancellation", stored):
+            raise LedgerUnavailable(
+                "Redis: the cancellation is in force, but a failover could lose it:"
+                " repeat it when the replicas are back",
+                not_durable=True,
+            )
+
+    def cancellations(self, *only: str) -> dict[str, Cancellation]:
+        """Returns the cancellations in force by their selectors (``only`` these), newest first."""
+        stored: Command[list[str | None]] = Command(
+            "HMGET" if only else "HVALS", self._cancelled, *only, read_only=True
+        )
+        self._redis.execute(stored)
+        entries = filter(None, stored.reply)
+        found = sorted(map(Cancellation.from_json, entries), key=lambda each: each.before)
+        return {each.selector: each for each in reversed(found)}
+
+    def cancellation(self, selector: str) -> Cancellation | None:
+        """Returns the cancellation that is in force for a selector."""
+        return self.cancellations(selector).get(selector)
+
+    def lift(self, cancellation: Cancellation) -> None:
+        """Removes a cancellation, so that what has not been archived yet is sent."""
+        with translated(self._redis.client):
+            self._redis.client.hdel(self._cancelled, cancellation.selector)
+
+
+def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[str]:
+    """Returns everything by which a notification can be cancelled, such as "label team=sales"."""
+    found = [f"{ID} {id}"]
+    if RUN_LABEL in labels:  # cancelling a run cancels its messages
+        id = labels[RUN_LABEL]
+        found.append(f"{ID} {id}")
+    if labels.get(BROADCAST_LABEL, id) != id:
+        found.append(f"{ID} {labels[BROADCAST_LABEL]}")
+    application, _, own_id = id.partition(":")
+    batch, _, row = id.rpartition(":")
+    if batch and row.isdecimal():
+        found.append(f"{BATCH} {batch}")
+    if template:
+        found.append(f"{TEMPLATE} {template}")
+    for name, value in without_conditions(labels).items():
+        found.append(f"{LABEL} {name}={value}")
+        if name in (BATCH, REPLAY, SCHEDULE):
+            found.append(f"{name} {value}")
+        elif name == IN_BATCH:
+            found.append(f"{BATCH} {value}")
+        elif own_id and is_own_label(name):
+            found.append(f"{LABEL} {application}:{name}={value}")
+    return found
+
+
+def tag(selector: str) -> str:
+    """Returns the hash of eight characters by which a record remembers a template or a label."""
+    kind, _, value = selector.partition(" ")
+    if kind in (BATCH, REPLAY, SCHEDULE):
+        selector = f"{LABEL} {kind}={value}"
+    return b64encode(blake2b(selector.encode(), digest_size=6).digest()).decode()
+
+
+def tags(own: Sequence[str]) -> str:
+    """Returns the tags for a notification's selectors."""
+    return "".join(tag(each) for each in own if each.startswith((LABEL, TEMPLATE)))
 
 
 def is_own_label(name: str) -> bool:

@@ -59,6 +59,13 @@ class Partition:
         """Returns the key of an id's record."""
         return f"{self.prefix}:n:{id}"
 
+    def note_steps(self, reply: list[Any]) -> list[Any]:
+        """Remembers the count of steps with which a reply begins, and returns the rest."""
+        steps, *answer = reply
+        # Threads may race here. At worst a lower count is remembered until the next step.
+        self.steps_seen = max(self.steps_seen, steps)
+        return answer
+
     def own(self, command: Command[_T]) -> Command[_T]:
         """Directs a command to this partition. Each one that has a key of it needs this."""
         command.place = self.place

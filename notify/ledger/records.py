@@ -98,7 +98,7 @@ class Record:
     provider_id: str = ""
     attempts: tuple[dict[str, Any], ...] = ()
     tags: str = ""
-    """Of a notification that has not been sent, see ``ledger.tag``."""
+    """Of a notification that has not been sent, see ``cancellations.tag``."""
     details: Mapping[str, Any] = field(default_factory=dict)
     """Until it is sent: its masked ``recipient``, its ``template`` and its ``labels``."""
 

@@ -5,7 +5,7 @@ without the other. An entry stays until it is committed to the archive. It needs
 what is in the stream is what is left to do, and saving a record twice does no harm.
 ``END_UNQUEUED`` appends the record of a cancelled ``send_at``, which has no dead letter.
 
-An entry's id is the time of the result. Its field ``r`` is the JSON array that ``Ledger`` has made,
+An entry's id is the time of the result. Its field ``r`` is the JSON array from ``encode_entry``,
 to which later versions may only append. Its 14th item, if there is one, is an object with the
 optional fields that are set. ``h`` has the failed attempts, separated by commas.
 """
@@ -32,6 +32,8 @@ BATCH_SIZE: Final = 1000
 # An entry's id is the time of its result or a moment later, so it is among the first from then on.
 _SEARCHED_MS: Final = (-2, 1000)
 _SEARCHED_ENTRIES: Final = 250
+_MAX_PROVIDER_ID: Final = 256
+_encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 Lengths = dict[Partition, int]
 Entries = dict[str, NotificationRecord | None]
@@ -106,6 +108,31 @@ class RecordStream:
         return self._partitions.on_server(
             partition, lambda server: server.client.xrange(partition.stream, first, last, count)
         )
+
+
+def encode_entry(
+    *,
+    id: str,
+    generation: int,
+    state: str,
+    channel: str,
+    priority: str | None,
+    masked: str,
+    recipient_key: str,
+    accepted: float,
+    template: str | None,
+    labels: Mapping[str, str],
+    callback: str | None,
+    provider: str = "",
+    provider_id: str = "",
+    extras: Mapping[str, Any] | None = None,
+) -> str:
+    """Returns an entry's field ``r``. ``masked`` is the recipient, ``accepted`` epoch seconds."""
+    values = (
+        *(id, generation, state, channel, priority, masked, recipient_key, accepted),
+        *(template, dict(labels), callback, provider, provider_id[:_MAX_PROVIDER_ID]),
+    )
+    return _encode((*values, extras) if extras else values)
 
 
 def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:

@@ -25,9 +25,8 @@ from notify.core.runs import PERSON, joined_a_digest
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.errors import NotFound, ShardUnavailable, Unavailable, UsageError
 from notify.ledger import Cancellation, Ledger, Record
-from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE
+from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE, selectors
 from notify.ledger.digests import Membership
-from notify.ledger.ledger import selectors
 from notify.operations.queues import read_queues
 from notify.schedules.ending import end_cancelled, restore_cancelled
 from notify.schedules.schedule import Schedule

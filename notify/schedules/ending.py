@@ -17,8 +17,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.errors import NotifyError, ShardUnavailable
 from notify.ledger import Cancellation
-from notify.ledger.cancellations import ID
-from notify.ledger.ledger import selectors
+from notify.ledger.cancellations import ID, selectors
 from notify.schedules.schedule import Schedule, firing_labels, notification
 from notify.schedules.store import Entry, Schedules
 

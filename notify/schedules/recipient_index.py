@@ -14,8 +14,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 from notify.core.email_fields import COPY_FIELDS, Mailbox
 from notify.core.person import person_key
-from notify.ledger.cancellations import LABEL, TEMPLATE
-from notify.ledger.ledger import selectors
+from notify.ledger.cancellations import LABEL, TEMPLATE, selectors
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import Script, SharedRedis, translated
 from notify.schedules.schedule import Schedule

@@ -42,8 +42,8 @@ from notify.core.runs import (
 from notify.core.tenant import Tenant
 from notify.errors import LedgerUnavailable
 from notify.intake.runs import check_digest_item, digest_obstacle, require_workflow
+from notify.ledger.cancellations import selectors
 from notify.ledger.digests import Digest, DigestItem, Member, Membership
-from notify.ledger.ledger import selectors
 from notify.stores import Stores
 from notify.templates import Template
 from notify.templates.workflow import DigestContent, DigestRule

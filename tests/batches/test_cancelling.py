@@ -10,7 +10,7 @@ import pytest
 from notify.archive import Filter
 from notify.core.message import Envelope
 from notify.ledger import BATCH, REPLAY, Cancellation
-from notify.ledger.ledger import selectors
+from notify.ledger.cancellations import selectors
 from tests.cli.conftest import Ran, shell
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually

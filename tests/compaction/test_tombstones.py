@@ -12,8 +12,8 @@ from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.record import State
 from notify.ledger.admissions import Admissions, IdUse
+from notify.ledger.claims import Claimed, ClaimTerms, Conflict, Duplicate
 from notify.ledger.compaction import Archived
-from notify.ledger.ledger import Claimed, ClaimTerms, Conflict, Duplicate
 from notify.redis_client.connection import SharedRedis
 from tests.deployment import sms
 from tests.ledger.conftest import connect, driver, raw  # noqa: F401

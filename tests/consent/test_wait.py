@@ -7,7 +7,7 @@ import pytest
 
 from notify.core.message import Envelope
 from notify.ledger import Claimed, ClaimTerms, Unpublished
-from notify.ledger.ledger import AwaitingConsent
+from notify.ledger.claims import AwaitingConsent
 from notify.operations.doctor import consent as doctor
 from notify.operations.doctor.checks import Severity
 from tests.compat.samples import load

@@ -11,7 +11,7 @@ import pytest
 from notify.config import LimitSettings
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger
-from notify.ledger.ledger import Busy
+from notify.ledger.claims import Busy
 from notify.ledger.stream import RecordStream
 from notify.limits import Granted, Limits, ProviderAccount
 from notify.redis_client.connection import SharedRedis

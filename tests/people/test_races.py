@@ -11,7 +11,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Routed, Waiting
 from notify.core.runs import message_ids
 from notify.delivery.health import ProviderHealth
-from notify.ledger.ledger import ClaimTerms
+from notify.ledger.claims import ClaimTerms
 from notify.testing.sandbox import Answer
 from notify.worker.assembly import PipelineFactory
 from notify.workflows.router import Router

@@ -19,7 +19,7 @@ from notify.drills.shards import PrivateCluster
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import Busy, Claimed, ClaimTerms, Duplicate, Unpublished
 from notify.ledger.admissions import IdUse
-from notify.ledger.ledger import AwaitingConsent
+from notify.ledger.claims import AwaitingConsent
 from notify.ledger.partitions import TAGS
 from notify.operations.doctor import shards
 from notify.operations.doctor.checks import Severity

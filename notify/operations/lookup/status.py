@@ -22,9 +22,9 @@ from notify.core.status import (
 from notify.core.times import in_words, utc
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.admissions import Admission
+from notify.ledger.cancellations import selectors, tag
 from notify.ledger.digests import Membership
 from notify.ledger.holds import ThrottleHold
-from notify.ledger.ledger import selectors, tag
 from notify.operations.cancel import schedule_selectors
 from notify.operations.lookup.dead_letters import (
     EXPIRED_IN_QUIET_HOURS,

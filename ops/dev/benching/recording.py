@@ -17,7 +17,7 @@ from benching.work import RECIPIENT
 from notify import Notification, load_settings
 from notify.core.message import Envelope
 from notify.core.outcomes import Receipt
-from notify.ledger.ledger import Claimed, ClaimTerms
+from notify.ledger.claims import Claimed, ClaimTerms
 from notify.ledger.scripts import STREAM
 from notify.stores import Stores
 

@@ -1,0 +1,34 @@
+"""What all parts of the ``Ledger`` share."""
+
+from typing import Any
+
+from notify.ledger.digests import DigestStore
+from notify.ledger.partitions import Partitions
+from notify.redis_client.connection import (
+    Script,
+    SharedRedis,
+)
+
+
+class LedgerBase:
+    """The ledger's connection and partitions. ``Ledger`` explains the arguments."""
+
+    def __init__(
+        self, redis: SharedRedis, prefix: str, replicas: int | None, max_backlog: int
+    ) -> None:
+        self.partitions = Partitions(redis, prefix=prefix, replicas=replicas)
+        self.digests = DigestStore(redis, prefix=prefix, replicas=replicas)
+        self._redis = redis
+        self._prefix = prefix
+        self._max_backlog = -(-max_backlog // len(self.partitions.all))
+        self._cancelled = f"{prefix}:cancelled"
+
+    def _run(self, script: Script, id: str, *arguments: Any) -> Any:
+        """Runs a script on one record and returns its reply."""
+        partition = self.partitions.of(id)
+        keys = partition.key(id), partition.marker
+        return self.partitions.run(partition, script, keys, arguments)
+
+
+def milliseconds(seconds: float) -> int:
+    return int(seconds * 1000)

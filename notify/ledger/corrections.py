@@ -1,0 +1,192 @@
+"""Changes to a record that need no claim: replays, late receipts, withdrawals and erasure."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from notify.core.deadletter import DeadLetter
+from notify.core.message import Envelope
+from notify.core.outcomes import Reason
+from notify.core.record import NotificationRecord, State
+from notify.core.runs import EVENT, PERSON, ROUTER, EventKind
+from notify.ledger import scripts
+from notify.ledger.admissions import admission_keys, record_and_note_keys
+from notify.ledger.base import LedgerBase, milliseconds
+from notify.ledger.cancellations import selectors, tags
+from notify.ledger.claims import lookup_details
+from notify.ledger.digests import Digest
+from notify.ledger.outcomes import provider_parts
+from notify.ledger.records import (
+    AttemptRecord,
+    NextStep,
+)
+from notify.ledger.stream import encode_entry
+from notify.recipients import hash_recipient, mask
+from notify.redis_client.connection import (
+    Command,
+)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NewGeneration:
+    """Asks to open the generation of ``envelope``.
+
+    ``archived`` and ``content_hash`` are the attempt and the content's hash of the dead letter.
+    """
+
+    envelope: Envelope
+    retention: float
+    archived: int
+    content_hash: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplayResult:
+    """The ledger's ``answer`` to a replay: "ok", "sent", "in flight" or "conflict".
+
+    If it is not "ok", ``generation`` and ``state`` say what the ledger found.
+    """
+
+    answer: str
+    generation: int
+    state: str = ""
+
+    @property
+    def ok(self) -> bool:
+        return self.answer == "ok"
+
+
+class CorrectionSteps(LedgerBase):
+    """What operators, the beat and the archiver do to records."""
+
+    def replay(self, replays: Sequence[NewGeneration]) -> list[ReplayResult]:
+        """Opens a new generation for each notification, each in one atomic step."""
+
+        def parse(reply: Sequence[Any]) -> ReplayResult:
+            state = reply[2] if len(reply) > 2 else reply[0]
+            return ReplayResult(answer=reply[0], generation=int(reply[1]), state=state)
+
+        commands = []
+        for replay in replays:
+            envelope = replay.envelope
+            arguments = (
+                envelope.generation,
+                envelope.notification.digest,
+                milliseconds(replay.retention),
+                envelope.routing_key,
+                envelope.first_queued.isoformat(),
+                replay.archived,
+                replay.content_hash,
+                lookup_details(envelope),
+            )
+            partition = self.partitions.of(envelope.notification.id)
+            key = partition.key(envelope.notification.id)
+            commands.append(partition.own(scripts.REPLAY.command([key], arguments, parse)))
+        self.partitions.execute(*commands)
+        return [command.reply for command in commands]
+
+    def confirm_delivery(self, record: NotificationRecord) -> bool:
+        """Records that a dead letter has arrived after all, as a receipt says.
+
+        Returns False, and changes nothing, unless that generation is the latest and is dead.
+        """
+        provider = provider_parts(record.provider or "", record.provider_id or "")
+        arguments = record.generation, provider
+        partition = self.partitions.of(record.id)
+        keys = [partition.key(record.id)]
+        changed: Command[int] = scripts.CONFIRM_DELIVERY.command(keys, arguments)
+        self.partitions.confirm(partition, changed)
+        return bool(changed.reply)
+
+    def end_unqueued(self, letter: DeadLetter, request_hash: str, kept: float) -> bool:
+        """Ends a notification that never reached its queue, unless a worker has had its id.
+
+        A cancelled one gets a record in the archive, and no dead letter. For any other, it returns
+        True until the caller has published ``letter`` and called ``mark_published``.
+        """
+        id, channel, recipient = letter.id or "", letter.channel or "", letter.recipient or ""
+        accepted, fields = letter.first_queued or letter.dead_at, letter.notification or {}
+        entry = encode_entry(
+            id=id,
+            generation=letter.generation,
+            state=State.CANCELLED,
+            channel=channel,
+            priority=letter.priority,
+            masked=mask(recipient),
+            recipient_key=hash_recipient(channel, recipient),
+            accepted=accepted.timestamp(),
+            template=fields.get("template"),
+            labels=letter.labels,
+            callback=fields.get("callback"),
+            extras={"trace": letter.trace} if letter.trace and fields.get("callback") else None,
+        )
+        arguments = (
+            letter.digest,
+            request_hash,
+            f"{channel}.{letter.priority}",
+            accepted.isoformat(),
+            tags(selectors(id, fields.get("template"), letter.labels)),
+            NextStep(do="dead", reason=letter.reason, detail=letter.detail).to_json(),
+            entry if letter.reason == Reason.CANCELLED else "",
+            milliseconds(kept),
+        )
+        partition = self.partitions.of(id)
+        keys = partition.key(id), partition.stream
+        return bool(self.partitions.run(partition, scripts.END_UNQUEUED, keys, arguments))
+
+    def reopen_unqueued(self, id: str) -> None:
+        """Forgets that ``end_unqueued`` has cancelled a notification, so that it can be sent."""
+        partition = self.partitions.of(id)
+        self.partitions.confirm(partition, scripts.REOPEN_UNQUEUED.command([partition.key(id)]))
+
+    def withdraw(self, id: str, digest: Digest, *, even_if_closed: bool = False) -> bool:
+        """Takes a cancelled item out of its digest, and returns whether it is out. Safe to repeat.
+
+        An item that has ended as routed becomes cancelled. Any other meets its cancellation itself.
+        """
+        if not self.digests.withdraw(digest.id, id, even_if_closed=even_if_closed):
+            return False
+        entry = history = ""
+        if self._max_backlog and (item := self.digests.member(digest.id, id)):
+            entry = encode_entry(
+                id=id,
+                generation=item.generation,
+                state=State.CANCELLED,
+                channel=PERSON,
+                priority=item.priority,
+                masked=item.recipient,
+                recipient_key=digest.person,
+                accepted=item.first_queued,
+                template=digest.workflow,
+                labels=item.labels,
+                callback=item.callback,
+                provider=ROUTER,
+            )
+            event = AttemptRecord(
+                generation=item.generation,
+                attempt=1,
+                at=datetime.now(UTC).isoformat(timespec="milliseconds"),
+                provider=ROUTER,
+                outcome=EVENT,
+                reason=EventKind.WITHDRAWN,
+                detail="cancelled, and taken out of its digest",
+                code=digest.id,
+            )
+            history = event.to_json()
+        partition = self.partitions.of(id)
+        keys = partition.key(id), partition.stream
+        self.partitions.confirm(partition, scripts.RECORD_WITHDRAWN.command(keys, (entry, history)))
+        return True
+
+    def forget_admission(self, id: str) -> None:
+        """Removes the HTTP API's note of a notification that will never reach a worker."""
+        partition = self.partitions.of(id)
+        self.partitions.run(partition, scripts.DELETE_NOTE, admission_keys(partition.prefix, id))
+
+    def erase(self, id: str) -> bool:
+        """Removes the providers' answers and ids from a record. Returns False if there is none."""
+        partition = self.partitions.of(id)
+        erased: Command[int] = scripts.ERASE.command(record_and_note_keys(partition, id))
+        self.partitions.confirm(partition, erased)
+        return bool(erased.reply)

@@ -1,0 +1,217 @@
+"""Records what became of an attempt.
+
+A next step counts as unpublished until ``mark_published``: if the worker dies before that, the next
+claim returns the step instead of the right to send.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Any, Final
+
+from notify.core.conditions import without_conditions
+from notify.core.copies import encode_copies
+from notify.core.message import Envelope
+from notify.core.outcomes import Reason, Receipt
+from notify.core.record import State
+from notify.core.runs import PERSON, ROUTER
+from notify.ledger import scripts
+from notify.ledger.base import LedgerBase, milliseconds
+from notify.ledger.claims import Claimed, ClaimTerms
+from notify.ledger.partitions import Partition
+from notify.ledger.records import (
+    AttemptRecord,
+    NextStep,
+)
+from notify.ledger.stream import encode_entry
+from notify.recipients import hash_recipient, mask
+from notify.recipients.copies import copy_records
+from notify.redis_client.connection import (
+    Command,
+)
+
+_UNSAFE: Final = re.compile(r"[^ -~]|[|%]")
+
+
+class OutcomeSteps(LedgerBase):
+    """The steps that the owner of a claim takes."""
+
+    def fail_over(
+        self,
+        id: str,
+        claim: Claimed,
+        terms: ClaimTerms,
+        *,
+        failed: AttemptRecord,
+        provider: str,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Records a failed attempt and the provider that is next, and renews the lease.
+
+        Returns False if the claim is no longer the caller's.
+        """
+        arguments = (
+            failed.to_json(),
+            provider,
+            milliseconds(terms.lease),
+            milliseconds(terms.retention),
+        )
+        partition = self.partitions.of(id)
+        step: Command[list[Any]] = scripts.FAIL_OVER.command(
+            (partition.key(id), partition.marker),
+            (claim.owner, claim.generation, claim.attempt, *arguments, partition.steps_seen),
+        )
+        return self._run_under_claim(partition, step, commands)
+
+    def record_sent(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        content_hash: str,
+        receipt: Receipt,
+        retention: float,
+        envelope: Envelope | None = None,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Records a delivery. Returns False if the claim is no longer the caller's.
+
+        With its ``envelope``, the same step passes the notification's record on to the archiver.
+        """
+        provider = provider_parts(receipt.provider, receipt.provider_id)
+        text = _around_time(claim, content_hash, provider)
+        entry = self._stream_entry(envelope, "sent", receipt.provider, receipt.provider_id, receipt)
+        return self._record(id, claim, ("sent", "", "", *text, entry), retention, commands)
+
+    def record_closed(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        state: State,
+        history: Sequence[AttemptRecord],
+        retention: float,
+        envelope: Envelope,
+        messages: Sequence[str] = (),
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Like ``record_sent``, for a notification that ends as ``routed`` or ``skipped``.
+
+        ``messages`` are the ids of a run's messages. The labels of an erased person are dropped.
+        """
+        if history and history[-1].reason == Reason.ERASED:
+            envelope = envelope.evolve(notification=envelope.notification.evolve(labels={}))
+        notification = envelope.notification
+        suffixes = ",".join(each.removeprefix(f"{id}:") for each in messages)
+        text = _around_time(claim, notification.digest, f"{scripts.CLOSED}{state}|{suffixes}")
+        provider = ROUTER if notification.channel == PERSON else ""
+        entry = self._stream_entry(envelope, state, provider, "")
+        outcome = ("sent", _lines(history), "", *text, entry)
+        return self._record(id, claim, outcome, retention, commands)
+
+    def record_next_step(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        attempt: AttemptRecord | None,
+        events: Sequence[AttemptRecord] = (),
+        step: NextStep,
+        retention: float,
+        envelope: Envelope | None = None,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Records a failure together with its next step, which counts as unpublished.
+
+        Returns False if the claim is no longer the caller's. With its ``envelope``, the archiver
+        learns of a generation's first retry, so that what is stuck can be found by its recipient.
+        ``events`` are added to the history. What only waits has no failed ``attempt``.
+        """
+        is_run = envelope is not None and envelope.notification.channel == PERSON
+        provider = attempt.provider if attempt else ROUTER if is_run else ""
+        entry = self._stream_entry(envelope, step.state, provider, "")
+        history = _lines([*events, attempt] if attempt else events)
+        outcome = (step.state, history, step.to_json(), "", "", entry)
+        return self._record(id, claim, outcome, retention, commands)
+
+    def mark_published(self, id: str, generation: int, attempt: int) -> None:
+        """Records that the broker has confirmed the next step of this attempt."""
+        self._run(scripts.MARK_PUBLISHED, id, generation, attempt)
+
+    def _record(
+        self,
+        id: str,
+        claim: Claimed,
+        outcome: Sequence[str],
+        retention: float,
+        commands: Sequence[Command[Any]],
+    ) -> bool:
+        partition = self.partitions.of(id)
+        step: Command[list[Any]] = scripts.RECORD.command(
+            (partition.key(id),),
+            (claim.owner, claim.generation, claim.attempt, *outcome),
+            shared_keys=(partition.marker, partition.stream),
+            shared_args=(milliseconds(retention), self._max_backlog, partition.steps_seen),
+        )
+        return self._run_under_claim(partition, step, commands)
+
+    def _stream_entry(
+        self,
+        envelope: Envelope | None,
+        state: str,
+        provider: str,
+        provider_id: str,
+        receipt: Receipt | None = None,
+    ) -> str:
+        """Returns the entry that ``stream`` reads, or "" for none."""
+        if envelope is None or not self._max_backlog:
+            return ""
+        notification = envelope.notification
+        extras: dict[str, Any] = {"parts": receipt.parts} if receipt and receipt.parts else {}
+        if notification.has_copies:
+            left_out = receipt.left_out if receipt else ()
+            extras["copies"] = encode_copies(copy_records(notification, left_out))
+        if receipt and notification.tenant and notification.channel == "webhook":
+            extras["code"] = receipt.code
+        if notification.callback and notification.trace:
+            extras["trace"] = notification.trace
+        return encode_entry(
+            id=notification.id,
+            generation=envelope.generation,
+            state=state,
+            channel=notification.channel,
+            priority=notification.priority,
+            masked=mask(notification.recipient),
+            recipient_key=hash_recipient(notification.channel, notification.recipient),
+            accepted=envelope.first_queued.timestamp(),
+            template=notification.template,
+            labels=without_conditions(notification.labels),
+            callback=notification.callback,
+            provider=provider,
+            provider_id=provider_id,
+            extras=extras,
+        )
+
+    def _run_under_claim(
+        self, partition: Partition, step: Command[list[Any]], commands: Sequence[Command[Any]]
+    ) -> bool:
+        """Runs a script that needs the claim. Returns False if that is no longer the caller's."""
+        # The caller repeats the step until the replicas have it, which must not count twice.
+        pending = (each for each in commands if each.read_only or not hasattr(each, "reply"))
+        if lack := self.partitions.replicate("an outcome", partition.own(step), *pending):
+            raise lack
+        return bool(partition.note_steps(step.reply)[0] == "ok")
+
+
+def _lines(history: Sequence[AttemptRecord]) -> str:
+    return "\n".join(each.to_json() for each in history)
+
+
+def _around_time(claim: Claimed, content_hash: str, ending: str) -> tuple[str, str]:
+    """Returns the string of a sent record in two halves, between which the script puts the time."""
+    return f"v1|{claim.generation}|{claim.attempt}|{content_hash}|", f"|{ending}"
+
+
+def provider_parts(provider: str, provider_id: str) -> str:
+    """Returns these two parts of a sent record."""
+    # A provider's id is free text: what would break the format, or bloat it, is left out.
+    return f"{provider[:32]}|{_UNSAFE.sub('', provider_id)[:45]}"

@@ -1,0 +1,59 @@
+"""What RabbitMQ cannot say about a queue: its age, why it is paused, and its past backlog."""
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+from notify.ledger.base import LedgerBase
+from notify.redis_client.connection import (
+    translated,
+)
+
+_PROGRESS_KEPT: Final = 7 * 86400
+# A paused worker renews its note every second; that of a dead worker ends after so many.
+_PAUSE_KEPT: Final = 10
+
+
+class QueueNotes(LedgerBase):
+    """Notes that workers and the exporter leave for operators. All of them expire."""
+
+    def note_progress(self, queue: str, published: int) -> None:
+        """A message published at ``published`` (epoch seconds) has just left ``queue``."""
+        with translated(self._redis.client):
+            self._redis.client.set(f"{self._prefix}:q:{queue}", published, ex=_PROGRESS_KEPT)
+
+    def progress(self, queues: Sequence[str]) -> dict[str, int]:
+        """Returns what ``note_progress`` noted last, for each queue that has a note."""
+        with translated(self._redis.client):
+            values = self._redis.client.mget([f"{self._prefix}:q:{queue}" for queue in queues])
+        return {q: int(v) for q, v in zip(queues, values, strict=True) if v is not None}
+
+    def note_pause(self, queue: str, reason: str) -> None:
+        """Notes for some seconds why a worker has paused ``queue``; "" when it resumes."""
+        with translated(self._redis.client):
+            self._redis.client.set(f"{self._prefix}:paused:{queue}", reason, ex=_PAUSE_KEPT)
+
+    def pauses(self, queues: Sequence[str]) -> dict[str, str]:
+        """Returns the reason for each of the queues that a worker has paused."""
+        with translated(self._redis.client):
+            reasons = self._redis.client.mget([f"{self._prefix}:paused:{q}" for q in queues])
+        return {q: str(reason) for q, reason in zip(queues, reasons, strict=True) if reason}
+
+    def note_backlog(self, messages: int, at: datetime) -> None:
+        """Notes how many messages wait. The highest number of each quarter hour is kept, in a key
+        for each day that expires after two more."""
+        second = int(at.timestamp())
+        key = f"{self._prefix}:backlog:{second // 86400}"
+        with translated(self._redis.client), self._redis.client.pipeline() as pipe:
+            pipe.zadd(key, {str(second - second % 900): messages}, gt=True)
+            pipe.expire(key, 2 * 86400)
+            pipe.execute()
+
+    def backlog(self, now: datetime) -> dict[datetime, int]:
+        """Returns the notes of yesterday and today, by the start of their quarter hour."""
+        today = int(now.timestamp()) // 86400
+        with translated(self._redis.client), self._redis.client.pipeline() as pipe:
+            for day in (today - 1, today):
+                pipe.zrange(f"{self._prefix}:backlog:{day}", 0, -1, withscores=True)
+            notes = [note for day in pipe.execute() for note in day]
+        return {datetime.fromtimestamp(int(at), UTC): int(messages) for at, messages in notes}

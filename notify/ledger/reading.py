@@ -1,0 +1,112 @@
+"""Looks up the ledger's records."""
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, TypeVar
+
+from notify.core.record import State
+from notify.core.status import Progress
+from notify.errors import ShardUnavailable
+from notify.ledger import scripts
+from notify.ledger.admissions import Admission, admission_keys, read_admission
+from notify.ledger.base import LedgerBase
+from notify.ledger.cancellations import tag
+from notify.ledger.records import (
+    Record,
+    RecordSummary,
+    SummaryReads,
+    read_record,
+    read_run_messages,
+    read_summary,
+)
+from notify.redis_client.connection import (
+    Command,
+)
+
+_T = TypeVar("_T")
+
+
+class RecordReads(LedgerBase):
+    """The calls that change nothing."""
+
+    def record(self, id: str) -> Record | None:
+        """Returns the record of a notification, or None if there is none."""
+        return read_record(id, self._run(scripts.READ, id))
+
+    def run_messages(self, id: str) -> list[str]:
+        """Returns the ids of the messages of a run that has finished."""
+        return read_run_messages(id, self._run(scripts.READ, id))
+
+    def records(self, ids: Collection[str]) -> dict[str, Record]:
+        """Returns the records that exist, by id, in one round trip."""
+        reads = {id: self._read_command(id, partial(read_record, id)) for id in ids}
+        if reads:
+            self.partitions.execute(*reads.values())
+        return {id: read.reply for id, read in reads.items() if read.reply}
+
+    def progress_of(self, summaries: Mapping[str, RecordSummary]) -> dict[str, Progress]:
+        """Completes summaries for a status. Only the records that are not sent have to be read."""
+        sent = {
+            id: Progress(state=State.SENT, generation=each.generation)
+            for id, each in summaries.items()
+            if each.state == "sent"
+        }
+        others = self.records(summaries.keys() - sent.keys())
+        return sent | {id: record.progress for id, record in others.items()}
+
+    def admission(self, id: str) -> Admission | None:
+        """Returns the HTTP API's note of a notification that no worker has claimed yet."""
+        partition = self.partitions.of(id)
+        keys = admission_keys(partition.prefix, id)
+        return read_admission(id, self.partitions.run(partition, scripts.READ_NOTE, keys))
+
+    def attempts(self, id: str) -> tuple[dict[str, Any], ...]:
+        """Returns the failed attempts of a notification, oldest first."""
+        record = self.record(id)
+        return record.attempts if record else ()
+
+    def attempts_command(self, id: str) -> Command[tuple[dict[str, Any], ...]]:
+        """Like ``attempts``, as a command that shares the round trip of another step."""
+
+        def parse(answer: Sequence[Any]) -> tuple[dict[str, Any], ...]:
+            record = read_record(id, answer)
+            return record.attempts if record else ()
+
+        return self._read_command(id, parse)
+
+    def summaries(self, ids: Sequence[str]) -> tuple[dict[str, RecordSummary], int]:
+        """Returns summaries of the records that exist, by id, and the server's time in ms."""
+        time: Command[tuple[int, int]] = Command("TIME")
+        reads = SummaryReads(self.partitions, ids)
+        self.partitions.execute(time, *reads.commands)
+        summaries = {id: read_summary(reply) for id, reply in reads.replies() if reply[0] != "none"}
+        seconds, micros = time.reply
+        return summaries, seconds * 1000 + micros // 1000
+
+    def search(self, selector: str) -> Iterator[list[Record]]:
+        """Yields the records with a template or label in pages, many of them empty.
+
+        There is no index, so this reads the whole ledger, in steps short enough not to hold up
+        workers. The records have no attempts, and one may come twice. If a shard is unavailable,
+        its error is raised after the pages of all others.
+        """
+        partitions, errors = self.partitions, []
+        for own in partitions.by_shard().values():
+            try:
+                for page in partitions.scan(own, "n:*"):
+                    records = (
+                        read_record(key.removeprefix(partition.key("")), reply)
+                        for partition, keys in page.items()
+                        for key, *reply in partitions.run(
+                            partition, scripts.SEARCH, keys, [tag(selector)]
+                        )
+                    )
+                    yield [*filter(None, records)]
+            except ShardUnavailable as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
+
+    def _read_command(self, id: str, parse: Callable[[Any], _T]) -> Command[_T]:
+        partition = self.partitions.of(id)
+        return partition.own(scripts.READ.command([partition.key(id)], (), parse, read_only=True))

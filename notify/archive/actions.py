@@ -6,9 +6,11 @@ from typing import Any, Final
 
 from sqlalchemy import Select, Text, case, cast, exists, insert, literal, select, true, union_all
 
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.database import Database
 from notify.archive.schema import ACTIONS, BATCHES, ERASURES, REVEALS
+from notify.core.pages import Page
+from notify.core.times import instant, micros
 
 REPLAY_ACTION: Final = "dead replay"
 """The subject of this action is the name of the replay."""
@@ -49,7 +51,7 @@ def list_actions(
     actor: str = "",
     action: str = "",
     subject: str = "",
-) -> tuple[list[ActionEntry], int | None]:
+) -> Page[ActionEntry, int]:
     """Return a page, newest first, and the ``before`` of the next one, in microseconds.
 
     Entries must contain the given texts; ``subject`` may also be in their detail. Raises
@@ -75,7 +77,7 @@ def list_actions(
         # A page takes all entries of its last microsecond, or the next one would skip some.
         tied = last is not None and rows[limit].at == last
         rows = connection.execute(newest(None, rows[limit].at)).all() if tied else rows[:limit]
-    return [ActionEntry(**row._asdict() | {"at": instant(row.at)}) for row in rows], last
+    return Page([ActionEntry(**row._asdict() | {"at": instant(row.at)}) for row in rows], last)
 
 
 def _sources() -> list[Any]:

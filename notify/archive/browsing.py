@@ -9,11 +9,11 @@ from typing import Final
 
 from sqlalchemy import Connection, func, select
 
-from notify.archive.columns import instant
 from notify.archive.database import Database
 from notify.archive.records.rows import QUARTER_HOUR
 from notify.archive.schema import DEAD_LETTERS
 from notify.archive.search import Filter, Search
+from notify.core.times import instant
 
 _IN_INDEX_ORDER: Final = """
 SELECT set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true)

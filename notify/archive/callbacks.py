@@ -14,13 +14,13 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, delete, func, select, update
 
-from notify.archive.columns import instant, micros
 from notify.archive.database import Database, among, insert_rows
 from notify.archive.schema import CALLBACKS, NOTIFICATIONS
 from notify.core.callbacks import OptOutReason, callback_for, is_reported, opt_out_callback_for
 from notify.core.consent import OPTED_OUT
 from notify.core.notification import Notification
 from notify.core.record import NotificationRecord
+from notify.core.times import instant, micros
 from notify.errors import InvalidNotification
 
 _WAITING: Final = CALLBACKS.c.published_at.is_(None)

@@ -1,11 +1,8 @@
-"""Converts texts and times to the forms that columns store, and back."""
+"""Converts texts to the forms that columns store."""
 
-from datetime import UTC, datetime, timedelta
-from typing import Any, Final, overload
+from typing import Any, Final
 
 _MAX_INDEXED_BYTES: Final = 256
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_MICROSECOND: Final = timedelta(microseconds=1)
 
 
 def indexed(text: str | None) -> str | None:
@@ -23,21 +20,3 @@ def clean(value: Any, max_length: int | None = None) -> Any:
     if not value.isascii() or "\x00" in value:
         value = value.replace("\x00", "\ufffd").encode(errors="replace").decode()
     return value[:max_length]
-
-
-@overload
-def micros(time: datetime) -> int: ...
-@overload
-def micros(time: None) -> None: ...
-def micros(time: datetime | None) -> int | None:
-    """Convert a time to microseconds since 1970, as the tables store it."""
-    return None if time is None else (time - _EPOCH) // _MICROSECOND
-
-
-@overload
-def instant(value: int) -> datetime: ...
-@overload
-def instant(value: None) -> None: ...
-def instant(value: int | None) -> datetime | None:
-    """Convert microseconds since 1970 to a time in UTC."""
-    return None if value is None else _EPOCH + value * _MICROSECOND

@@ -11,10 +11,11 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Row, delete, select, update
 
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.database import among, insert_rows
 from notify.archive.schema import CONSENT_CHANGES, META
 from notify.core.consent import Change, Mode, SubjectState, fold
+from notify.core.times import instant, micros
 
 _COUNTER: Final = META.c.name == "consent"
 _COLUMNS: Final = CONSENT_CHANGES.c

@@ -36,7 +36,7 @@ from sqlalchemy import (
 from sqlalchemy.dialects import postgresql, sqlite
 from sqlalchemy.types import String
 
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.database import Database
 from notify.archive.erasing_copies import (
     COPY_MARKS,
@@ -64,6 +64,7 @@ from notify.core.broadcasts import listed_keys
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, PERSON_LABEL
+from notify.core.times import instant, micros
 from notify.recipients import hash_recipient
 from notify.recipients.copies import stored_copies
 

@@ -6,10 +6,11 @@ from typing import Final, NamedTuple
 
 from sqlalchemy import Connection, func, select, union
 
-from notify.archive.columns import clean, instant
+from notify.archive.columns import clean
 from notify.archive.database import Database, chunks
 from notify.archive.schema import BATCHES, DEAD_LETTERS, NOTIFICATIONS
 from notify.core.record import State
+from notify.core.times import instant
 
 # Programs may put anything before a colon, such as a user's number.
 _MAX_PREFIXES: Final = 2000

@@ -13,11 +13,12 @@ from typing import Any, Final, Literal, TypeAlias
 from sqlalchemy import ColumnElement, Row, Select, delete, func, select, tuple_, update
 from sqlalchemy.dialects import sqlite
 
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.database import Database, among, postgresql_inserts
 from notify.archive.schema import INBOX_ITEMS
 from notify.core.inbox import InboxItem, InboxPage, NewItem
 from notify.core.notification import ID_PATTERN
+from notify.core.times import instant, micros
 from notify.errors import InvalidInput
 
 View: TypeAlias = Literal["current", "unread", "archived"]

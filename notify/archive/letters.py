@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from notify.archive.columns import clean, indexed, instant, micros
+from notify.archive.columns import clean, indexed
 from notify.core.deadletter import DeadLetter, identity
 from notify.core.status import Ending
+from notify.core.times import instant, micros
 from notify.recipients import hash_recipient
 
 OPEN: Final = "open"

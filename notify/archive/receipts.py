@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from sqlalchemy import Connection, Row, bindparam, select, update
 
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.database import among, insert_rows
 from notify.archive.letters import DELIVERED, DISMISSED, OPEN
 from notify.archive.schema import DEAD_LETTERS, RECEIPTS
@@ -22,6 +22,7 @@ from notify.core.outcomes import Reason
 from notify.core.receipts import OPTIONAL_FIELDS, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
 from notify.core.settlement import awaiting_run, generation_of, settle, whom_to_suppress
+from notify.core.times import instant, micros
 
 _IDENTITY: Final = ("channel", "provider", "id", "generation", "provider_id", "state", "code")
 _FIELDS: Final = tuple(each.name for each in fields(DeliveryReceipt))

@@ -9,7 +9,7 @@ all common, no index is selective; we then scan ``FACETS``, which is quicker tha
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from sqlalchemy import (
@@ -30,11 +30,12 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.compiler import SQLCompiler
 from sqlalchemy.sql.functions import FunctionElement
 
-from notify.archive.columns import clean, indexed, micros
+from notify.archive.columns import clean, indexed
 from notify.archive.letters import OPEN, label_pair
 from notify.archive.schema import DEAD_LETTERS, FACETS, LABELS
 from notify.core.channels import CHANNELS
 from notify.core.status import INTENDED_REASONS
+from notify.core.times import EPOCH, micros
 from notify.errors import NotFound
 from notify.recipients import hash_recipient
 
@@ -63,7 +64,6 @@ SPANS: Final = {"day": 86_400, "hour": 3_600}
 LABEL: Final = "label."
 # These columns have partial indexes, which hold only the letters with a value.
 _SPARSE: Final = ("code", "template", "batch", "schedule")
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -265,7 +265,7 @@ def count_by(connection: Connection, field: str, wanted: Filter) -> dict[str, in
         style = "%Y-%m-%d" if field == "day" else "%Y-%m-%d %H:00"
         found = connection.execute(search.letters(span, number).group_by("span").order_by("span"))
         return {
-            f"{_EPOCH + timedelta(seconds=key * seconds):{style}}": count for key, count in found
+            f"{EPOCH + timedelta(seconds=key * seconds):{style}}": count for key, count in found
         }
     if field.startswith(LABEL):
         name, _ = label_pair(field.removeprefix(LABEL), "")

@@ -8,7 +8,7 @@ from typing import Any, Final
 from sqlalchemy import Connection, Select, delete, exists, func, insert, or_, select, union, update
 
 from notify.archive import migrations
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.database import Database, RowValues, insert_rows, postgresql_inserts
 from notify.archive.letters import ERASED, OPEN, ArchivedLetter, from_row, label_rows, to_rows
 from notify.archive.records.rows import record_of_letter
@@ -16,6 +16,7 @@ from notify.archive.records.writing import delete_records_of_letters, lock_recor
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
 from notify.archive.search import Filter, Search, count_by
 from notify.core.deadletter import DeadLetter, identity
+from notify.core.times import instant, micros
 
 _PAGE_SIZE: Final = 500
 _SEQ_LIMIT: Final = 2**63  # larger than any row number

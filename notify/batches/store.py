@@ -26,12 +26,13 @@ from sqlalchemy import (
 )
 
 from notify.archive import ArchivedLetter, Filter
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.database import Database
 from notify.archive.letters import REPLAYED, from_row
 from notify.archive.schema import BATCH_ROWS, BATCHES, DEAD_LETTERS, REPLAY_LETTERS
 from notify.archive.search import Search
 from notify.batches.batch import PAUSED, PUBLISHED, RUNNING, Batch
+from notify.core.times import instant, micros
 from notify.errors import NotFound
 
 SENT: Final = "sent"

@@ -2,7 +2,6 @@
 
 import click
 
-from notify.archive.columns import instant
 from notify.cli.context import (
     Context,
     by_option,
@@ -15,7 +14,7 @@ from notify.cli.suppression_files import export, import_
 from notify.cli.tables import show_rows
 from notify.core.channels import CHANNELS
 from notify.core.consent import Scope, suppression_subject
-from notify.core.times import utc
+from notify.core.times import instant, utc
 from notify.errors import NotFound
 from notify.operations.directory import consent
 from notify.operations.directory.consent import listed_recipient

@@ -3,7 +3,7 @@
 import hmac
 import json
 from base64 import urlsafe_b64encode
-from dataclasses import asdict, fields
+from dataclasses import asdict
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, Self
 
@@ -11,6 +11,7 @@ from pydantic import model_validator
 
 from notify.config.types import RandomSecret, Strict
 from notify.core.endpoints import Credentials
+from notify.core.stored_values import from_known_fields
 from notify.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -58,4 +59,4 @@ class EncryptionSettings(Strict):
         except InvalidToken:
             problem = "encryption.key_file: the endpoint was stored with a key that is not listed"
             raise ConfigError([problem]) from None
-        return Credentials(**{e.name: values[e.name] for e in fields(Credentials)})
+        return from_known_fields(Credentials, values)

@@ -1,6 +1,33 @@
-"""How times are written for people, and how local times become instants."""
+"""How times are stored and written for people, and how local times become instants."""
 
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
+from typing import Final, overload
+
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MICROSECOND: Final = timedelta(microseconds=1)
+
+
+@overload
+def micros(time: datetime) -> int: ...
+@overload
+def micros(time: None) -> None: ...
+def micros(time: datetime | None) -> int | None:
+    """Converts a time to microseconds since 1970, as Redis and the archive store it."""
+    return None if time is None else (time - EPOCH) // _MICROSECOND
+
+
+@overload
+def instant(value: int | str) -> datetime: ...
+@overload
+def instant(value: None) -> None: ...
+def instant(value: int | str | None) -> datetime | None:
+    """Converts microseconds since 1970 to a time in UTC."""
+    return None if value is None else EPOCH + int(value) * _MICROSECOND
+
+
+def instant_from_ms(value: float | str) -> datetime:
+    """Converts milliseconds since 1970 to a time in UTC."""
+    return datetime.fromtimestamp(float(value) / 1000, UTC)
 
 
 def utc(time: datetime) -> str:

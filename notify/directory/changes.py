@@ -10,14 +10,13 @@ fields written, as JSON) and ``n`` (field names, as JSON). See ``core.consent``.
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from notify.core.consent import Change, Mode
+from notify.core.times import instant_from_ms
 from notify.redis_client.connection import Command, Script, SharedRedis, translated
 
 _PAGE: Final = 1000
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def log_key(prefix: str) -> str:
@@ -160,7 +159,7 @@ def read_change(entry: str, fields: Mapping[str, str]) -> Change:
     return Change(
         subject=fields["s"],
         entry=entry,
-        at=_EPOCH + timedelta(milliseconds=int(entry.partition("-")[0])),
+        at=instant_from_ms(entry.partition("-")[0]),
         action=fields["a"],
         by=fields["b"],
         mode=mode,

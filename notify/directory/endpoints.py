@@ -6,13 +6,14 @@ suppression list has its address.
 
 import json
 from collections.abc import Sequence
-from dataclasses import asdict, fields
+from dataclasses import asdict
 from datetime import datetime
 from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple
 
 from notify.core.consent import ENDPOINTS, SUPPRESSIONS, TENANTS
 from notify.core.endpoints import MAX_ENDPOINTS, StoredEndpoint
+from notify.core.stored_values import from_known_fields
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key, state_key
 from notify.errors import LedgerUnavailable
 from notify.redis_client.commands import Command, GroupScript, Script
@@ -117,8 +118,7 @@ class EndpointStore:
 
 @lru_cache(2000)
 def _read(tenant: str, text: str) -> StoredEndpoint:
-    """Ignores fields that only another version of Notify knows."""
     values = json.loads(text) | {"tenant": tenant}
     values["created_at"] = datetime.fromisoformat(values["created_at"])
     values["events"] = tuple(values["events"])
-    return StoredEndpoint(**{each.name: values[each.name] for each in fields(StoredEndpoint)})
+    return from_known_fields(StoredEndpoint, values)

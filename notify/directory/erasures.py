@@ -10,13 +10,13 @@ an earlier release would take the hash for one.
 """
 
 from collections.abc import Collection, Iterable
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from typing import Final
 
+from notify.core.times import instant
 from notify.redis_client.connection import Command, Replication, Script, SharedRedis
 
 _KEPT_SECONDS: Final = 90 * 86400
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 # KEYS: a mark for each address, then a set for each person. ARGV: the seconds, then the addresses.
 _MARK: Final = Script("""
@@ -40,7 +40,7 @@ def mark_key(prefix: str, key: str) -> str:
 
 def read_mark(micros: str | None) -> datetime | None:
     """Reads the value of a mark."""
-    return _EPOCH + timedelta(microseconds=int(micros)) if micros else None
+    return instant(micros) if micros else None
 
 
 class ErasedAddresses:

@@ -24,6 +24,7 @@ from notify.core.person import (
     person_key,
 )
 from notify.core.properties import TOO_MANY_PROPERTIES, PropertyValue
+from notify.core.times import EPOCH, instant, micros
 from notify.directory import person_scripts as scripts
 from notify.directory.addresses import AddressIndex, address_hashes
 from notify.directory.changes import log_key
@@ -32,8 +33,6 @@ from notify.recipients import hash_recipient
 from notify.redis_client.connection import Command, Replication, Script, SharedRedis, translated
 
 _PAGE: Final = 500
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_MICROSECOND: Final = timedelta(microseconds=1)
 _QUIET_SEPARATOR: Final = ";"
 _PROPERTY: Final = "x:"
 
@@ -212,13 +211,13 @@ class PersonStore:
 
     def _get_command(self, key: str, id: str | None, *, whole: bool = False) -> Command[Person]:
         now = datetime.fromtimestamp((self._clock or time.time)(), UTC)
-        parse = partial(_read, key, id, _EPOCH if whole else now - DEVICE_LIFETIME)
+        parse = partial(_read, key, id, EPOCH if whole else now - DEVICE_LIFETIME)
         return Command("HGETALL", hash_key(self._prefix, key), parse=parse, read_only=True)
 
     def _update_command(
         self, update: PersonUpdate, by: str, opt_outs: str = ""
     ) -> Command[list[int]]:
-        limits = DEVICE_LIFETIME // _MICROSECOND, MAX_DEVICES
+        limits = DEVICE_LIFETIME // timedelta(microseconds=1), MAX_DEVICES
         arguments = update.action, *limits, _encode(update, opt_outs)
         command = self._command(scripts.UPDATE, update.key, by, *arguments)
         command.parse = _unless_refused
@@ -254,7 +253,7 @@ def read_preference(name: str, value: str) -> Preference:
         category=category,
         channel=channel,
         enabled=enabled == "1",
-        at=_instant(at),
+        at=instant(at),
         by=by,
         tenant=tenant[0] if tenant else None,
     )
@@ -271,7 +270,7 @@ def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str
             properties[name.removeprefix(_PROPERTY)] = json.loads(value)
         elif name.startswith("d:"):
             at, _, address = value.partition(" ")
-            devices.append(RegisteredDevice(address=address, renewed_at=_instant(at)))
+            devices.append(RegisteredDevice(address=address, renewed_at=instant(at)))
     return Person(
         key=key,
         id=id or fields.get("id"),
@@ -285,7 +284,7 @@ def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str
         quiet=tuple(fields["quiet"].split(_QUIET_SEPARATOR)) if "quiet" in fields else (),
         preferences=tuple(preferences),
         tenant_preferences=tuple(for_tenants),
-        erased_at=_instant(fields["erased"]) if "erased" in fields else None,
+        erased_at=instant(fields["erased"]) if "erased" in fields else None,
     )
 
 
@@ -307,14 +306,14 @@ def _encode(update: PersonUpdate, opt_outs: str) -> str:
         (
             preference_field(p.category, p.channel, p.tenant),
             str(int(p.enabled)),
-            _micros(p.at),
+            str(micros(p.at)),
             p.by,
         )
         for p in update.known_preferences
     ]
     devices: list[tuple[str, ...]] = [(_device_field(each), each) for each in update.register]
     devices += [
-        (_device_field(each.address), each.address, _micros(each.renewed_at))
+        (_device_field(each.address), each.address, str(micros(each.renewed_at)))
         for each in update.known_devices
     ]
     parts = {
@@ -341,11 +340,3 @@ def _with_replaced(channels: Mapping[str, bool | None]) -> Mapping[str, bool | N
 
 def _device_field(address: str) -> str:
     return f"d:{hash_recipient('push', address)}"
-
-
-def _instant(micros: str) -> datetime:
-    return _EPOCH + int(micros) * _MICROSECOND
-
-
-def _micros(instant: datetime) -> str:
-    return str((instant - _EPOCH) // _MICROSECOND)

@@ -10,7 +10,7 @@ Every change goes through the change log (``changes``).
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from itertools import islice
 from typing import Any, Final, Literal, NamedTuple, cast
 
@@ -26,6 +26,7 @@ from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord
 from notify.core.replies import Reply
 from notify.core.runs import CATEGORY_LABEL
+from notify.core.times import instant, micros
 from notify.directory import suppression_scripts as scripts
 from notify.directory.changes import log_key, state_key
 from notify.directory.erasures import mark_key, read_mark
@@ -343,7 +344,7 @@ class SuppressionList:
         if receipt.unsubscribe and record.channel == _EMAIL:
             done, scope, opted_out_at = f"{done}:unsubscribe", "optional", ""
         else:
-            scope, opted_out_at = "all", _micros(receipt.at) if opted_out else ""
+            scope, opted_out_at = "all", str(micros(receipt.at)) if opted_out else ""
         entry = (
             record.recipient,
             reason[:32],
@@ -369,7 +370,7 @@ class SuppressionList:
         name = hash_recipient(reply.channel, reply.sender)
         done, started = (f"{self._prefix}:reply:{name}:{end}" for end in (reply.identity, "start"))
         keys = (*self._keys(reply.channel, name), done, started)
-        common = "", name, _ONCE_SECONDS, _micros(reply.at)
+        common = "", name, _ONCE_SECONDS, str(micros(reply.at))
         command: Command[int]
         if reply.stop:
             entry = reply.sender, OPTED_OUT, reply.provider[:32], f"replied {reply.keyword}"[:64]
@@ -505,8 +506,8 @@ class SuppressionList:
                 recipient=fields["recipient"],
                 recipient_key=name,
                 failures=int(fields["failures"]),
-                since=_instant(fields["first"]),
-                last=_instant(fields["last"]),
+                since=instant(fields["first"]),
+                last=instant(fields["last"]),
             )
             for name, fields in self._newest(f"{self._streaks}:{channel}", limit)
             if fields
@@ -568,10 +569,10 @@ class SuppressionList:
             reason=values["reason"],
             source=values["source"],
             by=values["by"],
-            since=_instant(values["since"]),
+            since=instant(values["since"]),
             unreported="unreported" in values,
             scope=self._unsubscribe_scope if "scope" in values else "all",
-            opted_out_at=_instant(values["locked"]) if "locked" in values else None,
+            opted_out_at=instant(values["locked"]) if "locked" in values else None,
         )
 
 
@@ -595,12 +596,4 @@ def _changed(reply: int) -> bool:
 
 
 def _since(found: Suppression | None) -> str:
-    return _micros(found.since) if found else ""
-
-
-def _micros(at: datetime) -> str:
-    return str(round(at.timestamp() * 1e6))
-
-
-def _instant(micros: str) -> datetime:
-    return datetime.fromtimestamp(int(micros) / 1e6, UTC)
+    return str(micros(found.since)) if found else ""

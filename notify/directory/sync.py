@@ -23,6 +23,7 @@ from notify.core.consent import (
     Mode,
     SubjectState,
 )
+from notify.core.times import micros
 from notify.directory.addresses import AddressIndex
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
 from notify.directory.tenants import TENANT_INDEX_FUNCTIONS
@@ -124,7 +125,7 @@ class ConsentSync:
         """Yields pages of the subjects of a channel's suppressions: all, or the recent ones."""
         client: Any = self._redis.client
         start, index = f"{SUPPRESSIONS}{channel}:", f"{self._prefix}:{SUPPRESSIONS}{channel}"
-        lowest = "-inf" if since is None else str(round(since.timestamp() * 1e6))
+        lowest = "-inf" if since is None else str(micros(since))
         while True:
             with translated(client):
                 page = client.zrangebyscore(index, lowest, "+inf", 0, PAGE, withscores=True)
@@ -162,10 +163,7 @@ def _people_among(subjects: Iterable[str]) -> set[str]:
 
 def _encode(states: Sequence[SubjectState]) -> str:
     return json.dumps(
-        [
-            (each.subject, each.fields, str(round(each.at.timestamp() * 1e6) if each.at else 0))
-            for each in states
-        ]
+        [(each.subject, each.fields, str(micros(each.at) if each.at else 0)) for each in states]
     )
 
 

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from notify.core.consent import ENDPOINTS, TENANTS
+from notify.core.pages import Page
 from notify.core.tenant import TENANT_FIELDS, Tenant
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key
 from notify.directory.erasures import read_mark
@@ -69,7 +70,7 @@ class TenantStore:
         """Like ``get``, as a command that can share a round trip."""
         return Command("HGETALL", self._key(id), parse=partial(_read, id), read_only=True)
 
-    def page(self, after: str | None, limit: int) -> tuple[list[Tenant], str | None]:
+    def page(self, after: str | None, limit: int) -> Page[Tenant, str]:
         """Returns the tenants that follow an id, and the ``after`` of the next page, if any."""
         start = "-" if after is None else f"({after}"
         ids: Command[list[str]] = Command(
@@ -81,7 +82,7 @@ class TenantStore:
         if reads:
             self._redis.execute(*reads)
         following = ids.reply[limit - 1] if len(ids.reply) > limit else None
-        return [each.reply for each in reads if each.reply.stored], following
+        return Page([each.reply for each in reads if each.reply.stored], following)
 
     def put(self, tenant: Tenant, *, by: str) -> None:
         settings = {name: value for name in TENANT_FIELDS if (value := getattr(tenant, name))}

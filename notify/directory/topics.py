@@ -11,20 +11,20 @@ several topics can be merged without remembering who has been seen.
 
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from functools import partial
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from notify.core.consent import FOLLOWING, PEOPLE
 from notify.core.person import person_key
+from notify.core.times import instant
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key
 from notify.redis_client.commands import Command, Script
 from notify.redis_client.connection import Replication, SharedRedis, translated
 
 # A script blocks the server for some milliseconds with so many changes.
 _PER_SCRIPT: Final = 250
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 TOPIC_INDEX_FUNCTIONS: Final = f"""
 -- `prefix` ends with a colon.
@@ -206,7 +206,7 @@ class TopicStore:
 
 def _read(topic: str, value: str) -> Subscription:
     micros, _, id = value.partition(" ")
-    return Subscription(topic, id, _EPOCH + timedelta(microseconds=int(micros)))
+    return Subscription(topic, id, instant(micros))
 
 
 def _read_subscribers(topic: str, members: Iterable[str]) -> dict[str, Subscription]:

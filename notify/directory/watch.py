@@ -15,9 +15,10 @@ never had an archiver gives workers no position to remember, so nothing waits fo
 """
 
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Final
 
+from notify.core.times import instant_from_ms
 from notify.directory.changes import state_key
 from notify.redis_client.connection import Command, Script, SharedRedis
 
@@ -85,7 +86,7 @@ class ConsentWatch:
         read = Command("HMGET", self.key, "position", "lost", "ended", read_only=True)
         self._redis.execute(read)
         position, lost, ended = read.reply
-        lost_at = datetime.fromtimestamp(int(lost) / 1000, UTC) if lost else None
+        lost_at = instant_from_ms(lost) if lost else None
         return ConsentState(position=int(position or 0), lost_at=lost_at, ended_by=ended)
 
     def end_wait(self, by: str) -> bool:

@@ -11,7 +11,7 @@ same label or template is sent.
 import json
 from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from hashlib import blake2b
 from typing import Final, Self
@@ -19,6 +19,7 @@ from typing import Final, Self
 from notify.core.conditions import without_conditions
 from notify.core.message import Envelope
 from notify.core.runs import BROADCAST_LABEL, RUN_LABEL
+from notify.core.stored_values import from_known_fields
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
 from notify.ledger.base import LedgerBase
@@ -83,10 +84,9 @@ class Cancellation:
 
     @classmethod
     def from_json(cls, text: str) -> Self:
-        """Ignores fields that only another version of Notify knows."""
         values = json.loads(text)
         values["before"] = datetime.fromisoformat(values["before"])
-        return cls(**{each.name: values[each.name] for each in fields(cls) if each.name in values})
+        return from_known_fields(cls, values)
 
 
 class CancellationSteps(LedgerBase):

@@ -7,21 +7,21 @@ the next one. Both report how old their write is, because Redis may still lose a
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, fields
-from datetime import UTC, datetime, timedelta
+from dataclasses import asdict, dataclass, field
+from datetime import datetime
 from typing import Any, Final, NamedTuple, Self
 
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.person import person_key
+from notify.core.stored_values import from_known_fields
+from notify.core.times import instant, micros
 from notify.directory.people import hash_key
 from notify.ledger import digest_scripts as scripts
 from notify.recipients import mask
 from notify.redis_client.connection import Command, Replication, SharedRedis
 
 _PAGE: Final = 500
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_MICROSECOND: Final = timedelta(microseconds=1)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -91,9 +91,8 @@ class Member:
 
     @classmethod
     def from_json(cls, text: str) -> Self:
-        """Ignores fields that only another version of Notify knows."""
         values = json.loads(text)
-        return cls(**{each.name: values[each.name] for each in fields(cls) if each.name in values})
+        return from_known_fields(cls, values)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -190,9 +189,9 @@ class DigestStore:
         """
         person = person_key(item.recipient)
         arguments = (
-            *(self._prefix, item.id, _micros(item.created_at), json.dumps(item.data or {})),
+            *(self._prefix, item.id, micros(item.created_at), json.dumps(item.data or {})),
             *(group, person, item.template, item.priority),
-            *(new_id, _micros(due), max_items, int(retention * 1000), avoid),
+            *(new_id, micros(due), max_items, int(retention * 1000), avoid),
             json.dumps(asdict(member or Member.of(Envelope(notification=item)))),
         )
         joined = scripts.JOIN.command([hash_key(self._prefix, person)], arguments, _read_membership)
@@ -265,11 +264,11 @@ def _read_digest(reply: Sequence[str] | None) -> Digest | None:
         workflow=stored["workflow"],
         priority=stored["priority"],
         count=int(stored["count"]),
-        opened_at=_instant(stored["opened"]),
-        due=_instant(stored["due"]),
-        closed_at=_instant(stored["closed"]) if "closed" in stored else None,
+        opened_at=instant(stored["opened"]),
+        due=instant(stored["due"]),
+        closed_at=instant(stored["closed"]) if "closed" in stored else None,
         published="published" in stored,
-        read_at=_instant(now),
+        read_at=instant(now),
         splits=int(stored.get("splits", 0)),
     )
 
@@ -278,12 +277,4 @@ def _read_membership(reply: Sequence[Any] | None) -> Membership | None:
     digest = reply and _read_digest(reply[1])
     if not reply or not digest:
         return None
-    return Membership(digest=digest, joined_at=_instant(reply[0]), withdrawn=bool(reply[2]))
-
-
-def _instant(micros: str) -> datetime:
-    return _EPOCH + int(micros) * _MICROSECOND
-
-
-def _micros(instant: datetime) -> int:
-    return (instant - _EPOCH) // _MICROSECOND
+    return Membership(digest=digest, joined_at=instant(reply[0]), withdrawn=bool(reply[2]))

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any
 
+from notify.core.times import instant_from_ms
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
 from notify.ledger.partitions import Partition, Partitions
@@ -208,4 +209,4 @@ def _latest(times: Iterable[datetime | None]) -> datetime | None:
 
 
 def _instant(ms: str | None) -> datetime | None:
-    return datetime.fromtimestamp(float(ms) / 1000, UTC) if ms else None
+    return instant_from_ms(ms) if ms else None

@@ -3,13 +3,15 @@
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any, Final, Literal, Self
 
 from notify.compat.ledger import renamed_step
 from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.status import Progress
+from notify.core.stored_values import from_known_fields
+from notify.core.times import instant_from_ms
 from notify.ledger.partitions import Partitions
 from notify.ledger.scripts import CLOSED, SUMMARIES, RecordField
 from notify.redis_client.commands import Command
@@ -46,9 +48,7 @@ class NextStep:
 
     @classmethod
     def from_json(cls, text: str) -> Self:
-        """Ignores fields that only another version of Notify knows."""
-        known = {item.name for item in fields(cls)}
-        return cls(**{k: v for k, v in renamed_step(json.loads(text)).items() if k in known})
+        return from_known_fields(cls, renamed_step(json.loads(text)))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -124,7 +124,7 @@ class Record:
 def read_attempt(stored: dict[str, Any]) -> dict[str, Any]:
     """Completes an attempt that a script has written, since those cannot format a time."""
     if "at_ms" in stored:
-        stored["at"] = _instant(stored.pop("at_ms")).isoformat()
+        stored["at"] = instant_from_ms(stored.pop("at_ms")).isoformat()
     return stored
 
 
@@ -155,7 +155,7 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
             generation=int(generation),
             attempt=int(attempt),
             content_hash=content_hash,
-            changed_at=_instant(ms),
+            changed_at=instant_from_ms(ms),
             provider=provider if state == "sent" else "",
             provider_id=provider_id if state == "sent" else "",
         )
@@ -170,12 +170,12 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
         generation=int(stored[RecordField.GENERATION]),
         attempt=int(stored[RecordField.ATTEMPT]),
         content_hash=stored[RecordField.CONTENT_HASH],
-        changed_at=_instant(stored[RecordField.CHANGED_AT]),
-        created_at=_instant(stored[RecordField.CREATED_AT]),
+        changed_at=instant_from_ms(stored[RecordField.CHANGED_AT]),
+        created_at=instant_from_ms(stored[RecordField.CREATED_AT]),
         first_queued=stored.get(RecordField.FIRST_QUEUED, ""),
         queue=stored.get(RecordField.QUEUE, ""),
         unpublished=RecordField.UNPUBLISHED in stored,
-        lease_until=None if lease_until is None else _instant(lease_until),
+        lease_until=None if lease_until is None else instant_from_ms(lease_until),
         step=None if step is None else NextStep.from_json(step),
         provider=stored.get(RecordField.PROVIDER, ""),
         attempts=tuple(map(read_attempt, history)),
@@ -232,7 +232,3 @@ def read_summary(reply: Sequence[Any]) -> RecordSummary:
         lease_until=int(lease_until or 0),
         hashes=(content_hash, *filter(None, (earlier or "").split(","))),
     )
-
-
-def _instant(ms: str | float) -> datetime:
-    return datetime.fromtimestamp(float(ms) / 1000, UTC)

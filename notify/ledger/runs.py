@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, fields
 from functools import partial
 from typing import Any, Final, Self
 
+from notify.core.stored_values import from_known_fields
 from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.tombstones import TOMBSTONE_FUNCTIONS
 from notify.redis_client.connection import Command, Script, SharedRedis
@@ -94,8 +95,7 @@ class FixedStep:
 
     @classmethod
     def from_json(cls, text: str) -> Self:
-        """Ignores fields that only another version of Notify knows."""
-        return cls(**{k: v for k, v in json.loads(text).items() if k in _STEP_FIELDS})
+        return from_known_fields(cls, json.loads(text))
 
 
 _STEP_FIELDS: Final = tuple(each.name for each in fields(FixedStep))

@@ -20,6 +20,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import EVENT
 from notify.core.status import CLOSED_STATES
+from notify.core.times import instant_from_ms
 from notify.core.traces import read_traceparent
 from notify.errors import ShardUnavailable
 from notify.ledger.partitions import Partition, Partitions
@@ -137,7 +138,7 @@ def encode_entry(
 
 def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
     try:
-        at = datetime.fromtimestamp(int(entry.partition("-")[0]) / 1000, UTC)
+        at = instant_from_ms(entry.partition("-")[0])
         values = json.loads(fields["r"])
         id, generation, state, channel, priority, recipient, key, queued = values[:8]
         template, labels, callback, provider, provider_id = values[8:13]

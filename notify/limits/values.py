@@ -1,8 +1,10 @@
 """The arguments and results of ``Limits``."""
 
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Literal, NamedTuple, cast
+
+from notify.core.times import instant
 
 Mode = Literal["enabled", "draining", "disabled"]
 BreakerState = Literal["closed", "open", "half_open"]
@@ -139,9 +141,9 @@ def read_state(reply: list[str]) -> ProviderState:
     return ProviderState(
         mode=cast("Mode", mode),
         by=by,
-        until=_instant(until),
+        until=instant(int(until) or None),
         breaker=cast("BreakerState", breaker),
-        opened_at=_instant(opened),
+        opened_at=instant(int(opened) or None),
         open_for=lasts / 1e6,
         retry_in=left / 1e6,
         trial_running=bool(trial_running),
@@ -155,10 +157,6 @@ def read_state(reply: list[str]) -> ProviderState:
         daily_used=used,
         in_flight=int(in_flight),
     )
-
-
-def _instant(micros: float) -> datetime | None:
-    return datetime.fromtimestamp(micros / 1e6, UTC) if micros else None
 
 
 class CapWindow(NamedTuple):

@@ -13,6 +13,7 @@ from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
 from notify.core.endpoints import EVENT_TYPE_LABEL, SIGNED, TEST_EVENT, StoredEndpoint, delivery_of
 from notify.core.notification import Notification
+from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import BROADCAST_LABEL, EVENT
 from notify.errors import NotFound, UsageError
@@ -50,12 +51,12 @@ class Resent(NamedTuple):
 
 def list_deliveries(
     endpoint: StoredEndpoint, stores: Stores, *, limit: int, cursor: str | None = None
-) -> tuple[list[Delivery], str | None]:
+) -> Page[Delivery, str]:
     """Returns those that have had an attempt, newest first, and the next page's cursor."""
     key = hash_recipient("webhook", endpoint.address)
     wanted = RecordFilter(recipient_key=key, since=endpoint.created_at, limit=limit, cursor=cursor)
     page = stores.records.find(wanted)
-    return [*map(_delivery, page.records)], page.next
+    return Page([*map(_delivery, page.records)], page.next)
 
 
 def _delivery(record: NotificationRecord) -> Delivery:

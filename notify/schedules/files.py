@@ -14,20 +14,18 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, BinaryIO, Final
+from typing import Any, BinaryIO
 
 from notify.config import Settings, state_directory
 from notify.config.platform import in_container
 from notify.config.toml_files import misnamed_files, read_toml
+from notify.core.times import EPOCH
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
 from notify.redis_client.connection import translated
 from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Entry, Position, Schedules, chunks, new_entry
 from notify.templates import Templates
-
-# Files are checked as of this instant, so that a schedule that has ended is no error.
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -74,7 +72,7 @@ def read_folder(settings: Settings, templates: Templates) -> tuple[dict[str, Sch
             defined_in[name] = path
             try:
                 schedule = read_schedule(
-                    settings, templates, name, values, origin="file", now=_EPOCH
+                    settings, templates, name, values, origin="file", now=EPOCH
                 )
                 explicit = {"paused": schedule.paused} if "paused" in values else {}
                 schedules[name] = schedule.evolve(**explicit)

@@ -20,13 +20,12 @@ from notify.config import cron
 from notify.config.types import Strict, Whole, parse_duration
 from notify.config.zonenames import remark, zone
 from notify.core.quiet_hours import TIME_OF_DAY, parse_quiet_hours, quiet_period
-from notify.core.times import local_instants
+from notify.core.times import EPOCH, local_instants
 
 TICK: Final = timedelta(microseconds=1)
 RULES: Final = ("cron", "every", "every_days", "at")
 """The alternative ways to say when."""
 _DAY: Final = timedelta(days=1)
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _EARLIEST: Final = datetime(1000, 1, 1, tzinfo=UTC)
 _UNITS: Final = ((86400, "day"), (3600, "hour"), (60, "minute"), (1, "second"))
 # Blackouts may follow one another. A rule that meets this many in a row counts as ended.
@@ -276,7 +275,7 @@ class Recurrence(Strict):
             elif self.every_days and self.time and self.start:
                 planned = _next_day(instant, self.start, self.every_days, self.time, self.tz)
             else:
-                anchor, step = self.start or _EPOCH, timedelta(seconds=self.every or 1)
+                anchor, step = self.start or EPOCH, timedelta(seconds=self.every or 1)
                 planned = anchor + ((instant - anchor) // step + 1) * step
         except OverflowError:
             return None

@@ -5,6 +5,7 @@ from bisect import bisect_right
 from collections.abc import Callable
 from typing import Any, Final
 
+from notify.core.pages import Page
 from notify.errors import InvalidInput
 from notify.redis_client.connection import translated
 from notify.schedules.store import ENDED, QUARANTINED, Entry, Schedules
@@ -25,7 +26,7 @@ def list_upcoming(
     matches: Callable[[Entry], bool],
     limit: int,
     cursor: str | None,
-) -> tuple[list[Entry], str | None]:
+) -> Page[Entry, str]:
     """Returns entries whose names have the prefix, and the next cursor or None at the end.
 
     Paused and quarantined ones come first. Redis has no index for the filters, so the work is
@@ -42,7 +43,7 @@ def list_upcoming(
         found, following = _read_page(schedules, after, names, prefix, matches, limit)
         if len(found) == limit or following is None:
             break
-    return found, following
+    return Page(found, following)
 
 
 def _read_page(
@@ -52,22 +53,22 @@ def _read_page(
     prefix: str,
     matches: Callable[[Entry], bool],
     limit: int,
-) -> tuple[list[Entry], str | None]:
+) -> Page[Entry, str]:
     with translated(schedules.redis):
         window, more = _positions_after(schedules, after, names)
     named = [each for each in window if each[1].startswith(prefix) and each[0] != ENDED]
     found: list[Entry] = []
     for start in range(0, len(named), _READ_AT_ONCE):
         if start == _MAX_READ:
-            return found, _cursor(named[start - 1])
+            return Page(found, _cursor(named[start - 1]))
         chunk = named[start : start + _READ_AT_ONCE]
         entries = schedules.read([name for _, name in chunk])
         for index, entry in enumerate(entries, start):
             if _is_upcoming(entry) and matches(entry):
                 if len(found) == limit:
-                    return found, _cursor(named[index - 1])
+                    return Page(found, _cursor(named[index - 1]))
                 found.append(entry)
-    return found, _cursor(window[-1]) if more else None
+    return Page(found, _cursor(window[-1]) if more else None)
 
 
 def _is_upcoming(entry: Entry) -> bool:

@@ -19,10 +19,10 @@ from playwright.sync_api import Page, sync_playwright
 from sqlalchemy import insert
 
 from notify import Client, Notification, load_settings
-from notify.archive.columns import micros
 from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, PROVIDER_ERRORS
 from notify.config import Settings
 from notify.config.folders import private_file
+from notify.core.times import micros
 from notify.local.processes import Supervisor, commands, environment, notify, wait_until_consumed
 from notify.local.servers import PrivateServers
 from notify.local.servers.ports import choose

@@ -12,7 +12,7 @@ from sqlalchemy import (
     Row,
 )
 
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.schema import (
     META,
     NOTIFICATIONS,
@@ -23,6 +23,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES, Ending, dead_state
+from notify.core.times import instant, micros
 from notify.core.traces import read_traceparent
 from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import stored_copies

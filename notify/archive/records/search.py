@@ -18,7 +18,7 @@ from sqlalchemy import (
     union_all,
 )
 
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.records.listing import Criterion, Listing, Position, select_positions
 from notify.archive.records.rows import CHANGES, MAX_TEXT, STATES, label_key, record_from_row
 from notify.archive.schema import (
@@ -28,6 +28,7 @@ from notify.archive.schema import (
 )
 from notify.core.channels import CHANNELS
 from notify.core.record import NotificationRecord, State
+from notify.core.times import instant, micros
 from notify.errors import InvalidInput
 from notify.recipients import channel_of, hash_recipient
 

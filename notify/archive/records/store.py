@@ -15,7 +15,7 @@ from sqlalchemy import (
     update,
 )
 
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.database import Database
 from notify.archive.receipts import (
     DueReceipt,
@@ -47,6 +47,7 @@ from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.settlement import apply_receipt
 from notify.core.status import DEAD_STATES
+from notify.core.times import instant, micros
 
 # A purge takes turns with the archiver, so its batch must be larger than the archiver's largest.
 PURGE_BATCH: Final = 5000

@@ -10,13 +10,13 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Table, TextClause, delete, func, select, text
 
-from notify.archive.columns import clean, instant, micros
+from notify.archive.columns import clean
 from notify.archive.records.rows import MAX_TEXT, QUARTER_HOUR
 from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, PROVIDER_ERRORS
 from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import RUN_LABEL
-from notify.core.times import read_time
+from notify.core.times import instant, micros, read_time
 
 _APPLICATION: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
 _FAILED_OUTCOMES: Final = ("temporary", "permanent", "unknown")

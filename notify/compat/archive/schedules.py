@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from sqlalchemy import BindParameter, String, bindparam, inspect, text
 
-from notify.archive.columns import instant
 from notify.archive.database import Database
+from notify.core.times import instant
 
 _PAGE_SIZE: Final = 500
 _HISTORY: Final = 20

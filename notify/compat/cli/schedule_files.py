@@ -23,6 +23,7 @@ from notify.cli.context import (
 )
 from notify.compat.cli.forms import OldCommand, old_option
 from notify.core.message import check_id
+from notify.core.times import EPOCH
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidInput, NotifyError
 from notify.schedules import files
@@ -34,8 +35,6 @@ EXPORT_OPTIONS: Final = (
     old_option("--output", type=NamedFile(write=True)),
     old_option("--once", is_flag=True),
 )
-# Files are checked as of this instant, so that a schedule that has ended is no error.
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @by_option
@@ -161,7 +160,7 @@ def _read_files(
         for name, values in tables.items():
             try:
                 schedule = read_schedule(
-                    context.settings, schedules.templates, name, values, now=_EPOCH
+                    context.settings, schedules.templates, name, values, now=EPOCH
                 )
                 if schedule.origin == "once":
                     check_id(name)

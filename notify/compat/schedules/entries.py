@@ -5,12 +5,12 @@ the entry's hash.
 """
 
 import json
-from datetime import UTC, datetime, timedelta
 from typing import Any, Final
+
+from notify.core.times import instant
 
 WATERMARK: Final = "w"
 """The field with the watermark, in microseconds since 1970."""
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def current_texts(definition: str, meta: str, watermark: str) -> tuple[str, str]:
@@ -20,7 +20,7 @@ def current_texts(definition: str, meta: str, watermark: str) -> tuple[str, str]
     try:
         spec = json.loads(definition)["kwargs"]["spec"]
         position = {
-            "last_run_at": (_EPOCH + timedelta(microseconds=int(watermark))).isoformat(),
+            "last_run_at": instant(watermark).isoformat(),
             "total_run_count": json.loads(meta or "{}").get("total_run_count") or 0,
         }
         schedule = json.dumps(current_values(json.loads(spec)))

@@ -16,7 +16,6 @@ from typing import Final
 from pydantic import ValidationError
 
 from notify.archive import RecordStore
-from notify.archive.columns import instant
 from notify.batches import Batch
 from notify.batches.batch import RUNNING
 from notify.batches.store import BatchStore
@@ -25,6 +24,7 @@ from notify.compat.ledger import BOOKKEEPING, PUBLISHED, signature
 from notify.compat.schedules.entries import WATERMARK, current_values
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
+from notify.core.times import instant
 from notify.redis_client.connection import translated
 from notify.schedules.schedule import Schedule, occurrence_id
 from notify.schedules.store import (

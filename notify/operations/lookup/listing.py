@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final
 
 from notify.archive import RecordFilter, RecordStore
+from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
 from notify.errors import InvalidInput
 from notify.schedules.store import Entry, Schedules
@@ -89,9 +90,9 @@ def check_states(wanted: RecordFilter) -> None:
             raise InvalidInput("state: scheduled cannot be combined with changed_after")
 
 
-def _scheduled(wanted: RecordFilter, schedules: Schedules) -> tuple[list[Upcoming], str | None]:
+def _scheduled(wanted: RecordFilter, schedules: Schedules) -> Page[Upcoming, str]:
     if wanted.provider is not None:  # None has been chosen yet.
-        return [], None
+        return Page([], None)
     entries, following = list_upcoming(
         schedules,
         prefix="" if wanted.application is None else f"{wanted.application}:",
@@ -99,7 +100,9 @@ def _scheduled(wanted: RecordFilter, schedules: Schedules) -> tuple[list[Upcomin
         limit=wanted.limit,
         cursor=wanted.cursor and wanted.cursor.removeprefix(_IN_SCHEDULES),
     )
-    return [_upcoming(each, schedules) for each in entries], following and _IN_SCHEDULES + following
+    return Page(
+        [_upcoming(each, schedules) for each in entries], following and _IN_SCHEDULES + following
+    )
 
 
 def _matches(wanted: RecordFilter, entry: Entry) -> bool:

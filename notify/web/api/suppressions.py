@@ -9,11 +9,11 @@ from typing import Annotated, Final
 from fastapi import APIRouter, Path, Query, Response
 
 from notify.archive.actions import note_action
-from notify.archive.columns import micros
 from notify.config.api_keys import ApiKey
 from notify.core.callbacks import callback_host
 from notify.core.channels import CHANNELS
 from notify.core.endpoints import ENDPOINT_HOST
+from notify.core.times import micros
 from notify.directory.suppressions import Suppression, check_scope
 from notify.errors import LedgerUnavailable
 from notify.intake.permissions import checked_recipient, require_listed

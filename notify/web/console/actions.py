@@ -7,7 +7,7 @@ from fastapi import APIRouter, Request, Response
 from pydantic import BeforeValidator
 
 from notify.archive.actions import list_actions
-from notify.archive.columns import micros
+from notify.core.times import micros
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, Microseconds, render
 from notify.web.console.times import ZONE

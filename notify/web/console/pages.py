@@ -10,8 +10,8 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from pydantic import Field
 
 from notify.archive.actions import note_action
-from notify.archive.columns import micros
 from notify.core.channels import channel_title
+from notify.core.times import micros
 from notify.providers.explanations import explain
 from notify.recipients import mask
 from notify.telemetry.audit import log_action

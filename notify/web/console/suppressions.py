@@ -10,8 +10,8 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Form, Request, Response
 
 from notify.archive import RecordFilter
-from notify.archive.columns import micros
 from notify.core.channels import CHANNELS, RECIPIENT_CHECKS, ChannelName
+from notify.core.times import micros
 from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification, NotFound, StoreUnavailable
 from notify.recipients import channel_of, mask, read_recipient

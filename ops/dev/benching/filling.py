@@ -14,9 +14,9 @@ from sqlalchemy import Connection
 
 from benching.saying import say
 from notify.archive import Store
-from notify.archive.columns import micros
 from notify.archive.records.rows import label_key
 from notify.archive.schema import METADATA
+from notify.core.times import micros
 from notify.recipients import hash_recipient
 
 # The first got every hundredth notification; the other got twenty, like everybody else.

@@ -20,8 +20,8 @@ from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 from notify import load_settings
 from notify.archive import Filter, Store
-from notify.archive.columns import micros
 from notify.config.folders import private_file
+from notify.core.times import micros
 from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
 from notify.schedules.store import Schedules

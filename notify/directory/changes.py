@@ -9,12 +9,12 @@ fields written, as JSON) and ``n`` (field names, as JSON). See ``core.consent``.
 """
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from notify.core.consent import Change, Mode
 from notify.core.times import instant_from_ms
-from notify.redis_client.connection import Command, Script, SharedRedis, translated
+from notify.redis_client.connection import SharedRedis, translated
 
 _PAGE: Final = 1000
 
@@ -88,54 +88,16 @@ end
 """
 """Lua functions for every script that writes a subject. ``log`` is the key from ``log_key``."""
 
-_CHANGE: Final = Script(
-    CHANGE_FUNCTIONS
-    + """
-local set, unset = cjson.decode(ARGV[3]), cjson.decode(ARGV[4])
-return change(KEYS[1], KEYS[2], ARGV[1], ARGV[2], set, unset) and 1 or 0
-"""
-)
-_FORGET: Final = Script(
-    CHANGE_FUNCTIONS
-    + "forget(KEYS[1], KEYS[2], ARGV[1], cjson.decode(ARGV[2]), cjson.decode(ARGV[3]))"
-)
-
 
 class ChangeLog:
-    """Writes subjects, and reads the changes that wait for the archiver. Thread-safe.
+    """Reads the changes that wait for the archiver. Thread-safe.
 
     Methods raise ``LedgerUnavailable``.
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._client: Any = redis.client
-        self._prefix = prefix
         self._key = log_key(prefix)
-
-    def change_command(
-        self,
-        subject: str,
-        *,
-        action: str,
-        by: str,
-        set: Mapping[str, str] | None = None,
-        unset: Sequence[str] = (),
-    ) -> Command[bool]:
-        """Returns the command that changes fields. Its reply says whether anything was new."""
-        arguments = action, by, json.dumps(dict(set or {})), json.dumps([*unset])
-        return _CHANGE.command((self._key, f"{self._prefix}:{subject}"), arguments, bool)
-
-    def forget_command(
-        self,
-        subject: str,
-        *,
-        by: str,
-        set: Mapping[str, str] | None = None,
-        keep: Sequence[str] = (),
-    ) -> Command[None]:
-        """Returns the command that erases a subject, except fields that start with ``keep``."""
-        arguments = by, json.dumps(dict(set or {})), json.dumps([*keep])
-        return _FORGET.command((self._key, f"{self._prefix}:{subject}"), arguments)
 
     def __len__(self) -> int:
         with translated(self._client):

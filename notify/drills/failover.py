@@ -59,9 +59,6 @@ class ManagedRedis:
                     raise Unavailable(f"the replica does not follow; see {self._directory}")
                 time.sleep(POLL_SECONDS)
 
-    def kill_replica(self) -> None:
-        self._replica.stop(kill=True)
-
     def fail_over(self) -> None:
         """Promotes the replica, and gives it the address of the primary, which is killed.
 

@@ -6,14 +6,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify import Notification
-from notify.core.consent import person_subject
-from notify.core.person import person_key
 from notify.operations.directory.consent import erase_history, restore
 from notify.recipients import hash_recipient
 from notify.redis_client.sweeps import Sweeper
 from notify.schedules.store import Schedules
 from tests.directory.conftest import EMAIL, NUMBER, PHONE
 from tests.privacy.test_people import record
+from tests.unindexed_people import write_as_earlier_release
 
 pytestmark = pytest.mark.redis
 
@@ -26,13 +25,6 @@ def found(run, text, *options):
 
 def owners(run, text):
     return sorted(each["id"] for each in found(run, text)["people"])
-
-
-def write_as_earlier_release(stores, id, **fields):
-    """Changes a person through the change log, but without the index."""
-    subject = person_subject(person_key(id))
-    change = stores.changes.change_command(subject, action="set", by="old", set={"id": id} | fields)
-    stores.redis.execute(change)
 
 
 @pytest.mark.parametrize("text", ["Ada@Example.com", "0049 151 12345678", PHONE, URL])

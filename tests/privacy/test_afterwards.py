@@ -17,6 +17,7 @@ from notify.recipients import hash_recipient
 from notify.schedules.store import Schedules
 from tests.privacy.contents import everything
 from tests.privacy.test_people import DEVICE, EMAIL, NUMBER, OTHER, erase, people, record, stores
+from tests.unindexed_people import write_as_earlier_release
 
 __all__ = ["people", "stores"]
 pytestmark = pytest.mark.redis
@@ -89,11 +90,7 @@ def test_a_shared_address_and_a_webhook_are_spared(stores, people, schedules, er
 def test_a_person_whom_an_earlier_release_has_just_stored_is_spared(stores, people, erase_id):
     people.put("a", sms=NUMBER)
     stores.people.index.repair_all()
-    fields = {"id": "b", "sms": NUMBER}
-    stored = stores.changes.change_command(
-        f"person:{person_key('b')}", action="set", by="old", set=fields
-    )
-    stores.redis.execute(stored)
+    write_as_earlier_release(stores, "b", sms=NUMBER)
     waiting = sms("waits")
     erase_id("a")
     assert not is_dropped(stores, waiting)

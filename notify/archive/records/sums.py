@@ -72,9 +72,6 @@ class Periods:
     def end(self) -> datetime:
         return self.start + self.number * self.length
 
-    def start_of(self, time: datetime) -> datetime:
-        return time - (time - self.start) % self.length
-
 
 def count_changes(connection: Connection, records: Iterable[NotificationRecord]) -> None:
     """Adds records that have reached a new state."""

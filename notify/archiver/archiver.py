@@ -8,7 +8,6 @@ letter twice does no harm. Receipts are taken from their queue in the same way, 
 """
 
 import logging
-import random
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -34,6 +33,7 @@ from notify.errors import (
     BrokerUnavailable,
     StoreUnavailable,
 )
+from notify.loop.backoff import Backoff
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.systemd import since
 
@@ -143,7 +143,7 @@ class Archiver:
         self._options = options or ArchiverOptions()
         self._on_status = on_status
         self._on_alive = on_alive
-        self._broker_backoff = _Backoff()
+        self._broker_backoff = _backoff()
         self._outage_began: datetime | None = None
 
     def run(self) -> None:
@@ -194,7 +194,7 @@ class Archiver:
             self._store.create()
             return self._store.add(items)
 
-        backoff, reported = _Backoff(), bool(items)
+        backoff, reported = _backoff(), bool(items)
         while not self._stop.is_set():
             self._on_alive()
             commit = _in_background(probe)
@@ -343,15 +343,6 @@ def _in_background(work: Callable[[], int]) -> Future[int]:
     return commit
 
 
-class _Backoff:
-    """Exponential backoff, with jitter so that several archivers do not all retry at once."""
-
-    def __init__(self) -> None:
-        self._next = _FIRST_PAUSE
-
-    def next(self) -> float:
-        pause, self._next = self._next, min(self._next * 2, _LONGEST_PAUSE)
-        return pause * random.uniform(0.8, 1.2)
-
-    def reset(self) -> None:
-        self._next = _FIRST_PAUSE
+def _backoff() -> Backoff:
+    """The jitter keeps several archivers from retrying all at once."""
+    return Backoff(_FIRST_PAUSE, _LONGEST_PAUSE, jitter=0.2)

@@ -33,6 +33,7 @@ from notify.errors import (
     Unconfirmed,
     UsageError,
 )
+from notify.loop.backoff import Backoff
 
 TEMPORARY: Final = (QueueFull, Unavailable, Unconfirmed)
 """Errors after which a row is sent again."""
@@ -299,11 +300,12 @@ class OutageBackoff:
         self._seconds = seconds
         self._worked = worked
         self._since: float | None = None
-        self._next = _FIRST_PAUSE
+        self._backoff = Backoff(_FIRST_PAUSE, _LONGEST_PAUSE)
 
     def reset(self) -> None:
         """Records a success."""
-        self._worked, self._since, self._next = True, None, _FIRST_PAUSE
+        self._worked, self._since = True, None
+        self._backoff.reset()
 
     def pause(self, error: NotifyError, now: float) -> float:
         """Returns the seconds until the next try, or raises ``error`` to give up."""
@@ -311,5 +313,4 @@ class OutageBackoff:
         patient = self._worked or isinstance(error, QueueFull)
         if not patient or now - self._since > self._seconds:
             raise error
-        pause, self._next = self._next, min(2 * self._next, _LONGEST_PAUSE)
-        return pause
+        return self._backoff.next()

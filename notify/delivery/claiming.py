@@ -12,6 +12,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
+from tenacity import RetryCallState, Retrying, retry_if_exception_type, wait_exponential
+
 from notify.broker import Publisher
 from notify.config import ChannelSettings, EmailSettings
 from notify.config.senders import SenderList
@@ -71,7 +73,8 @@ _NO_PROVIDER_DELAY: Final = 30.0
 # consumer timeout of 30 minutes, which would close the AMQP channel and requeue all its messages.
 _DURABLE_TIMEOUT: Final = 1200.0
 _DURABLE_TIMEOUT_WHEN_STOPPING: Final = 5.0
-_LONGEST_PAUSE: Final = 15.0
+_DURABLE_BACKOFF: Final = wait_exponential(multiplier=0.5, max=15.0)
+_NOT_DURABLE: Final = (Unavailable, PublishError)
 # While consent is being restored, a delivery holds its message so long before it postpones it. A
 # backlog then stays in its queue, instead of circling through the delay queue.
 CONSENT_HOLD: Final = 5.0
@@ -408,22 +411,42 @@ class BasePipeline(ABC):
 
     def until_durable(self, write: Callable[[], _T]) -> _T:
         """Retries a write to Redis or RabbitMQ with backoff. Raises ``Requeue`` on giving up."""
-        pause, give_up = 0.5, time.monotonic() + _DURABLE_TIMEOUT
+        began = time.monotonic()
         try:
-            while True:
-                try:
-                    return write()
-                except (Unavailable, PublishError) as error:
-                    self.holding.add(caller_id())
-                    log.error(
-                        "step not durable yet", extra=recurring(error=str(error), pause=pause)
-                    )
-                    if time.monotonic() > give_up:
-                        raise Requeue(str(error)) from error
-                    if self.pause(pause):
-                        give_up = min(give_up, time.monotonic() + _DURABLE_TIMEOUT_WHEN_STOPPING)
-                        in_thread(time.sleep, min(pause, 1.0))  # ``self.pause`` no longer waits
-                    pause = min(pause * 2, _LONGEST_PAUSE)
+            return write()  # Tenacity's bookkeeping would slow down every delivery.
+        except _NOT_DURABLE as error:
+            return self._retry_write(write, error, give_up=began + _DURABLE_TIMEOUT)
+
+    def _retry_write(self, write: Callable[[], _T], first: Exception, *, give_up: float) -> _T:
+        def wait(seconds: float) -> None:
+            nonlocal give_up
+            if self.pause(seconds):
+                give_up = min(give_up, time.monotonic() + _DURABLE_TIMEOUT_WHEN_STOPPING)
+                in_thread(time.sleep, min(seconds, 1.0))  # ``self.pause`` no longer waits
+
+        def report(state: RetryCallState) -> None:
+            error = state.outcome and state.outcome.exception()
+            fields = recurring(error=str(error), pause=_DURABLE_BACKOFF(state))
+            log.error("step not durable yet", extra=fields)
+
+        attempts = Retrying(
+            retry=retry_if_exception_type(_NOT_DURABLE),
+            wait=_DURABLE_BACKOFF,
+            stop=lambda _: time.monotonic() > give_up,
+            sleep=wait,
+            after=report,
+            reraise=True,
+        )
+        self.holding.add(caller_id())
+        try:
+            for attempt in attempts:
+                with attempt:
+                    if attempt.retry_state.attempt_number == 1:
+                        raise first
+                    result = write()
+            return result
+        except _NOT_DURABLE as error:
+            raise Requeue(str(error)) from error
         finally:
             self.holding.discard(caller_id())
 

@@ -83,7 +83,7 @@ OWNERS = {
     "sqlalchemy": {"archive", "batches"},
     "standardwebhooks": {"providers", "drills"},
     "starlette": {"web"},
-    "tenacity": {"archive", "broker"},
+    "tenacity": {"archive", "broker", "delivery", "loop"},
     "uvicorn": {"web"},
     "xlrd": {"tables"},
 }

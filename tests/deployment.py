@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.broker import Publisher
 from notify.broker.management import Management
 from notify.broker.topology import direct_to_queue, work_queue
@@ -94,7 +94,7 @@ PROVIDERS = {
 @cache
 def _empty_archive() -> bytes:
     with TemporaryDirectory() as directory:
-        with closing(Store(f"sqlite:///{directory}/archive")) as store:
+        with closing(DeadLetterStore(f"sqlite:///{directory}/archive")) as store:
             store.create()
         return Path(directory, "archive").read_bytes()
 
@@ -192,7 +192,7 @@ class Deployment:
         self.declare()
         redis = self.settings.redis
         self.ledger = Ledger(cluster.connect(redis), prefix=redis.prefix)
-        self.store = Store(self.settings.archive.url)
+        self.store = DeadLetterStore(self.settings.archive.url)
 
     def declare(self) -> None:
         """Declares the topology. On a busy machine a new queue can take longer than a confirm."""

@@ -17,7 +17,7 @@ from uuid import uuid4
 
 import psycopg
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.local.servers import ports
 from notify.local.servers.process import GuardedProcess
 from tests.waiting import eventually
@@ -153,7 +153,7 @@ class PostgresServer:
         if self._made:
             return
         self.execute("postgres", f"CREATE DATABASE {TEMPLATE} TEMPLATE template0")
-        with closing(Store(self.url(TEMPLATE))) as store:
+        with closing(DeadLetterStore(self.url(TEMPLATE))) as store:
             store.create()
         self._made = True
 

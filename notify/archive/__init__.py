@@ -11,12 +11,15 @@ The package ``archiver`` fills the archive, and ``batches`` keeps its tables in 
 Workers never load this package.
 """
 
+from typing import TYPE_CHECKING
+
 from notify.archive.erasing import Erasure, Mention, PrivacyStore
 from notify.archive.letters import ArchivedLetter
 from notify.archive.migrations import NEWEST as SCHEMA
 from notify.archive.records import ActivityCount, RecordFilter, RecordPage, RecordStore
-from notify.archive.search import COUNTABLE, LABEL, SPANS, Filter
-from notify.archive.store import Purge, Reveal, Store
+from notify.archive.search import COUNTABLE, LABEL, SPANS, DeadLetterFilter
+from notify.archive.store import DeadLetterStore, Purge, Reveal
+from notify.compat.import_paths import moved_names
 
 __all__ = [
     "COUNTABLE",
@@ -25,8 +28,9 @@ __all__ = [
     "SPANS",
     "ActivityCount",
     "ArchivedLetter",
+    "DeadLetterFilter",
+    "DeadLetterStore",
     "Erasure",
-    "Filter",
     "Mention",
     "PrivacyStore",
     "Purge",
@@ -34,5 +38,7 @@ __all__ = [
     "RecordPage",
     "RecordStore",
     "Reveal",
-    "Store",
 ]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

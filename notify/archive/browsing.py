@@ -12,7 +12,7 @@ from sqlalchemy import Connection, func, select
 from notify.archive.database import Database
 from notify.archive.records.rows import QUARTER_HOUR
 from notify.archive.schema import DEAD_LETTERS
-from notify.archive.search import Filter, Search
+from notify.archive.search import DeadLetterFilter, Search
 from notify.core.times import instant
 
 _IN_INDEX_ORDER: Final = """
@@ -47,7 +47,9 @@ class LetterPage:
     counts: Mapping[str, Counter[str]]
 
 
-def browse(archive: Database, wanted: Filter, *, count: int, zone: tzinfo = UTC) -> LetterPage:
+def browse(
+    archive: Database, wanted: DeadLetterFilter, *, count: int, zone: tzinfo = UTC
+) -> LetterPage:
     """Returns the filter's page, and counts at most ``count`` letters in the same pass.
 
     Days are those of ``zone``. Raises ``NotFound`` for an unknown ``after``.
@@ -80,7 +82,9 @@ def _day(time: datetime, zone: tzinfo) -> str:
     return time.date().isoformat()
 
 
-def freeze(archive: Database, wanted: Filter, at_most: int) -> tuple[Filter, int]:
+def freeze(
+    archive: Database, wanted: DeadLetterFilter, at_most: int
+) -> tuple[DeadLetterFilter, int]:
     """Counts the ``at_most`` oldest matches, and narrows the filter to their time and their
     numbers, so that letters that are archived later do not match it."""
     with archive.reading() as connection:
@@ -98,7 +102,7 @@ def last_number(archive: Database) -> int:
         return connection.scalar(select(func.max(DEAD_LETTERS.c.seq))) or 0
 
 
-def _search(connection: Connection, wanted: Filter) -> Search:
+def _search(connection: Connection, wanted: DeadLetterFilter) -> Search:
     """PostgreSQL takes no hints, but ``FACETS`` is the only index that needs no sorting."""
     search = Search(connection, wanted)
     if search.covered and connection.dialect.name == "postgresql":

@@ -112,8 +112,8 @@ _STEPS_PER_CHECK: Final = 100_000
 class Database:
     """The archive's database at an SQLAlchemy URL; each transaction either reads or writes.
 
-    It is the base of ``Store``, ``PrivacyStore`` and the store of batches. It is thread-safe, and
-    every method raises ``StoreUnavailable``.
+    It is the base of ``DeadLetterStore``, ``PrivacyStore`` and the store of batches. It is
+    thread-safe, and every method raises ``StoreUnavailable``.
     """
 
     def __init__(self, source: "str | Database") -> None:

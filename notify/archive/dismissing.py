@@ -14,12 +14,14 @@ from notify.archive.database import Database
 from notify.archive.letters import DISMISSED, OPEN
 from notify.archive.records.writing import lock_records
 from notify.archive.schema import DEAD_LETTERS
-from notify.archive.search import Filter, Search
+from notify.archive.search import DeadLetterFilter, Search
 
 _PAGE_SIZE: Final = 500
 
 
-def count_dismissible(archive: Database, wanted: Filter | Sequence[int]) -> dict[str, int]:
+def count_dismissible(
+    archive: Database, wanted: DeadLetterFilter | Sequence[int]
+) -> dict[str, int]:
     """Counts the open letters among the selected ones by reason, largest count first.
 
     ``wanted`` is a filter, or the numbers of letters. Raises ``StoreUnavailable``.
@@ -31,7 +33,7 @@ def count_dismissible(archive: Database, wanted: Filter | Sequence[int]) -> dict
         return {row.reason: row.number for row in rows}
 
 
-def dismiss(archive: Database, wanted: Filter | Sequence[int]) -> int:
+def dismiss(archive: Database, wanted: DeadLetterFilter | Sequence[int]) -> int:
     """Dismisses the open letters among the selected ones, and returns their number.
 
     The transactions are short, so that they do not hold up the archiver. Raises
@@ -51,9 +53,9 @@ def dismiss(archive: Database, wanted: Filter | Sequence[int]) -> int:
 
 
 def _select_open(
-    connection: Connection, wanted: Filter | Sequence[int], *columns: Any
+    connection: Connection, wanted: DeadLetterFilter | Sequence[int], *columns: Any
 ) -> Select[Any]:
-    if isinstance(wanted, Filter):
+    if isinstance(wanted, DeadLetterFilter):
         query = Search(connection, replace(wanted, state=wanted.state or OPEN)).letters(*columns)
     else:
         query = select(*columns).where(DEAD_LETTERS.c.seq.in_(wanted))

@@ -67,7 +67,7 @@ _SPARSE: Final = ("code", "template", "batch", "schedule")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Filter:
+class DeadLetterFilter:
     """Selects the dead letters that match all given fields, with ``since <= dead_at < until``.
 
     An empty string selects letters without a value. ``recipient`` matches any spelling. A letter
@@ -108,7 +108,7 @@ class Search:
     ``covered`` says that the conditions are checked in ``FACETS``.
     """
 
-    def __init__(self, connection: Connection, wanted: Filter) -> None:
+    def __init__(self, connection: Connection, wanted: DeadLetterFilter) -> None:
         if wanted.needs_attention and wanted.state is None:
             wanted = replace(wanted, state=OPEN)
         self._filter = wanted
@@ -253,7 +253,7 @@ class Search:
         )
 
 
-def count_by(connection: Connection, field: str, wanted: Filter) -> dict[str, int]:
+def count_by(connection: Connection, field: str, wanted: DeadLetterFilter) -> dict[str, int]:
     """Count letters by a field: days and hours in their order, otherwise largest count first."""
     if field not in (*COUNTABLE, *SPANS) and not field.startswith(LABEL):
         known = ", ".join((*COUNTABLE, *SPANS, f"{LABEL}NAME"))

@@ -14,7 +14,7 @@ from notify.archive.letters import ERASED, OPEN, ArchivedLetter, from_row, label
 from notify.archive.records.rows import record_of_letter
 from notify.archive.records.writing import delete_records_of_letters, lock_records, save_records
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
-from notify.archive.search import Filter, Search, count_by
+from notify.archive.search import DeadLetterFilter, Search, count_by
 from notify.core.deadletter import DeadLetter, identity
 from notify.core.times import instant, micros
 
@@ -49,13 +49,13 @@ class Purge:
     send them. A letter that is part of an unfinished replay always stays.
     """
 
-    filter: Filter
+    filter: DeadLetterFilter
     open_before: datetime | None
     before: datetime | None = None
     keep: int | None = None
 
 
-class Store(Database):
+class DeadLetterStore(Database):
     """The archive at an SQLAlchemy URL. Every method raises ``StoreUnavailable``."""
 
     def check(self) -> None:
@@ -95,14 +95,14 @@ class Store(Database):
             save_records(connection, records, self.subscriptions)
         return len(new)
 
-    def find(self, wanted: Filter) -> list[ArchivedLetter]:
+    def find(self, wanted: DeadLetterFilter) -> list[ArchivedLetter]:
         """Return one page of matching letters. Raises ``NotFound`` for an unknown ``after``."""
         with self.reading() as connection:
             search = Search(connection, wanted)
             query = search.page(DEAD_LETTERS).where(*search.after(connection))
             return [from_row(row._asdict()) for row in connection.execute(query)]
 
-    def stream(self, wanted: Filter) -> Iterator[ArchivedLetter]:
+    def stream(self, wanted: DeadLetterFilter) -> Iterator[ArchivedLetter]:
         """Yield all matching letters, reading one page in each transaction."""
         with self.reading() as connection:
             search = Search(connection, replace(wanted, limit=_PAGE_SIZE, offset=0))
@@ -126,7 +126,7 @@ class Store(Database):
         with self.reading() as connection:
             return [from_row(row._asdict()) for row in connection.execute(query)]
 
-    def count(self, wanted: Filter, at_most: int | None = None) -> int:
+    def count(self, wanted: DeadLetterFilter, at_most: int | None = None) -> int:
         """Count the matching letters. ``at_most`` stops early: counting a million is slow."""
         with self.reading() as connection:
             search = Search(connection, wanted)
@@ -137,7 +137,7 @@ class Store(Database):
                 query = select(func.count()).select_from(limited.subquery())
             return int(connection.execute(query).scalar_one())
 
-    def counts_by(self, field: str, wanted: Filter) -> dict[str, int]:
+    def counts_by(self, field: str, wanted: DeadLetterFilter) -> dict[str, int]:
         """Count the matching letters for each value of a field; "" stands for no value.
 
         ``field`` may also be ``day``, ``hour`` or ``label.NAME``. Raises ``NotFound``.

@@ -54,7 +54,7 @@ _MAX_BATCH_BYTES: Final = 16 * 2**20
 
 
 class Archive(Protocol[_Item]):
-    """The part of ``Store`` that the archiver uses, and that its wrappers implement."""
+    """The part of ``DeadLetterStore`` that the archiver uses, and that its wrappers implement."""
 
     def create(self) -> None: ...
 

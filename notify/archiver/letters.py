@@ -144,6 +144,6 @@ def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
         trace=letter.trace,
         alone=True,
         provider=pinned_provider(letter.headers),
-        rate_limited=header_count(letter.headers, RATE_LIMITED),
+        uncounted_attempts=header_count(letter.headers, RATE_LIMITED),
         refusals=header_count(letter.headers, REFUSALS),
     )

@@ -16,8 +16,8 @@ from typing import Final
 
 from notify.archive.inbox import InboxStore
 from notify.archive.records import RecordStore
-from notify.archive.search import Filter
-from notify.archive.store import Purge, Store
+from notify.archive.search import DeadLetterFilter
+from notify.archive.store import DeadLetterStore, Purge
 from notify.config import ArchiveSettings
 from notify.errors import NotifyError
 from notify.loop.threads import background_thread
@@ -42,7 +42,7 @@ def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
     open_before = now - timedelta(seconds=settings.keep_open)
     purges = [
         Purge(
-            filter=Filter(reason=each.reason, channel=each.channel),
+            filter=DeadLetterFilter(reason=each.reason, channel=each.channel),
             before=now - timedelta(seconds=each.keep),
             open_before=open_before,
         )
@@ -50,14 +50,16 @@ def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
     ]
     if settings.keep is not None:
         before = now - timedelta(seconds=settings.keep)
-        purges.append(Purge(filter=Filter(), before=before, open_before=open_before))
+        purges.append(Purge(filter=DeadLetterFilter(), before=before, open_before=open_before))
     if settings.keep_most is not None:
-        purges.append(Purge(filter=Filter(), keep=settings.keep_most, open_before=open_before))
+        purges.append(
+            Purge(filter=DeadLetterFilter(), keep=settings.keep_most, open_before=open_before)
+        )
     return purges
 
 
 def purge(
-    store: Store,
+    store: DeadLetterStore,
     settings: ArchiveSettings,
     now: datetime,
     stop: Callable[[], bool],
@@ -97,7 +99,7 @@ def pausing(dialect: str, stop: threading.Event) -> Callable[[], bool]:
 
 @contextmanager
 def purging(
-    store: Store,
+    store: DeadLetterStore,
     settings: ArchiveSettings,
     stop: threading.Event,
     on_purged: Callable[[int], None],

@@ -25,7 +25,7 @@ from itertools import islice
 from secrets import token_hex
 from typing import Any, Final, Self
 
-from notify.archive import ArchivedLetter, Filter, RecordStore, Store
+from notify.archive import ArchivedLetter, DeadLetterFilter, DeadLetterStore, RecordStore
 from notify.archive.ids import latest_states
 from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labelled
 from notify.batches.engine import TEMPORARY, Options, run
@@ -130,7 +130,7 @@ class Replays:
     """Plans, runs and resumes replays, on connections that it does not own. Thread-safe."""
 
     settings: Settings
-    archive: Store
+    archive: DeadLetterStore
     records: RecordStore
     batches: BatchStore
     ledger: Ledger
@@ -166,7 +166,9 @@ class Replays:
                 waiting = self.batches.waiting_in([row.seq for row in page])
                 plan.others.update(name for names in waiting.values() for name in names)
                 for verdict in self._examine(page, request):
-                    named = plan.matching < listed or not isinstance(request.wanted, Filter)
+                    named = plan.matching < listed or not isinstance(
+                        request.wanted, DeadLetterFilter
+                    )
                     plan.add(verdict, seen, named=named)
         if request.edits.corrections and plan.matching:
             plan.edits = self._describe_edits(request)
@@ -260,9 +262,9 @@ class Replays:
     def _selected_letters(self, request: ReplayRequest) -> Iterator[ArchivedLetter]:
         """Streams the selected letters, oldest first."""
         wanted = request.selection
-        if isinstance(wanted, Filter) and request.at_most and request.at_most <= _PAGE:
+        if isinstance(wanted, DeadLetterFilter) and request.at_most and request.at_most <= _PAGE:
             found = iter(self.archive.find(replace(wanted, oldest=True, limit=request.at_most)))
-        elif isinstance(wanted, Filter):
+        elif isinstance(wanted, DeadLetterFilter):
             found = self.archive.stream(replace(wanted, oldest=True))
         else:
             found = iter(self.batches.archived(wanted).values())

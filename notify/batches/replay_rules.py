@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Any, Final, Self
 
-from notify.archive import ArchivedLetter, Filter
+from notify.archive import ArchivedLetter, DeadLetterFilter
 from notify.archive.letters import DELIVERED, REPLAYED
 from notify.batches.batch import Batch
 from notify.batches.store import ReplayLetter
@@ -183,7 +183,7 @@ class ReplayRequest:
     replays that are under way.
     """
 
-    wanted: Filter | tuple[int, ...]
+    wanted: DeadLetterFilter | tuple[int, ...]
     """A filter, or the numbers of letters."""
     actor: str
     edits: ReplayEdits = field(default_factory=ReplayEdits)
@@ -206,10 +206,10 @@ class ReplayRequest:
     """The filter's times as typed: "6h" is another instant each time, but the same request."""
 
     @property
-    def selection(self) -> Filter | tuple[int, ...]:
+    def selection(self) -> DeadLetterFilter | tuple[int, ...]:
         """``wanted``, restricted to open letters unless the filter names a state or an id."""
         wanted = self.wanted
-        if isinstance(wanted, Filter) and wanted.state is None and wanted.id is None:
+        if isinstance(wanted, DeadLetterFilter) and wanted.state is None and wanted.id is None:
             return replace(wanted, state="open")
         return wanted
 
@@ -218,11 +218,11 @@ class ReplayRequest:
         """Equal for the same request by the same person, whenever it is made. A request with a
         name is recognised whatever its times are."""
         timeless = self
-        if (self.name or self.times) and isinstance(self.wanted, Filter):
+        if (self.name or self.times) and isinstance(self.wanted, DeadLetterFilter):
             wanted = replace(self.wanted, since=None, until=None)
             timeless = replace(self, wanted=wanted, times=() if self.name else self.times)
         values = asdict(timeless)
-        if isinstance(self.wanted, Filter):
+        if isinstance(self.wanted, DeadLetterFilter):
             # Stored fingerprints include this former field of the filter.
             values["wanted"]["begin"] = None
             # They lack these later ones.
@@ -236,7 +236,9 @@ class ReplayRequest:
     def takes_cancelled(self) -> bool:
         if self.cancelled is not None:
             return self.cancelled
-        return not isinstance(self.wanted, Filter) or self.wanted.reason == Reason.CANCELLED
+        return (
+            not isinstance(self.wanted, DeadLetterFilter) or self.wanted.reason == Reason.CANCELLED
+        )
 
     @property
     def terms(self) -> dict[str, Any]:
@@ -275,7 +277,7 @@ class ReplayRequest:
     def describe_selection(self) -> dict[str, Any]:
         """The selection without personal data."""
         selection = self.selection
-        if not isinstance(selection, Filter):
+        if not isinstance(selection, DeadLetterFilter):
             return {"letters": len(selection)}
         shown: dict[str, Any] = {}
         for name, value in asdict(selection).items():
@@ -414,7 +416,7 @@ def read_letter(
     provider = request.edits.provider
     names = [each.name for each in candidates(settings.channel(changed.channel).providers, changed)]
     accepts = not provider or provider in names
-    content_hash = archived.digest
+    content_hash = archived.content_hash
     if (
         (archived.channel == "email" or archived.broadcast)
         and letter.first_queued

@@ -25,7 +25,7 @@ from sqlalchemy import (
     update,
 )
 
-from notify.archive import ArchivedLetter, Filter
+from notify.archive import ArchivedLetter, DeadLetterFilter
 from notify.archive.columns import clean
 from notify.archive.database import Database
 from notify.archive.letters import REPLAYED, from_row
@@ -237,7 +237,7 @@ class BatchStore(Database):
     # Replays: their letters.
 
     def begin(
-        self, batch: Batch, wanted: Filter | Sequence[int], at_most: int | None = None
+        self, batch: Batch, wanted: DeadLetterFilter | Sequence[int], at_most: int | None = None
     ) -> None:
         """Stores a replay and its letters, oldest first, in one transaction. Raises ``NotFound`` if
         no letter matches."""
@@ -245,7 +245,7 @@ class BatchStore(Database):
         columns: tuple[Any, ...] = (letters.seq, letters.id, letters.dead_at)
         with self.writing() as connection:
             connection.execute(insert(BATCHES).values(_to_row(batch)))
-            if isinstance(wanted, Filter):
+            if isinstance(wanted, DeadLetterFilter):
                 oldest = replace(wanted, oldest=True, limit=None, offset=0)
                 query = Search(connection, oldest).page(*columns)
             else:

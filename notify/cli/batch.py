@@ -10,7 +10,7 @@ from typing import Any, BinaryIO
 
 import click
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches import Batch, Row
 from notify.batches.outcomes import RowOutcome, count_outcomes, reconcile
 from notify.batches.recipient_file import STDIN, RecipientFile, open_recipient_file
@@ -288,7 +288,7 @@ def retry_failed(
     replays = Replays.using(context.stores)
     if replays.batches.get(name).is_replay:
         raise UsageError(f"{name} is a replay; to continue it: notify batch resume {name}")
-    wanted = Filter(batch=name, state="open", limit=None)
+    wanted = DeadLetterFilter(batch=name, state="open", limit=None)
     if not replays.archive.count(wanted, 1):
         facts = {"batch": name, "done": yes, "results": {}}
         show(facts, f"{name} has no open dead letters", as_json=as_json)

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, Purge, Store
+from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, DeadLetterStore, Purge
 from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archiver.retention import plans
 from notify.cli.context import (
@@ -126,7 +126,9 @@ def list_(
         echo(f"more: --after {rows[-1].seq}")
 
 
-def _note_reveal(store: Store, by: str, command: str, rows: Sequence[ArchivedLetter]) -> None:
+def _note_reveal(
+    store: DeadLetterStore, by: str, command: str, rows: Sequence[ArchivedLetter]
+) -> None:
     """Records in the audit log which letters are about to be shown with personal data."""
     numbers = ", ".join(str(row.seq) for row in rows[:10])
     more = f" and {len(rows) - 10} more" if len(rows) > 10 else ""
@@ -320,7 +322,7 @@ def copy(context: Context, /, to: str, password_file: str | None, yes: bool, as_
     file = target.removeprefix("sqlite:///")
     # A dry run does not create an SQLite file just to find it empty.
     if yes or file == target or Path(file).exists():
-        with closing(Store(url)) as opened:
+        with closing(DeadLetterStore(url)) as opened:
             check_target(opened)
             if yes:
                 rows = _copy_with_progress(source, opened, sum(rows.values()))
@@ -337,7 +339,9 @@ def copy(context: Context, /, to: str, password_file: str | None, yes: bool, as_
         echo("nothing was changed; repeat with --yes")
 
 
-def _copy_with_progress(source: Store, target: Store, total: int) -> dict[str, int]:
+def _copy_with_progress(
+    source: DeadLetterStore, target: DeadLetterStore, total: int
+) -> dict[str, int]:
     done = 0
     with progress("rows", total) as update:
 

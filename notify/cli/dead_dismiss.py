@@ -4,7 +4,7 @@ from typing import Any
 
 import click
 
-from notify.archive import Filter, dismissing
+from notify.archive import DeadLetterFilter, dismissing
 from notify.cli.context import (
     Context,
     by_option,
@@ -44,7 +44,7 @@ def dismiss(
     """
     check_selection(keys, filters, everything)
     stores = context.stores
-    wanted: Filter | list[int] = to_filter(context, filters, limit=None)
+    wanted: DeadLetterFilter | list[int] = to_filter(context, filters, limit=None)
     if keys:
         wanted = [row.seq for key in keys for row in find_letters(stores, key)]
     counts = dismissing.count_dismissible(stores.database, wanted)

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import click
 
-from notify.archive import ArchivedLetter, Filter
+from notify.archive import ArchivedLetter, DeadLetterFilter
 from notify.archive.letters import LETTER_STATES
 from notify.cli.context import (
     Context,
@@ -101,7 +101,7 @@ def check_selection(keys: Sequence[str], filters: dict[str, Any], everything: bo
         )
 
 
-def to_filter(context: Context, filters: dict[str, Any], **others: Any) -> Filter:
+def to_filter(context: Context, filters: dict[str, Any], **others: Any) -> DeadLetterFilter:
     """The filter that the options describe. Raises ``UsageError``."""
     if filters["text"] == "":
         # It would match every letter, and most likely comes from an unset shell variable.
@@ -115,7 +115,7 @@ def to_filter(context: Context, filters: dict[str, Any], **others: Any) -> Filte
             given["recipient"] = read_recipient(
                 channel_of(written), written, context.settings.texts.default_region
             )
-    return Filter(labels=labels, **given, **others)
+    return DeadLetterFilter(labels=labels, **given, **others)
 
 
 def find_letters(stores: Stores, key: str, *, any_prefix: bool = False) -> list[ArchivedLetter]:

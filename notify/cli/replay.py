@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import click
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches.batch import CANCELLED
 from notify.batches.replay import ReplayPlan, ReplayProgress, Replays
 from notify.batches.replay_rules import (
@@ -157,7 +157,7 @@ def replay(
     """
     check_selection(keys, filters, everything)
     changes = edits.read(context)
-    letters: Filter | tuple[int, ...] = to_filter(context, filters, limit=None)
+    letters: DeadLetterFilter | tuple[int, ...] = to_filter(context, filters, limit=None)
     replays = Replays.using(context.stores)
     if keys:
         # An id stands for its latest letter.
@@ -183,7 +183,7 @@ def replay(
         times=tuple(sorted(command.meta.get(TYPED_TIMES, ()))),
     )
     selection = request.selection
-    if isinstance(selection, Filter) and not replays.archive.count(selection, 1):
+    if isinstance(selection, DeadLetterFilter) and not replays.archive.count(selection, 1):
         raise NotFound(f"no {'open ' if selection.state == 'open' else ''}dead letter matches")
     command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
 

@@ -29,6 +29,9 @@ MOVED_MODULES: Final = {
 """A package's row also covers its modules."""
 
 MOVED_NAMES: Final = {
+    "notify.archive.Filter": "notify.archive.DeadLetterFilter",
+    "notify.archive.Store": "notify.archive.DeadLetterStore",
+    "notify.ledger.AttemptRecord": "notify.ledger.HistoryEntry",
     "notify.ledger.Command": "notify.redis_client.connection.Command",
     "notify.ledger.SharedRedis": "notify.redis_client.connection.SharedRedis",
 }

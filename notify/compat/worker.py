@@ -43,7 +43,7 @@ def own_envelope(ledger: Ledger, headers: Mapping[str, Any], notification: Any) 
         return None
     envelope = decode(publishers_headers(headers), notification)
     record = ledger.record(id)
-    known = record is not None and record.content_hash == envelope.notification.digest
+    known = record is not None and record.content_hash == envelope.notification.content_hash
     if record is not None and known and step == _awaited_step(ledger, record):
         return envelope.evolve(
             generation=record.generation,

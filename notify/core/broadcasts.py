@@ -117,7 +117,7 @@ class FanOutProgress:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Via:
+class BroadcastOrigin:
     """What the field ``via`` says. It is no content, so no hash includes it."""
 
     due: datetime
@@ -139,7 +139,7 @@ class Via:
         return {name: value for name, value in values.items() if value}
 
     @classmethod
-    def from_dict(cls, values: Any) -> "Via":
+    def from_dict(cls, values: Any) -> "BroadcastOrigin":
         """Raises ``InvalidNotification``."""
         try:
             topics = _as_list("via", values.get("topics", ()), MAX_TOPICS)
@@ -162,11 +162,13 @@ class Via:
 
 
 @lru_cache(maxsize=64, typed=True)
-def _read_via(due: Any, urgent: bool, *topics: Any) -> Via:
+def _read_via(due: Any, urgent: bool, *topics: Any) -> BroadcastOrigin:
     """Most runs and messages of a broadcast have the same ``via``, and each is read often."""
     if (time := read_time(due)) is None:
         raise ValueError
-    return Via(due=time, topics=tuple(read_topic(each, "via") for each in topics), urgent=urgent)
+    return BroadcastOrigin(
+        due=time, topics=tuple(read_topic(each, "via") for each in topics), urgent=urgent
+    )
 
 
 def _as_list(field: str, items: Any, limit: int) -> list[Any]:

@@ -88,7 +88,7 @@ def from_envelope(
         id=notification.id,
         generation=envelope.generation,
         attempt=envelope.attempt,
-        digest=notification.digest,
+        digest=notification.content_hash,
         channel=notification.channel,
         priority=notification.priority,
         recipient=notification.recipient,

@@ -160,7 +160,9 @@ def delivery_of(event: Notification, endpoint: str) -> Notification:
         labels={**event.labels, ENDPOINT_LABEL: endpoint},
     )
     # A second copy of the event has a later time, and must still lead to a duplicate.
-    return delivery.for_request(hashlib.sha256(f"{event.digest} {id}".encode()).hexdigest()[:16])
+    return delivery.for_request(
+        hashlib.sha256(f"{event.content_hash} {id}".encode()).hexdigest()[:16]
+    )
 
 
 def chat_text(content: Mapping[str, Any]) -> str:

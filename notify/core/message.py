@@ -80,9 +80,10 @@ class Envelope:
     """The provider that may have received it already, and can recognise a repeat."""
     heartbeat: bool = False
     """A heartbeat passes through the whole pipeline, but is not given to a provider."""
-    rate_limited: int = 0
-    """How many attempts of this generation used up no retry: they ended with a rate limit, or were
-    made early. Older workers drop this and ``refusals``, and count every attempt."""
+    uncounted_attempts: int = 0
+    """How many attempts of this generation used up no retry: they ended with a rate limit, were
+    made early, or only waited or published a page. Older workers drop this and ``refusals``, and
+    count every attempt."""
     refusals: int = 0
     """How many of the latest attempts in a row ended with a rate limit."""
     held: int = 0
@@ -203,8 +204,8 @@ def _envelope_headers(envelope: Envelope) -> dict[str, Any]:
         headers[PROVIDER] = envelope.provider
     if envelope.heartbeat:
         headers[HEARTBEAT] = True
-    if envelope.rate_limited:
-        headers |= {RATE_LIMITED: envelope.rate_limited, REFUSALS: envelope.refusals}
+    if envelope.uncounted_attempts:
+        headers |= {RATE_LIMITED: envelope.uncounted_attempts, REFUSALS: envelope.refusals}
     if envelope.held:
         headers[HELD] = envelope.held
     if envelope.redelivered:
@@ -264,7 +265,7 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
         alone=headers.get(ALONE) is True,
         provider=pinned_provider(headers),
         heartbeat=is_heartbeat(headers, value.id, value.channel, value.recipient),
-        rate_limited=header_count(headers, RATE_LIMITED),
+        uncounted_attempts=header_count(headers, RATE_LIMITED),
         refusals=header_count(headers, REFUSALS),
         held=header_count(headers, HELD),
         redelivered=headers.get(REDELIVERED) is True,

@@ -17,7 +17,12 @@ from operator import attrgetter
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
-from notify.core.broadcasts import AUDIENCE_RECIPIENT, MAX_BROADCAST_ID, Via, read_audience
+from notify.core.broadcasts import (
+    AUDIENCE_RECIPIENT,
+    MAX_BROADCAST_ID,
+    BroadcastOrigin,
+    read_audience,
+)
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, PERSON_ID
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
 from notify.core.local_time import read_local_time
@@ -191,7 +196,7 @@ class Notification:
         if self.broadcast != {}:
             self._read_broadcast()
         if self.via != {}:
-            object.__setattr__(self, "via", Via.from_dict(self.via).to_dict())
+            object.__setattr__(self, "via", BroadcastOrigin.from_dict(self.via).to_dict())
         if any(optional := _optional_values(self)):
             object.__setattr__(self, "_set_fields", tuple(compress(_OPTIONAL_FIELDS, optional)))
         if self.labels != {}:
@@ -255,9 +260,13 @@ class Notification:
         )
 
     @property
-    def origin(self) -> Via:
+    def origin(self) -> BroadcastOrigin:
         """What ``via`` says. Without it, a notification was due when it was created."""
-        return Via.from_dict(self.via) if self.via else Via(due=self.created_at)
+        return (
+            BroadcastOrigin.from_dict(self.via)
+            if self.via
+            else BroadcastOrigin(due=self.created_at)
+        )
 
     @property
     def is_urgent(self) -> bool:
@@ -270,6 +279,11 @@ class Notification:
 
     @property
     def digest(self) -> str:
+        """The former name of ``content_hash``."""
+        return self.content_hash
+
+    @property
+    def content_hash(self) -> str:
         """A 128-bit hash of channel, recipient and content. It is computed once."""
         if self._content_hash:
             return self._content_hash

@@ -45,7 +45,7 @@ EVENT: Final = "event"
 """The ``outcome`` of an entry in a run's history that is not a failed attempt."""
 
 
-class EventKind(StrEnum):
+class HistoryKind(StrEnum):
     """The ``reason`` of an event in a run's history. Its ``detail`` is a sentence for people."""
 
     STARTED = "started"
@@ -82,7 +82,7 @@ def message_channel(id: str) -> str:
 def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
     """The ids of the messages that a run's history names, oldest first."""
     events = (each for each in history if each.get("outcome") == EVENT)
-    found = (str(each.get("code")) for each in events if each.get("reason") == EventKind.MESSAGE)
+    found = (str(each.get("code")) for each in events if each.get("reason") == HistoryKind.MESSAGE)
     return list(dict.fromkeys(found))
 
 
@@ -93,12 +93,12 @@ def without_holds(history: Iterable[dict[str, Any]], channel: str | None) -> lis
 
 def joined_a_digest(history: Iterable[Mapping[str, Any]]) -> bool:
     """Whether a run's history shows that it has become an item of a digest."""
-    return _has_event(history, EventKind.DIGEST)
+    return _has_event(history, HistoryKind.DIGEST)
 
 
 def left_its_digest(history: Iterable[Mapping[str, Any]]) -> bool:
-    return _has_event(history, EventKind.WITHDRAWN)
+    return _has_event(history, HistoryKind.WITHDRAWN)
 
 
-def _has_event(history: Iterable[Mapping[str, Any]], kind: EventKind) -> bool:
+def _has_event(history: Iterable[Mapping[str, Any]], kind: HistoryKind) -> bool:
     return any((each.get("outcome"), each.get("reason")) == (EVENT, kind) for each in history)

@@ -45,7 +45,7 @@ from notify.errors import (
     ShardUnavailable,
     Unavailable,
 )
-from notify.ledger import AttemptRecord, NextStep
+from notify.ledger import HistoryEntry, NextStep
 from notify.ledger.claims import (
     AwaitingConsent,
     Busy,
@@ -95,7 +95,7 @@ class Postponed(NamedTuple):
     reason: str
 
 
-class Turn(NamedTuple):
+class ClaimedMessage(NamedTuple):
     """The right to process a notification. ``envelope`` has the ledger's generation and attempt.
 
     A notification that must not be sent has a ``PermanentFailure`` in place of the reservation. It
@@ -164,14 +164,14 @@ class BasePipeline(ABC):
         paused queue to probe a provider, and should wait until one is available.
         """
 
-    def take_turn(
+    def claim_message(
         self,
         envelope: Envelope,
         lookups: Sequence[Command[Any]],
         *,
         redelivered: bool,
         on_trial: bool,
-    ) -> Turn | str:
+    ) -> ClaimedMessage | str:
         """Reserves and claims. ``lookups`` share the claim's round trip.
 
         If there is nothing to attempt, this deals with the message and returns the kind of outcome.
@@ -200,7 +200,7 @@ class BasePipeline(ABC):
             self.release(reserved)
             return self._without_sending(envelope, claim)
         found = person.reply if person else None, tenant.reply if tenant else None
-        return Turn(_as_claimed(envelope, claim), claim, reserved, *found)
+        return ClaimedMessage(_as_claimed(envelope, claim), claim, reserved, *found)
 
     def _with_current_sender(self, envelope: Envelope) -> Envelope:
         """For an email that does not reach its claim, perhaps because of its tenant's former
@@ -312,7 +312,7 @@ class BasePipeline(ABC):
         """Claims the right to send. A reason not to send replaces the reservation."""
         notification, claimed_at = envelope.notification, time.monotonic()
         # The recipient may have been suppressed during a long reservation, so check with the claim.
-        lookup = self.suppressions.standing_command(notification.recipient, notification)
+        lookup = self.suppressions.status_command(notification.recipient, notification)
         commands: list[Command[Any]] = [lookup, *lookups]
         if person:
             commands += (person, tenant) if tenant else (person,)
@@ -384,8 +384,8 @@ class BasePipeline(ABC):
         envelope: Envelope,
         claim: Claimed,
         step: NextStep,
-        events: Sequence[AttemptRecord],
-        failed: AttemptRecord | None,
+        events: Sequence[HistoryEntry],
+        failed: HistoryEntry | None,
     ) -> str:
         """Records a wait or a dead letter that follows no send, and publishes it."""
         id = envelope.notification.id
@@ -479,5 +479,5 @@ def _as_claimed(envelope: Envelope, claim: Claimed | Unpublished) -> Envelope:
         return envelope
     changes = {"generation": claim.generation, "attempt": claim.attempt}
     if envelope.generation != claim.generation:
-        changes |= {"rate_limited": 0, "refusals": 0, "held": 0}
+        changes |= {"uncounted_attempts": 0, "refusals": 0, "held": 0}
     return envelope.evolve(**changes)

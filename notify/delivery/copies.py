@@ -24,7 +24,7 @@ class Copies:
         self._suppressions = suppressions
         self._copies = copies_of(notification)
         self.lookups = [
-            suppressions.standing_command(mailbox.address, notification)
+            suppressions.status_command(mailbox.address, notification)
             for _, mailbox in self._copies
         ]
 

@@ -17,7 +17,7 @@ from notify.core.endpoints import ENDPOINT_HOST, Credentials, endpoint_of, is_ev
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Skipped
-from notify.delivery.claiming import CONSENT_HOLD, Postponed, Turn
+from notify.delivery.claiming import CONSENT_HOLD, ClaimedMessage, Postponed
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.reservation import Reservation
 from notify.directory.endpoints import EndpointTarget
@@ -68,17 +68,19 @@ class WebhookPipeline(Pipeline):
 
         self._hold_for_consent(notification)
         target = self._stores.endpoints.target_command(notification.tenant, id)
-        turn = self.take_turn(envelope, [target], redelivered=redelivered, on_trial=on_trial)
-        if not isinstance(turn, Turn):
-            return turn
+        claimed = self.claim_message(envelope, [target], redelivered=redelivered, on_trial=on_trial)
+        if not isinstance(claimed, ClaimedMessage):
+            return claimed
         # Even if it is urgent: Redis may have a former URL or secret, or none.
         if self.ledger.consent.waiting:
-            return self._wait(turn, CONSENT_HOLD, ())
-        return self.send_turn(turn._replace(reserved=self._bind(turn, target.reply)), None)
+            return self._wait(claimed, CONSENT_HOLD, ())
+        return self.send_turn(claimed._replace(reserved=self._bind(claimed, target.reply)), None)
 
-    def _bind(self, turn: Turn, target: EndpointTarget | None) -> Reservation | PermanentFailure:
+    def _bind(
+        self, claimed: ClaimedMessage, target: EndpointTarget | None
+    ) -> Reservation | PermanentFailure:
         """Returns the reservation with the endpoint's provider, or why nothing is sent."""
-        notification, reserved = turn.envelope.notification, turn.reserved
+        notification, reserved = claimed.envelope.notification, claimed.reserved
         failure: PermanentFailure
         # A later endpoint may have the id of a deleted one.
         if target is None or target.endpoint.created_at > notification.created_at:

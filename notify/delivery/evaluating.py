@@ -9,7 +9,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import PermanentFailure, Routed, Skipped, Waiting, delay_within
 from notify.core.record import State
 from notify.delivery.claiming import BasePipeline, Requeue
-from notify.ledger import AttemptRecord, Claimed, NextStep
+from notify.ledger import Claimed, HistoryEntry, NextStep
 from notify.workflows.fan_out import Continuing
 
 
@@ -30,14 +30,14 @@ class EvaluatingPipeline(BasePipeline):
         else:
             seconds = min((outcome.until - self.now()).total_seconds(), outcome.check_after)
             delay = delay_within(seconds, self.retry_delays)
-        return NextStep(do="delay", seconds=delay, rate_limited=envelope.rate_limited + 1)
+        return NextStep(do="delay", seconds=delay, rate_limited=envelope.uncounted_attempts + 1)
 
     def close(
         self,
         envelope: Envelope,
         claim: Claimed,
         outcome: Routed | Skipped,
-        history: Sequence[AttemptRecord],
+        history: Sequence[HistoryEntry],
         messages: Sequence[str],
     ) -> str:
         """Records that the run has ended, and deletes its steps."""

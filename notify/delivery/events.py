@@ -20,7 +20,7 @@ from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
 from notify.core.runs import ROUTER
 from notify.core.tenant import Tenant, tenant_failure
-from notify.delivery.claiming import EXPIRED, Turn
+from notify.delivery.claiming import EXPIRED, ClaimedMessage
 from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.reservation import Reservation
@@ -68,12 +68,12 @@ class EventPipeline(EvaluatingPipeline):
         id = envelope.notification.tenant or ""
         tenant = self._stores.tenants.get_command(id)
         endpoints = self._stores.endpoints.of_tenant_command(id)
-        turn = self.take_turn(
+        claimed = self.claim_message(
             envelope, [tenant, endpoints], redelivered=redelivered, on_trial=on_trial
         )
-        if not isinstance(turn, Turn):
-            return turn
-        envelope, claim, reserved, *_ = turn
+        if not isinstance(claimed, ClaimedMessage):
+            return claimed
+        envelope, claim, reserved, *_ = claimed
         event, now = envelope.notification, self.now()
         failure = reserved if isinstance(reserved, PermanentFailure) else None
         if failure is None and self.ledger.consent.waiting:  # Redis has lost endpoints, for now

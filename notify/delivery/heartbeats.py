@@ -47,7 +47,7 @@ def deliver_heartbeat(
         recorded = pipeline.ledger.record_sent(
             notification.id,
             claim,
-            content_hash=notification.digest,
+            content_hash=notification.content_hash,
             receipt=Receipt(provider="heartbeat"),
             retention=terms.retention,
         )

@@ -55,7 +55,7 @@ class Outbox:
                 redelivered=False,
                 provider=step.provider,
                 # A step that the ledger wrote after a worker's death lacks this count.
-                rate_limited=max(envelope.rate_limited, step.rate_limited),
+                uncounted_attempts=max(envelope.uncounted_attempts, step.rate_limited),
                 refusals=step.refusals,
                 held=max(envelope.held, step.held),
             )

@@ -37,10 +37,10 @@ from notify.core.outcomes import (
 )
 from notify.core.person import Person
 from notify.core.record import State
-from notify.core.runs import EVENT, UNTIL_LABEL, EventKind
+from notify.core.runs import EVENT, UNTIL_LABEL, HistoryKind
 from notify.core.tenant import tenant_failure
 from notify.delivery.caps import Capped
-from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, Requeue, Turn
+from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, ClaimedMessage, Requeue
 from notify.delivery.copies import Copies
 from notify.delivery.preferences import (
     failure_after_leaving,
@@ -51,7 +51,7 @@ from notify.delivery.preferences import (
 from notify.delivery.reservation import Reservation
 from notify.delivery.tracing import begin_attempt, end_attempt
 from notify.errors import LedgerUnavailable
-from notify.ledger import AttemptRecord, NextStep
+from notify.ledger import HistoryEntry, NextStep
 from notify.ledger.claims import Claimed
 from notify.redis_client.connection import Command
 from notify.workflows.audiences import TopicCheck
@@ -81,22 +81,24 @@ class Pipeline(BasePipeline):
         topics = self._preferences.topic_check(notification)
         lookups: list[Command[Any]] = [*(copies.lookups if copies else ())]
         lookups += [topics.command] if topics else ()
-        turn = self.take_turn(envelope, lookups, redelivered=redelivered, on_trial=on_trial)
-        if not isinstance(turn, Turn):  # invalid, postponed, duplicate, conflict, unpublished
-            return turn
-        if turn.tenant and isinstance(turn.reserved, Reservation | CannotSend):
-            current = with_tenants_sender(turn.envelope, turn.tenant)
-            if current is not turn.envelope:  # the choice of its provider depends on the sender
-                return self._wait(turn._replace(envelope=current), 0, ())
-        if turn.person and isinstance(turn.reserved, Reservation):
-            turn = self._check_person(turn, turn.person, topics)
-            if not isinstance(turn, Turn):  # it waits for the end of quiet hours
-                return turn
-        return self.send_turn(turn, copies)
+        claimed = self.claim_message(envelope, lookups, redelivered=redelivered, on_trial=on_trial)
+        if not isinstance(
+            claimed, ClaimedMessage
+        ):  # invalid, postponed, duplicate, conflict, unpublished
+            return claimed
+        if claimed.tenant and isinstance(claimed.reserved, Reservation | CannotSend):
+            current = with_tenants_sender(claimed.envelope, claimed.tenant)
+            if current is not claimed.envelope:  # the choice of its provider depends on the sender
+                return self._wait(claimed._replace(envelope=current), 0, ())
+        if claimed.person and isinstance(claimed.reserved, Reservation):
+            claimed = self._check_person(claimed, claimed.person, topics)
+            if not isinstance(claimed, ClaimedMessage):  # it waits for the end of quiet hours
+                return claimed
+        return self.send_turn(claimed, copies)
 
-    def send_turn(self, turn: Turn, copies: Copies | None) -> str:
+    def send_turn(self, claimed: ClaimedMessage, copies: Copies | None) -> str:
         """Sends, decides and records. Returns the kind of outcome."""
-        envelope, claim, reserved, *_ = turn
+        envelope, claim, reserved, *_ = claimed
         attempts = [self._send(envelope, reserved, copies)]
         while another := self._another_provider(envelope, attempts):
             self._fail_over(envelope, claim, attempts[-1], another)  # renews the lease
@@ -120,54 +122,56 @@ class Pipeline(BasePipeline):
 
     # A run's message may have lost its address, tenant or topic, or met quiet hours, meanwhile.
 
-    def _check_person(self, turn: Turn, person: Person, topics: TopicCheck | None) -> Turn | str:
+    def _check_person(
+        self, claimed: ClaimedMessage, person: Person, topics: TopicCheck | None
+    ) -> ClaimedMessage | str:
         """Returns the turn with which to go on, or the kind of outcome if the message waits."""
-        message, now = turn.envelope.notification, self.now()
+        message, now = claimed.envelope.notification, self.now()
         failure: PermanentFailure | None = topics.failure(person) if topics else None
-        if turn.tenant and not failure:
-            failure = tenant_failure(turn.tenant, message.created_at)
+        if claimed.tenant and not failure:
+            failure = tenant_failure(claimed.tenant, message.created_at)
         if failure or has_left(message, person):
             if self.ledger.consent.waiting:  # Redis may have lost what is missing, for now
-                return self._wait(turn, CONSENT_HOLD, ())
-            self.release(turn.reserved)
+                return self._wait(claimed, CONSENT_HOLD, ())
+            self.release(claimed.reserved)
             if failure is None:
                 failure = self.until_durable(partial(failure_after_leaving, message, self.ledger))
-            return turn._replace(reserved=failure)
+            return claimed._replace(reserved=failure)
         hold = quiet_hold(message, person, now)
         if hold is None:
-            return turn
+            return claimed
         code = hold.until.isoformat()
         history = self.until_durable(partial(self.ledger.attempts, message.id))
-        generation = turn.claim.generation
+        generation = claimed.claim.generation
         is_noted = any((e.get("generation"), e.get("code")) == (generation, code) for e in history)
-        event = AttemptRecord(
+        event = HistoryEntry(
             generation=generation,
-            attempt=turn.claim.attempt,
+            attempt=claimed.claim.attempt,
             at=now.isoformat(timespec="milliseconds"),
             provider="",
             outcome=EVENT,
-            reason=EventKind.HELD,
+            reason=HistoryKind.HELD,
             detail=hold.detail,
             code=code,
         )
         until = min(hold.until, message.expires_at or hold.until)
-        return self._wait(turn, (until - now).total_seconds(), () if is_noted else [event])
+        return self._wait(claimed, (until - now).total_seconds(), () if is_noted else [event])
 
-    def _wait(self, turn: Turn, seconds: float, events: Sequence[AttemptRecord]) -> str:
+    def _wait(self, claimed: ClaimedMessage, seconds: float, events: Sequence[HistoryEntry]) -> str:
         """Delays the message, or for 0 queues it again. That uses up neither a retry nor time for
         retries."""
-        envelope = turn.envelope
+        envelope = claimed.envelope
         delay = delay_within(seconds, self.retry_delays) if seconds else 0
-        self.release(turn.reserved)
+        self.release(claimed.reserved)
         step = NextStep(
             do="delay",
             seconds=delay,
             provider=envelope.provider,
-            rate_limited=envelope.rate_limited + 1,
+            rate_limited=envelope.uncounted_attempts + 1,
             refusals=envelope.refusals,
             held=envelope.held + delay,
         )
-        return self.record_step(envelope, turn.claim, step, events, None)
+        return self.record_step(envelope, claimed.claim, step, events, None)
 
     # Send the notification, and fail over to another provider if that is safe.
 
@@ -249,7 +253,7 @@ class Pipeline(BasePipeline):
             policy = replace(policy, resend_unknown=False)
         decision = decide(
             outcome,
-            attempt=max(1, envelope.attempt - envelope.rate_limited),
+            attempt=max(1, envelope.attempt - envelope.uncounted_attempts),
             refusals=envelope.refusals,
             first_queued=envelope.retrying_since,
             expires_at=envelope.notification.expires_at,
@@ -267,7 +271,7 @@ class Pipeline(BasePipeline):
             seconds=delay_for(decision.seconds, self.retry_delays),
             # After an unknown outcome, only the same provider can recognise a duplicate.
             provider=last.provider if isinstance(outcome, UnknownOutcome) else envelope.provider,
-            rate_limited=envelope.rate_limited + (decision.rate_limited or decision.early),
+            rate_limited=envelope.uncounted_attempts + (decision.rate_limited or decision.early),
             refusals=envelope.refusals + 1 if decision.rate_limited else 0,
         )
 
@@ -295,7 +299,7 @@ class Pipeline(BasePipeline):
         elif step is None:
             assert isinstance(attempt.outcome, Receipt)
             write = partial(
-                ledger.record_sent, content_hash=notification.digest, receipt=attempt.outcome
+                ledger.record_sent, content_hash=notification.content_hash, receipt=attempt.outcome
             )
         else:
             entry = history_entry(claim, attempt)
@@ -356,10 +360,10 @@ def _as_skipped(attempt: Attempt) -> Attempt:
     return attempt._replace(outcome=skipped)
 
 
-def history_entry(claim: Claimed, attempt: Attempt) -> AttemptRecord:
+def history_entry(claim: Claimed, attempt: Attempt) -> HistoryEntry:
     failure = attempt.outcome
     assert isinstance(failure, DeliveryFailure)
-    return AttemptRecord(
+    return HistoryEntry(
         generation=claim.generation,
         attempt=claim.attempt,
         at=attempt.started.isoformat(timespec="milliseconds"),

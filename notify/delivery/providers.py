@@ -172,7 +172,7 @@ class Providers:
         return self._limits.throttle(
             notification.channel,
             canonical(notification.channel, notification.recipient),
-            notification.digest,
+            notification.content_hash,
             notification.id,
             settings,
             urgent=notification.priority == "urgent",

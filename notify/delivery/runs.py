@@ -22,13 +22,13 @@ from notify.core.outcomes import (
     Waiting,
 )
 from notify.core.preferences import ERASED_TEXT
-from notify.core.runs import ROUTER, EventKind, message_ids
-from notify.delivery.claiming import EXPIRED, PauseQueue, Turn
+from notify.core.runs import ROUTER, HistoryKind, message_ids
+from notify.delivery.claiming import EXPIRED, ClaimedMessage, PauseQueue
 from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.tracing import begin_attempt, end_attempt
 from notify.errors import LedgerUnavailable, ShardUnavailable
-from notify.ledger import AttemptRecord
+from notify.ledger import HistoryEntry
 from notify.workflows.fan_out import Continuing
 from notify.workflows.router import Reads, Router, RunOutcome
 
@@ -51,10 +51,12 @@ class RunPipeline(EvaluatingPipeline):
             envelope = self._keep_template(envelope)
         is_new = envelope.attempt == envelope.generation == 1
         reads = self.router.reads(envelope.notification, is_new=is_new)
-        turn = self.take_turn(envelope, reads.commands, redelivered=redelivered, on_trial=on_trial)
-        if not isinstance(turn, Turn):
-            return turn
-        envelope, claim, reserved, *_ = turn
+        claimed = self.claim_message(
+            envelope, reads.commands, redelivered=redelivered, on_trial=on_trial
+        )
+        if not isinstance(claimed, ClaimedMessage):
+            return claimed
+        envelope, claim, reserved, *_ = claimed
         self.release(reserved)
         if is_new and not claim.attempt == claim.generation == 1:  # a late copy has taken over
             reads = self.until_durable(partial(self.router.read, envelope.notification))
@@ -62,7 +64,7 @@ class RunPipeline(EvaluatingPipeline):
         started, begun = self.now(), time.monotonic()
         span = self.spans and begin_attempt(self.spans, "route", envelope)
         outcome: RunOutcome
-        events: Sequence[AttemptRecord]
+        events: Sequence[HistoryEntry]
         # This comes first, so that no dead letter keeps the content of an erased person.
         if reads.person.erased_since(envelope.notification.created_at):
             outcome, events = Skipped(Reason.ERASED, ERASED_TEXT), ()
@@ -88,14 +90,14 @@ class RunPipeline(EvaluatingPipeline):
             failed = history_entry(claim, Attempt(outcome, started, ROUTER, round(seconds * 1000)))
         if isinstance(outcome, Routed | Skipped):
             messages = message_ids(reads.history)
-            messages += [each.code for each in events if each.reason == EventKind.MESSAGE]
+            messages += [each.code for each in events if each.reason == HistoryKind.MESSAGE]
             history = [*events, failed] if failed else events
             return self.close(envelope, claim, outcome, history, messages)
         return self.record_step(envelope, claim, self.next_step(envelope, outcome), events, failed)
 
     def _evaluate(
         self, envelope: Envelope, reads: Reads
-    ) -> tuple[RunOutcome, Sequence[AttemptRecord]]:
+    ) -> tuple[RunOutcome, Sequence[HistoryEntry]]:
         try:
             return self.router.evaluate(envelope, reads)
         except ShardUnavailable:

@@ -124,14 +124,14 @@ class FailureStreak:
     last: datetime
 
 
-class Standing(NamedTuple):
+class RecipientStatus(NamedTuple):
     """What stops one notification to one address. ``erased`` means: after it was created."""
 
     suppression: Suppression | None = None
     erased: bool = False
 
 
-_UNHINDERED: Final = Standing()
+_UNHINDERED: Final = RecipientStatus()
 
 
 class SuppressionList:
@@ -198,18 +198,20 @@ class SuppressionList:
         key = f"{self._suppressions}:{channel}:{name}"
         return Command("HGETALL", key, parse=parse, read_only=True)
 
-    def standing_command(self, recipient: str, notification: Notification) -> Command[Standing]:
+    def status_command(
+        self, recipient: str, notification: Notification
+    ) -> Command[RecipientStatus]:
         """Reads the suppression and the erasure of the notification's recipient, or of a copy, with
         one command for the claim's round trip."""
         channel = notification.channel
         name = hash_recipient(channel, recipient)
 
-        def parse(reply: Sequence[str]) -> Standing:
+        def parse(reply: Sequence[str]) -> RecipientStatus:
             if not reply:
                 return _UNHINDERED
             found = self._read(channel, name, dict(zip(reply[1::2], reply[2::2], strict=True)))
             erased_at = read_mark(reply[0])
-            return Standing(
+            return RecipientStatus(
                 found if found and self.stops(found, notification) else None,
                 erased_at is not None and notification.created_at <= erased_at,
             )

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archive.records import RecordStore
 from notify.broker.management import Management
 from notify.config import Settings
@@ -56,7 +56,7 @@ from notify.local.processes import wait_until_consumed
 from notify.stores import Stores
 from notify.testing.sandbox import read_record
 
-_OPEN: Final = Filter(state="open", limit=None)
+_OPEN: Final = DeadLetterFilter(state="open", limit=None)
 _UNKNOWN: Final = replace(_OPEN, reason=Reason.UNKNOWN_OUTCOME)
 # On three hosts, one notification in so many is scheduled.
 _SCHEDULED_EVERY: Final = 7
@@ -88,7 +88,7 @@ def run_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
     return result.passed
 
 
-def open_letters(store: Store) -> list[OpenLetter]:
+def open_letters(store: DeadLetterStore) -> list[OpenLetter]:
     return [
         OpenLetter(
             id=row.letter.id,
@@ -110,7 +110,7 @@ class _DrillRun:
         self._site = site
         self._screen = screen
         self._api = Management(site.settings.broker)
-        self._store = Store(site.settings.archive.url)
+        self._store = DeadLetterStore(site.settings.archive.url)
         self._records = RecordStore(site.settings.archive.url)
         self._states: dict[str, State] = {}
         self._last_change = "0"

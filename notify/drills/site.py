@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.broker.management import Management
 from notify.config import WORKERS, Settings, load_settings
 from notify.core.runs import PERSON
@@ -164,9 +164,9 @@ def start_site(
     """
     if plan.archive:
         # A drill must not replay dead letters that are not its own.
-        with closing(Store(plan.archive)) as store:
+        with closing(DeadLetterStore(plan.archive)) as store:
             store.create()
-            if store.count(Filter(), 1):
+            if store.count(DeadLetterFilter(), 1):
                 raise UsageError(
                     "the drill's archive must be empty: give the URL of a new database"
                 )
@@ -238,7 +238,7 @@ def start_site(
 
         disk = None
         if FaultKind.DISK_FULL in plan.drill.kinds:
-            with closing(Store(settings.archive.url)) as store:
+            with closing(DeadLetterStore(settings.archive.url)) as store:
                 store.create()
             letters = round(plan.count * plan.drill.refused)
             disk = SmallDisk(directory / "archive.sqlite3", letters, plan.count)

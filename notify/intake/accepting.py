@@ -134,7 +134,7 @@ def submit(
     seconds += max(0.0, ((request.send_at or now) - now).total_seconds())
     admission = replace(
         admission,
-        content_hash=notification.digest,
+        content_hash=notification.content_hash,
         labels={k: v for k, v in notification.labels.items() if k != APPLICATION_LABEL},
         kept=_TEST_RETENTION if key.test else seconds,
     )

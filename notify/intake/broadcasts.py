@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from notify.config.api_keys import ApiKey
-from notify.core.broadcasts import AUDIENCE_RECIPIENT, Via, read_audience
+from notify.core.broadcasts import AUDIENCE_RECIPIENT, BroadcastOrigin, read_audience
 from notify.core.notification import Notification
 from notify.core.runs import PERSON
 from notify.errors import InvalidNotification
@@ -25,12 +25,12 @@ def addressed_to(
 def broadcast_fields(request: SendRequest) -> dict[str, Any]:
     """Returns the ``via`` that says when the broadcast is due."""
     due = request.send_at or request.created_at or datetime.now(UTC)
-    return {"via": Via(due=due).to_dict()}
+    return {"via": BroadcastOrigin(due=due).to_dict()}
 
 
 def accepted_from(key: ApiKey, broadcast: Notification, now: datetime) -> Notification:
     """Ties a broadcast to its key's rate. One whose time has just passed is due now."""
     rate = {"rate": f"{key.name}:{key.rate}"} if key.rate else {}
-    via = Via(due=max(now, broadcast.origin.due))
+    via = BroadcastOrigin(due=max(now, broadcast.origin.due))
     changed = broadcast.evolve(broadcast={**broadcast.broadcast, **rate}, via=via.to_dict())
     return changed.for_request(broadcast.request_hash)

@@ -7,6 +7,8 @@ on a shard of a cluster.
 Touches Redis, through ``notify.redis_client``.
 """
 
+from typing import TYPE_CHECKING
+
 from notify.compat.import_paths import moved_names
 from notify.ledger.cancellations import BATCH, REPLAY, Cancellation
 from notify.ledger.claims import (
@@ -22,12 +24,11 @@ from notify.ledger.claims import (
 from notify.ledger.corrections import NewGeneration, ReplayResult
 from notify.ledger.health import LedgerHealth
 from notify.ledger.ledger import Ledger
-from notify.ledger.records import AttemptRecord, NextStep, Record, RecordSummary
+from notify.ledger.records import HistoryEntry, NextStep, Record, RecordSummary
 
 __all__ = [
     "BATCH",
     "REPLAY",
-    "AttemptRecord",
     "Busy",
     "Cancellation",
     "Claim",
@@ -35,6 +36,7 @@ __all__ = [
     "Claimed",
     "Conflict",
     "Duplicate",
+    "HistoryEntry",
     "Ledger",
     "LedgerHealth",
     "NewGeneration",
@@ -46,4 +48,5 @@ __all__ = [
     "Unpublished",
 ]
 
-__getattr__ = moved_names(__name__)
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

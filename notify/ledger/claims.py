@@ -157,7 +157,7 @@ class ClaimSteps(LedgerBase):
                 owner,
                 envelope.generation,
                 envelope.attempt,
-                notification.digest,
+                notification.content_hash,
                 envelope.first_queued.isoformat(),
                 int(redelivered),
                 milliseconds(envelope.first_queued.timestamp()),

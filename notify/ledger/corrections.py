@@ -9,7 +9,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT, PERSON, ROUTER, EventKind
+from notify.core.runs import EVENT, PERSON, ROUTER, HistoryKind
 from notify.ledger import scripts
 from notify.ledger.admissions import admission_keys, record_and_note_keys
 from notify.ledger.base import LedgerBase, milliseconds
@@ -18,7 +18,7 @@ from notify.ledger.claims import lookup_details
 from notify.ledger.digests import Digest
 from notify.ledger.outcomes import provider_parts
 from notify.ledger.records import (
-    AttemptRecord,
+    HistoryEntry,
     NextStep,
 )
 from notify.ledger.stream import encode_entry
@@ -72,7 +72,7 @@ class CorrectionSteps(LedgerBase):
             envelope = replay.envelope
             arguments = (
                 envelope.generation,
-                envelope.notification.digest,
+                envelope.notification.content_hash,
                 milliseconds(replay.retention),
                 envelope.routing_key,
                 envelope.first_queued.isoformat(),
@@ -163,13 +163,13 @@ class CorrectionSteps(LedgerBase):
                 callback=item.callback,
                 provider=ROUTER,
             )
-            event = AttemptRecord(
+            event = HistoryEntry(
                 generation=item.generation,
                 attempt=1,
                 at=datetime.now(UTC).isoformat(timespec="milliseconds"),
                 provider=ROUTER,
                 outcome=EVENT,
-                reason=EventKind.WITHDRAWN,
+                reason=HistoryKind.WITHDRAWN,
                 detail="cancelled, and taken out of its digest",
                 code=digest.id,
             )

@@ -19,7 +19,7 @@ from notify.ledger.base import LedgerBase, milliseconds
 from notify.ledger.claims import Claimed, ClaimTerms
 from notify.ledger.partitions import Partition
 from notify.ledger.records import (
-    AttemptRecord,
+    HistoryEntry,
     NextStep,
 )
 from notify.ledger.stream import encode_entry
@@ -41,7 +41,7 @@ class OutcomeSteps(LedgerBase):
         claim: Claimed,
         terms: ClaimTerms,
         *,
-        failed: AttemptRecord,
+        failed: HistoryEntry,
         provider: str,
         commands: Sequence[Command[Any]] = (),
     ) -> bool:
@@ -88,7 +88,7 @@ class OutcomeSteps(LedgerBase):
         claim: Claimed,
         *,
         state: State,
-        history: Sequence[AttemptRecord],
+        history: Sequence[HistoryEntry],
         retention: float,
         envelope: Envelope,
         messages: Sequence[str] = (),
@@ -102,7 +102,7 @@ class OutcomeSteps(LedgerBase):
             envelope = envelope.evolve(notification=envelope.notification.evolve(labels={}))
         notification = envelope.notification
         suffixes = ",".join(each.removeprefix(f"{id}:") for each in messages)
-        text = _around_time(claim, notification.digest, f"{scripts.CLOSED}{state}|{suffixes}")
+        text = _around_time(claim, notification.content_hash, f"{scripts.CLOSED}{state}|{suffixes}")
         provider = ROUTER if notification.channel == PERSON else ""
         entry = self._stream_entry(envelope, state, provider, "")
         outcome = ("sent", _lines(history), "", *text, entry)
@@ -113,8 +113,8 @@ class OutcomeSteps(LedgerBase):
         id: str,
         claim: Claimed,
         *,
-        attempt: AttemptRecord | None,
-        events: Sequence[AttemptRecord] = (),
+        attempt: HistoryEntry | None,
+        events: Sequence[HistoryEntry] = (),
         step: NextStep,
         retention: float,
         envelope: Envelope | None = None,
@@ -202,7 +202,7 @@ class OutcomeSteps(LedgerBase):
         return bool(partition.note_steps(step.reply)[0] == "ok")
 
 
-def _lines(history: Sequence[AttemptRecord]) -> str:
+def _lines(history: Sequence[HistoryEntry]) -> str:
     return "\n".join(each.to_json() for each in history)
 
 

@@ -32,7 +32,7 @@ class NextStep:
     """After an unknown outcome, the provider that had it: no other could recognise the repeat."""
     rate_limited: int = 0
     refusals: int = 0
-    """The next message's counts of rate limits, see ``Envelope``."""
+    """The next message's ``uncounted_attempts`` and ``refusals``, see ``Envelope``."""
     held: int = 0
     """The seconds for which quiet hours have held the next message, see ``Envelope``."""
 
@@ -52,7 +52,7 @@ class NextStep:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class AttemptRecord:
+class HistoryEntry:
     """A failed attempt in a notification's history, or an event of a run. ``ms`` is a duration."""
 
     generation: int
@@ -74,7 +74,7 @@ class AttemptRecord:
         return _encode(values)
 
 
-_ATTEMPT_FIELDS: Final = tuple(each.name for each in fields(AttemptRecord))
+_ATTEMPT_FIELDS: Final = tuple(each.name for each in fields(HistoryEntry))
 _encode: Final = json.JSONEncoder(ensure_ascii=False).encode
 
 

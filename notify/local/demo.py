@@ -25,7 +25,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from notify.archive import ArchivedLetter, Filter
+from notify.archive import ArchivedLetter, DeadLetterFilter
 from notify.archive.records import RecordFilter
 from notify.batches.publishing import run_batch
 from notify.batches.recipient_file import csv_rows
@@ -380,7 +380,7 @@ class _Demo:
         return {each.id: each.state for each in records if each.id in self.published}
 
     def _open_letters(self) -> Sequence[ArchivedLetter]:
-        rows = self.store.find(Filter(state="open", limit=1000))
+        rows = self.store.find(DeadLetterFilter(state="open", limit=1000))
         return [row for row in rows if not is_for_a_person(row.letter.id)]
 
     def _replay(self) -> None:

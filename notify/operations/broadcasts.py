@@ -10,7 +10,7 @@ from datetime import datetime
 from notify.archive.records.counting import count_labelled
 from notify.core.broadcasts import FanOutProgress
 from notify.core.record import State
-from notify.core.runs import BROADCAST_LABEL, PERSON, TENANT_LABEL, EventKind
+from notify.core.runs import BROADCAST_LABEL, PERSON, TENANT_LABEL, HistoryKind
 from notify.errors import NotFound
 from notify.ledger.cancellations import ID
 from notify.operations.cancel import cancel_id, cancel_one
@@ -85,7 +85,7 @@ def describe_broadcast(story: Story, stores: Stores) -> BroadcastStatus:
 def _recorded_progress(story: Story) -> FanOutProgress | None:
     """What the broadcast's last event says, which outlasts Redis's copy."""
     for entry in reversed(story.history):
-        if entry.get("reason") == EventKind.BROADCAST:
+        if entry.get("reason") == HistoryKind.BROADCAST:
             with suppress(ValueError):
                 published, excluded, audience = map(int, str(entry.get("code")).split(","))
                 return FanOutProgress(published=published, excluded=excluded, audience=audience)

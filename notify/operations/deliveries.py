@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from notify.archive import Filter, RecordFilter
+from notify.archive import DeadLetterFilter, RecordFilter
 from notify.batches.engine import Options
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
@@ -80,7 +80,9 @@ def resend(endpoint: StoredEndpoint, since: datetime, stores: Stores, *, by: str
     """Replays the deliveries that have failed since that time. Raises ``UsageError``."""
     require_enabled(endpoint, stores)
     since = max(since, endpoint.created_at)
-    wanted = Filter(channel="webhook", recipient=endpoint.address, since=since, limit=None)
+    wanted = DeadLetterFilter(
+        channel="webhook", recipient=endpoint.address, since=since, limit=None
+    )
     # One that may have arrived is sent too, unless to a chat, which gets no webhook-id.
     unknown = endpoint.profile == SIGNED
     request = ReplayRequest(wanted=wanted, actor=by, unknown=unknown, at_most=MAX_RESENT)

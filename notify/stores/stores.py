@@ -31,7 +31,7 @@ from notify.stores.sessions import Sessions
 from notify.stores.template_versions import TemplateVersions
 
 if TYPE_CHECKING:
-    from notify.archive import RecordStore, Store
+    from notify.archive import DeadLetterStore, RecordStore
     from notify.archive.database import Database
     from notify.archive.inbox import InboxStore
     from notify.telemetry.metrics import ProcessMetrics
@@ -218,10 +218,10 @@ class Stores:
         return database
 
     @_Once
-    def dead_letters(self) -> "Store":
-        from notify.archive import Store
+    def dead_letters(self) -> "DeadLetterStore":
+        from notify.archive import DeadLetterStore
 
-        return Store(self.database)
+        return DeadLetterStore(self.database)
 
     @_Once
     def records(self) -> "RecordStore":

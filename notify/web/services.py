@@ -10,7 +10,7 @@ from typing import Annotated, Final
 
 from fastapi import Depends, Request
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.batches.replay import Replays
 from notify.batches.store import BatchStore
 from notify.client import Client
@@ -93,7 +93,7 @@ def open_services(settings: Settings) -> Iterator[Services]:
         )
 
 
-def _create_tables(archive: Store, closed: threading.Event) -> None:
+def _create_tables(archive: DeadLetterStore, closed: threading.Event) -> None:
     """Creates or migrates the archive's tables as soon as its database answers."""
     while not closed.is_set():
         try:

@@ -5,7 +5,7 @@ from datetime import datetime
 from functools import cached_property, partial
 from typing import Final
 
-from notify.core.broadcasts import LEFT_TEXT, Via, run_id
+from notify.core.broadcasts import LEFT_TEXT, BroadcastOrigin, run_id
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, Skipped
 from notify.core.person import Person, person_key
@@ -76,7 +76,9 @@ class PeopleAudience:
         ]
         return AudiencePage(members, end)
 
-    def _run(self, key: str, id: str, topics: list[str], priority: str, via: Via) -> Notification:
+    def _run(
+        self, key: str, id: str, topics: list[str], priority: str, via: BroadcastOrigin
+    ) -> Notification:
         return self._broadcast.evolve(
             id=run_id(self._broadcast.id, key),
             recipient=id,

@@ -22,7 +22,7 @@ from itertools import chain
 from typing import Any, Final
 
 from notify.config import cron
-from notify.core.broadcasts import Via
+from notify.core.broadcasts import BroadcastOrigin
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
@@ -36,7 +36,7 @@ from notify.core.runs import (
     PASSED_FIELDS,
     PERSON,
     TENANT_LABEL,
-    EventKind,
+    HistoryKind,
     joined_a_digest,
 )
 from notify.core.tenant import Tenant
@@ -143,7 +143,7 @@ class Digests:
         if membership.withdrawn:  # it has been replayed, or its cancellation was lifted
             return PermanentFailure(Reason.CANCELLED, "it was taken out of its digest")
         due = _local_time(digest, evaluation.zone)
-        evaluation.note(EventKind.DIGEST, f"joined a digest that is due at {due}", digest.id)
+        evaluation.note(HistoryKind.DIGEST, f"joined a digest that is due at {due}", digest.id)
         if waiting := _until_settled(membership.joined_at, digest, evaluation.now):
             return waiting
         self._publish_once(digest, item)
@@ -162,7 +162,7 @@ class Digests:
             template_version=like.template_version,
             to=like.to,
             tenant=like.tenant,
-            via=Via(due=digest.opened_at).to_dict() if like.via else {},
+            via=BroadcastOrigin(due=digest.opened_at).to_dict() if like.via else {},
             **_passed(like),
             labels=_labels(like.tenant),
             callback=like.callback,
@@ -180,7 +180,7 @@ class Digests:
         if digest is not None and digest.closed_at is None:
             if now < digest.due:
                 detail = f"collecting items until {_local_time(digest, zone)}"
-                evaluation.note(EventKind.HELD, detail, digest.due.isoformat())
+                evaluation.note(HistoryKind.HELD, detail, digest.due.isoformat())
                 return Waiting(digest.due)
             if period := quiet_period(evaluation.quiet, zone, now):
                 evaluation.note(*held(period[1], zone, now))
@@ -195,7 +195,7 @@ class Digests:
         for part in filter(None, map(self._store.get, digest.parts)):
             self._publish_once(part, evaluation.run)
             detail = "some items need another version of the template, and have their own digest"
-            evaluation.note(EventKind.NOTE, f"{detail}: {part.id}")
+            evaluation.note(HistoryKind.NOTE, f"{detail}: {part.id}")
         has_begun, items = evaluation.state.current is not None, self._store.contents(digest.id)
         if not has_begun and self._drop_cancelled(evaluation, digest, items):
             digest, items = self._store.get(digest.id) or digest, self._store.contents(digest.id)
@@ -208,7 +208,7 @@ class Digests:
             self._store.split(digest, others)
             return Waiting(evaluation.now + SETTLED)
         plural = "" if digest.count == 1 else "s"
-        evaluation.note(EventKind.NOTE, f"closed with {digest.count} item{plural}")
+        evaluation.note(HistoryKind.NOTE, f"closed with {digest.count} item{plural}")
         shown = [each.variables for each in items]
         evaluation.variables = shown[-1]
         evaluation.digest = DigestContent(items=shown, count=digest.count)
@@ -232,7 +232,9 @@ class Digests:
 
     def _left(self, evaluation: Evaluation, members: Mapping[str, Member]) -> list[str]:
         """The items that came only through topics which the person has left."""
-        origins = {id: Via.from_dict(each.via) for id, each in members.items() if each.via}
+        origins = {
+            id: BroadcastOrigin.from_dict(each.via) for id, each in members.items() if each.via
+        }
         topics, person = {t for via in origins.values() for t in via.topics}, evaluation.person
         if not topics:
             return []

@@ -13,7 +13,7 @@ from notify.core.person import Person
 from notify.core.runs import EVENT, ROUTER
 from notify.core.tenant import Tenant
 from notify.directory.suppressions import Suppression
-from notify.ledger import AttemptRecord
+from notify.ledger import HistoryEntry
 from notify.ledger.runs import RunState
 from notify.templates import Template
 from notify.templates.workflow import DigestContent, Workflow
@@ -41,7 +41,7 @@ class Evaluation:
     variables: Mapping[str, Any] = field(repr=False)
     digest: DigestContent | None = field(default=None, repr=False)
     history: Sequence[Mapping[str, Any]] = ()
-    events: list[AttemptRecord] = field(default_factory=list)
+    events: list[HistoryEntry] = field(default_factory=list)
     suppressions: Mapping[tuple[str, str], Suppression | None] = field(
         default_factory=dict, repr=False
     )
@@ -69,7 +69,7 @@ class Evaluation:
     def note(self, kind: str, detail: str, code: str = "") -> None:
         """Adds an event to the history, unless this generation of the run has it already."""
         if not self.has_noted(kind, detail, code):
-            event = AttemptRecord(
+            event = HistoryEntry(
                 generation=self.envelope.generation,
                 attempt=self.envelope.attempt,
                 at=self.now.isoformat(timespec="milliseconds"),

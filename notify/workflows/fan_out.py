@@ -15,13 +15,13 @@ from typing import Final, NamedTuple, Protocol
 
 from notify.broker import Outgoing
 from notify.broker.topology import direct_to_queue
-from notify.core.broadcasts import LARGE_AUDIENCE, TOO_OLD, FanOutProgress, Via
+from notify.core.broadcasts import LARGE_AUDIENCE, TOO_OLD, BroadcastOrigin, FanOutProgress
 from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
-from notify.core.runs import EVENT, ROUTER, EventKind
+from notify.core.runs import EVENT, ROUTER, HistoryKind
 from notify.core.times import read_time
-from notify.ledger import AttemptRecord
+from notify.ledger import HistoryEntry
 from notify.loop import in_thread
 from notify.stores import Stores
 
@@ -35,7 +35,7 @@ class AudienceMember(NamedTuple):
     and ``via``, and is None if they are excluded."""
 
     key: str
-    build: Callable[[str, Via], Notification] | None
+    build: Callable[[str, BroadcastOrigin], Notification] | None
 
 
 class AudiencePage(NamedTuple):
@@ -122,7 +122,7 @@ class FanOut:
 
     def last_event(
         self, envelope: Envelope, outcome: Routed | PermanentFailure, now: datetime
-    ) -> AttemptRecord:
+    ) -> HistoryEntry:
         """Says how far a parent has got when it ends. Its record keeps this longer than Redis."""
         if isinstance(outcome, FannedOut):
             progress = outcome.progress
@@ -131,7 +131,7 @@ class FanOut:
         detail = f"published: {progress.published}; excluded: {progress.excluded}"
         return summary_event(envelope, progress, detail, now)
 
-    def _progress(self, envelope: Envelope, via: Via) -> FanOutProgress | None:
+    def _progress(self, envelope: Envelope, via: BroadcastOrigin) -> FanOutProgress | None:
         """The later of the message's and Redis's. That of an earlier use of the id has expired."""
         known = filter(None, (via.progress, self._stores.fan_outs.get(envelope.notification.id)))
         return max(known, key=lambda each: each.after, default=None)
@@ -152,9 +152,9 @@ class FanOut:
     def _publish(
         self,
         parent: Envelope,
-        builders: Sequence[Callable[[str, Via], Notification]],
+        builders: Sequence[Callable[[str, BroadcastOrigin], Notification]],
         priority: str,
-        via: Via,
+        via: BroadcastOrigin,
         now: datetime,
     ) -> None:
         """Returns when RabbitMQ has confirmed all of them."""
@@ -183,15 +183,15 @@ def member_message(parent: Envelope, member: Notification, now: datetime) -> tup
 
 def summary_event(
     parent: Envelope, progress: FanOutProgress, detail: str, now: datetime
-) -> AttemptRecord:
+) -> HistoryEntry:
     """The last entry of a parent's history. Its code has the counts."""
-    return AttemptRecord(
+    return HistoryEntry(
         generation=parent.generation,
         attempt=parent.attempt,
         at=now.isoformat(timespec="milliseconds"),
         provider=ROUTER,
         outcome=EVENT,
-        reason=EventKind.BROADCAST,
+        reason=HistoryKind.BROADCAST,
         detail=detail,
         code=f"{progress.published},{progress.excluded},{progress.audience}",
     )

@@ -102,7 +102,7 @@ class MessageBuilder:
         if run.callback:  # this worker need not know the name, which was checked with the run
             message = message.evolve(callback=run.callback)
         # With this hash, a copy that is rendered after the template was edited is no conflict.
-        request_hash = hashlib.sha256(f"{run.digest} {id}".encode()).hexdigest()[:16]
+        request_hash = hashlib.sha256(f"{run.content_hash} {id}".encode()).hexdigest()[:16]
         return Rendered(message.for_request(request_hash).with_trace(run.trace), content)
 
     def _content(self, channel: str, template: Template, items: int) -> RenderedContent:

@@ -22,13 +22,13 @@ from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
 from notify.core.person import Person, person_key
 from notify.core.record import State
-from notify.core.runs import PERSON, EventKind, joined_a_digest, message_id
+from notify.core.runs import PERSON, HistoryKind, joined_a_digest, message_id
 from notify.core.status import StatusEvidence, derive_state
 from notify.core.tenant import Tenant, tenant_failure, unknown_tenant_text
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
-from notify.ledger import AttemptRecord
+from notify.ledger import HistoryEntry
 from notify.ledger.runs import ALWAYS, FixedStep, RunState
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import Command
@@ -165,12 +165,12 @@ class Router:
 
     def evaluate(
         self, envelope: Envelope, reads: Reads
-    ) -> tuple[RunOutcome, Sequence[AttemptRecord]]:
+    ) -> tuple[RunOutcome, Sequence[HistoryEntry]]:
         """Takes the run as far as it can go now. Returns the outcome, and events for its history.
 
         Raises ``Unavailable`` and ``PublishError``, after which the call may be repeated.
         """
-        events: list[AttemptRecord] = []
+        events: list[HistoryEntry] = []
         if failure := reads.obstacle(envelope.notification):
             return (Waiting(self._now()) if self._ledger.consent.waiting else failure), ()
         try:
@@ -233,7 +233,7 @@ class Router:
         except (ConfigError, InvalidNotification):
             return True
 
-    def _begin(self, envelope: Envelope, reads: Reads, events: list[AttemptRecord]) -> Evaluation:
+    def _begin(self, envelope: Envelope, reads: Reads, events: list[HistoryEntry]) -> Evaluation:
         run = envelope.notification
         if run.template is None:
             raise InvalidNotification("template", "is required: it names the workflow")
@@ -396,13 +396,15 @@ class Router:
         self, evaluation: Evaluation, step: FixedStep, built: Sequence[Notification] | None = None
     ) -> None:
         """Publishes a fixed step's messages, unless the history has them."""
-        events = [HistoryNote(EventKind.MESSAGE, each[0], id) for id, each in step.messages.items()]
+        events = [
+            HistoryNote(HistoryKind.MESSAGE, each[0], id) for id, each in step.messages.items()
+        ]
         if all(evaluation.has_noted(*each) for each in events):
             return
         self._publish(built or self._build(evaluation, step))
         language = f", in {step.language}" if step.language else ""
         started = f"workflow {evaluation.template.name}{language}"
-        evaluation.note(EventKind.STARTED, started, step.language or "")
+        evaluation.note(HistoryKind.STARTED, started, step.language or "")
         evaluation.note_all([*step.events, *events])
 
     def _publish(self, notifications: Iterable[Notification]) -> None:
@@ -423,7 +425,7 @@ def _until_local_time(evaluation: Evaluation) -> Waiting | None:
     if due <= evaluation.now:
         return None
     shown = f"{due.astimezone(evaluation.zone):%Y-%m-%d %H:%M} {evaluation.zone}"
-    evaluation.note(EventKind.HELD, f"{PLANNED_TEXT} {shown}", due.isoformat())
+    evaluation.note(HistoryKind.HELD, f"{PLANNED_TEXT} {shown}", due.isoformat())
     return Waiting(min(due, run.expires_at or due))
 
 

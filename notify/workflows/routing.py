@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
 from notify.core.quiet_hours import held_text, quiet_period
 from notify.core.record import State
-from notify.core.runs import EventKind
+from notify.core.runs import HistoryKind
 from notify.core.times import duration_text
 from notify.ledger.runs import RunState
 from notify.templates.workflow import Workflow
@@ -91,7 +91,7 @@ def route(situation: Situation) -> Decision:
     ids = ",".join(step.messages)
     states = [_message_state(situation, id) for id in step.messages]
     if _has_reached(step.until, states, situation.state):
-        return Decision(Routed(), [HistoryNote(EventKind.REACHED, step.until, ids)])
+        return Decision(Routed(), [HistoryNote(HistoryKind.REACHED, step.until, ids)])
 
     now = situation.now.timestamp()
     pending = any(each in _PENDING for each in states)
@@ -108,7 +108,7 @@ def route(situation: Situation) -> Decision:
     else:
         why = f"not {step.until} within {duration_text(round(step.ends_at - step.started_at))}"
 
-    decision = _next_step(situation, [HistoryNote(EventKind.FALLBACK, why, ids)])
+    decision = _next_step(situation, [HistoryNote(HistoryKind.FALLBACK, why, ids)])
     if isinstance(decision.action, Send) and pending and not step.expires:
         # A later step has become usable only now. It must not overtake this step's messages.
         return Decision(Waiting(situation.now + timedelta(minutes=1), watching))
@@ -119,7 +119,9 @@ def passed_over(channels: Iterable[str], reach: Mapping[str, Reach]) -> Iterator
     """Yields an event for each of the channels that cannot be used."""
     for channel in channels:
         if not reach[channel].recipients:
-            yield HistoryNote(EventKind.PASSED, f"{channel} skipped: {reach[channel].why}", channel)
+            yield HistoryNote(
+                HistoryKind.PASSED, f"{channel} skipped: {reach[channel].why}", channel
+            )
 
 
 def untried(channels: Iterable[str], state: RunState) -> list[str]:
@@ -129,13 +131,13 @@ def untried(channels: Iterable[str], state: RunState) -> list[str]:
     """
     tried = {channel for channel, _ in state.messages.values()}
     events = (event for step in state.steps for event in step.events)
-    tried.update(code for kind, _, code in events if kind == EventKind.PASSED)
+    tried.update(code for kind, _, code in events if kind == HistoryKind.PASSED)
     return [each for each in channels if each not in tried]
 
 
 def held(until: datetime, zone: tzinfo, now: datetime) -> HistoryNote:
     """The event of a run that waits for the end of quiet hours."""
-    return HistoryNote(EventKind.HELD, held_text(until, zone, now), until.isoformat())
+    return HistoryNote(HistoryKind.HELD, held_text(until, zone, now), until.isoformat())
 
 
 def _message_state(situation: Situation, id: str) -> State:
@@ -158,12 +160,12 @@ def _next_step(situation: Situation, events: list[HistoryNote]) -> Decision:
     usable = [n for n, channels in enumerate(left) if any(reach[c].recipients for c in channels)]
     for step, channels in zip(steps[: usable[0] + 1 if usable else None], left, strict=False):
         if channels and step.until == "read" and situation.state.read:
-            return Decision(Routed(), [*events, HistoryNote(EventKind.REACHED, "read")])
+            return Decision(Routed(), [*events, HistoryNote(HistoryKind.REACHED, "read")])
         events += passed_over(channels, reach)
     if situation.expires_at is not None and now >= situation.expires_at:
         if _is_accounted_for(situation):
             return Decision(
-                Routed(), [*events, HistoryNote(EventKind.NOTE, "expired before next step")]
+                Routed(), [*events, HistoryNote(HistoryKind.NOTE, "expired before next step")]
             )
         expired = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
         return Decision(expired, events)

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import RecordStore, Store
+from notify.archive import DeadLetterStore, RecordStore
 from tests.archive.rabbit import Rabbit
 from tests.postgres import PostgresServer
 
@@ -31,13 +31,13 @@ def empty_postgresql(archive_url: str, postgres: PostgresServer) -> Iterator[str
 
 
 @pytest.fixture
-def store(archive_url: str) -> Iterator[Store]:
-    with closing(Store(archive_url)) as opened:
+def store(archive_url: str) -> Iterator[DeadLetterStore]:
+    with closing(DeadLetterStore(archive_url)) as opened:
         opened.create()
         yield opened
 
 
 @pytest.fixture
-def records(store: Store, archive_url: str) -> Iterator[RecordStore]:
+def records(store: DeadLetterStore, archive_url: str) -> Iterator[RecordStore]:
     with closing(RecordStore(archive_url)) as opened:
         yield opened

@@ -9,13 +9,13 @@ import sys
 import threading
 from collections.abc import Sequence
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.archiver.archiver import Archiver, ArchiverOptions
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter
 
 
-class Deadly(Store):
+class Deadly(DeadLetterStore):
     """Dies when the third batch is safely stored."""
 
     batches = 0

@@ -5,7 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.batches import Batch
 from notify.batches.store import SENT, BatchStore
 from notify.core.deadletter import DeadLetter, from_envelope, read
@@ -48,7 +48,7 @@ def raw(body: bytes = b"\xff\x00junk") -> DeadLetter:
     return read(body=body, headers={}, content_type=None, routing_key="?", now=NOW)
 
 
-def replayed(store: Store, seq: int) -> None:
+def replayed(store: DeadLetterStore, seq: int) -> None:
     """Sent again by ann, in a replay of its own."""
     url = store.url.render_as_string(hide_password=False)
     source: dict[str, Any] = {"replay": {"wanted": {}, "edits": {}, "terms": {}}}

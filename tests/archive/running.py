@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.archiver.archiver import Archiver, ArchiverOptions
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter
@@ -65,7 +65,7 @@ def archiving(*urls: str, store: Any, heartbeat: int = 10, **options: Any) -> It
 class FaultyStore:
     """A store that calls ``before_add`` before each addition, which may raise or block."""
 
-    def __init__(self, store: Store, before_add: Callable[[], object]) -> None:
+    def __init__(self, store: DeadLetterStore, before_add: Callable[[], object]) -> None:
         self._store = store
         self._before_add = before_add
         self.additions = 0

@@ -4,7 +4,7 @@ from contextlib import closing
 
 from sqlalchemy import update
 
-from notify.archive import PrivacyStore, Store
+from notify.archive import DeadLetterStore, PrivacyStore
 from notify.archive.actions import list_actions, note_action
 from notify.archive.schema import ACTIONS
 from notify.batches.batch import Batch
@@ -13,7 +13,7 @@ from notify.batches.store import BatchStore
 
 def test_the_consoles_actions_and_the_commands_are_one_list(archive_url: str) -> None:
     with (
-        closing(Store(archive_url)) as store,
+        closing(DeadLetterStore(archive_url)) as store,
         closing(BatchStore(archive_url)) as batches,
         closing(PrivacyStore(archive_url)) as privacy,
     ):

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from notify.archive import SCHEMA, Filter, Store
+from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore
 from notify.archive.copying import copy_archive
 from notify.archive.migrations import additions
 from notify.archive.migrations.additions import Addition
@@ -50,7 +50,7 @@ def as_the_later_release(store):
 
 @pytest.fixture
 def store(archive_url):
-    with closing(Store(archive_url)) as opened:
+    with closing(DeadLetterStore(archive_url)) as opened:
         opened.add([dead("before")])
         as_the_later_release(opened)
         yield opened
@@ -61,7 +61,7 @@ def test_it_is_opened_written_and_read_and_can_be_upgraded_again(store):
     store.check()
     store.add([dead("after")])
     assert store.version() == SCHEMA
-    assert {row.letter.id for row in store.find(Filter())} == {"before", "after"}
+    assert {row.letter.id for row in store.find(DeadLetterFilter())} == {"before", "after"}
     assert [each.state for each in RecordStore(store).get("after")] == ["failed"]
     store.downgrade(SCHEMA)
     as_the_later_release(store)
@@ -70,10 +70,10 @@ def test_it_is_opened_written_and_read_and_can_be_upgraded_again(store):
 def test_a_copy_or_a_downgrade_that_would_miss_the_later_data_is_refused(store, tmp_path):
     store.create()
     problem = f"has addition {KNOWN + 4}, and this program knows only {KNOWN}"
-    with closing(Store(f"sqlite:///{tmp_path}/copy")) as target:
+    with closing(DeadLetterStore(f"sqlite:///{tmp_path}/copy")) as target:
         with pytest.raises(StoreUnavailable, match=f"{problem}: copy it"):
             copy_archive(store, target, lambda *_: None)
-        assert target.count(Filter()) == 0
+        assert target.count(DeadLetterFilter()) == 0
     for work in (store.downgrade, store.downgrade_losses):
         with pytest.raises(StoreUnavailable, match=f"{problem}: downgrade it"):
             work(2)

@@ -12,7 +12,7 @@ from typing import Any
 import pika.data
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.deadletter import encode
 from notify.core.message import Message
 from tests.archive.conftest import on_sqlite
@@ -22,14 +22,14 @@ from tests.archive.running import FaultyStore, archiving
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.broker
-ALL = Filter(limit=None)
+ALL = DeadLetterFilter(limit=None)
 
 
 def letters(number: int, prefix: str = "n") -> list[Message]:
     return [encode(dead(f"{prefix}-{n}"), now=NOW) for n in range(number)]
 
 
-def until_archived(store: Store, number: int, seconds: float = 20) -> None:
+def until_archived(store: DeadLetterStore, number: int, seconds: float = 20) -> None:
     eventually(lambda: store.count(ALL) >= number, f"{number} archived", seconds)
 
 
@@ -53,7 +53,7 @@ def until_empty(rabbit: Rabbit) -> None:
 
 
 def test_a_letter_of_ours_is_archived_and_acknowledged(
-    rabbit: Rabbit, store: Store, caplog: pytest.LogCaptureFixture
+    rabbit: Rabbit, store: DeadLetterStore, caplog: pytest.LogCaptureFixture
 ) -> None:
     rabbit.kill(letters(1))
     with caplog.at_level(logging.INFO, "notify"), archiving(rabbit.url, store=store):
@@ -69,7 +69,7 @@ def test_a_letter_of_ours_is_archived_and_acknowledged(
 
 
 def test_what_the_broker_dead_letters_is_archived_with_its_reason(
-    rabbit: Rabbit, store: Store
+    rabbit: Rabbit, store: DeadLetterStore
 ) -> None:
     with archiving(rabbit.url, store=store):
         rabbit.publish(work_message("rejected"))
@@ -119,7 +119,7 @@ def _nested(levels: int) -> dict[str, Any]:
 
 @pytest.mark.promise
 def test_garbage_is_archived_as_it_is(
-    rabbit: Rabbit, store: Store, monkeypatch: pytest.MonkeyPatch
+    rabbit: Rabbit, store: DeadLetterStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pika.data, "encode_value", _encode_value)
     plain = Message(body=b"", headers={}, properties={}, routing_key="")
@@ -135,13 +135,13 @@ def test_garbage_is_archived_as_it_is(
     with archiving(rabbit.url, store=store) as running:
         until_archived(store, 6)
     assert running.statuses.count("connecting to RabbitMQ") == 1
-    kept = {row.letter.raw for row in store.find(Filter(reason="unparseable"))}
+    kept = {row.letter.raw for row in store.find(DeadLetterFilter(reason="unparseable"))}
     assert kept == {message.body for message in garbage}
     assert rabbit.ready() == 0
 
 
 def test_deep_headers_do_not_stop_the_archive(
-    rabbit: Rabbit, store: Store, monkeypatch: pytest.MonkeyPatch
+    rabbit: Rabbit, store: DeadLetterStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def encode_deep(pieces: list[bytes], _: dict[str, Any]) -> int:
         table = struct.pack(">I", 0)
@@ -168,7 +168,7 @@ def test_deep_headers_do_not_stop_the_archive(
 
 
 @on_sqlite
-def test_the_next_url_is_tried(rabbit: Rabbit, store: Store) -> None:
+def test_the_next_url_is_tried(rabbit: Rabbit, store: DeadLetterStore) -> None:
     rabbit.kill(letters(1))
     with archiving("amqp://127.0.0.1:1/", rabbit.url, store=store):
         until_archived(store, 1)
@@ -176,7 +176,7 @@ def test_the_next_url_is_tried(rabbit: Rabbit, store: Store) -> None:
 
 @on_sqlite
 def test_a_missing_queue_is_said_and_waited_for(
-    rabbit: Rabbit, store: Store, caplog: pytest.LogCaptureFixture
+    rabbit: Rabbit, store: DeadLetterStore, caplog: pytest.LogCaptureFixture
 ) -> None:
     rabbit.delete()
     with archiving(rabbit.url, store=store) as running:
@@ -191,7 +191,7 @@ def test_a_missing_queue_is_said_and_waited_for(
 @pytest.mark.promise
 @on_sqlite
 def test_a_queue_deleted_and_declared_again_is_consumed_again(
-    rabbit: Rabbit, store: Store, at_once: bool
+    rabbit: Rabbit, store: DeadLetterStore, at_once: bool
 ) -> None:
     with archiving(rabbit.url, store=store, renew_after=0.5) as running:
         rabbit.kill(letters(3, "before"))
@@ -207,7 +207,7 @@ def test_a_queue_deleted_and_declared_again_is_consumed_again(
 
 
 @on_sqlite
-def test_a_renewed_consumer_loses_nothing(rabbit: Rabbit, store: Store) -> None:
+def test_a_renewed_consumer_loses_nothing(rabbit: Rabbit, store: DeadLetterStore) -> None:
     with archiving(rabbit.url, store=store, renew_after=0.001, batch_wait=0.001) as running:
         for n in range(50):
             rabbit.kill(letters(3, f"n-{n}"))
@@ -216,7 +216,7 @@ def test_a_renewed_consumer_loses_nothing(rabbit: Rabbit, store: Store) -> None:
     assert running.statuses.count("connecting to RabbitMQ") == 1
 
 
-def test_a_stop_finishes_the_batch_in_hand(rabbit: Rabbit, store: Store) -> None:
+def test_a_stop_finishes_the_batch_in_hand(rabbit: Rabbit, store: DeadLetterStore) -> None:
     started = threading.Event()
 
     def slowly() -> None:
@@ -233,7 +233,7 @@ def test_a_stop_finishes_the_batch_in_hand(rabbit: Rabbit, store: Store) -> None
     assert rabbit.ready() == 0
 
 
-def test_a_store_that_hangs_cannot_hold_the_stop(rabbit: Rabbit, store: Store) -> None:
+def test_a_store_that_hangs_cannot_hold_the_stop(rabbit: Rabbit, store: DeadLetterStore) -> None:
     started, released = threading.Event(), threading.Event()
 
     def hang() -> None:
@@ -252,7 +252,7 @@ def test_a_store_that_hangs_cannot_hold_the_stop(rabbit: Rabbit, store: Store) -
 
 
 @on_sqlite
-def test_an_unexpected_error_is_not_swallowed(rabbit: Rabbit, store: Store) -> None:
+def test_an_unexpected_error_is_not_swallowed(rabbit: Rabbit, store: DeadLetterStore) -> None:
     def bug() -> None:
         raise ZeroDivisionError
 
@@ -266,7 +266,7 @@ def test_an_unexpected_error_is_not_swallowed(rabbit: Rabbit, store: Store) -> N
 
 
 def test_ten_thousand_letters(
-    rabbit: Rabbit, store: Store, capsys: pytest.CaptureFixture[str]
+    rabbit: Rabbit, store: DeadLetterStore, capsys: pytest.CaptureFixture[str]
 ) -> None:
     rabbit.kill(letters(10_000))
     began = time.monotonic()
@@ -278,7 +278,9 @@ def test_ten_thousand_letters(
         print(f"\narchived 10,000 letters: {10_000 / seconds:,.0f} a second")  # noqa: T201
 
 
-def test_large_letters_wait_in_rabbitmq_and_not_in_memory(rabbit: Rabbit, store: Store) -> None:
+def test_large_letters_wait_in_rabbitmq_and_not_in_memory(
+    rabbit: Rabbit, store: DeadLetterStore
+) -> None:
     """Whoever may publish could else end the archiver again and again."""
     size, number = 4 * 2**20, 16
     for n in range(number):

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from sqlalchemy import select
 
-from notify.archive import SCHEMA, Filter, Purge, Store
+from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, Purge
 from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archive.schema import METADATA
 from notify.batches import Batch
@@ -20,7 +20,7 @@ from tests.archive.conftest import on_postgresql, on_sqlite
 from tests.archive.letters import dead, raw, replayed
 from tests.postgres import PostgresServer
 
-ALL = Filter(limit=None)
+ALL = DeadLetterFilter(limit=None)
 
 
 def ignore_progress(_: str, __: int) -> None:
@@ -28,13 +28,13 @@ def ignore_progress(_: str, __: int) -> None:
 
 
 @pytest.fixture
-def filled(store: Store, archive_url: str) -> Store:
+def filled(store: DeadLetterStore, archive_url: str) -> DeadLetterStore:
     """Something in many tables; the last letter was deleted, and its number is not free."""
     many = [dead(f"n-{n}", labels={"team": f"t-{n % 3}", "ünï": "✓"}) for n in range(1203)]
     store.add([*many, raw(b"\x00\xff"), raw(b""), dead("last", reason=Reason.CONFLICT)])
     replayed(store, 2)
     store.note_reveal("ann", "dead show 2", 1)
-    store.purge(Purge(filter=Filter(id="last"), open_before=None, keep=0))
+    store.purge(Purge(filter=DeadLetterFilter(id="last"), open_before=None, keep=0))
     with closing(BatchStore(archive_url)) as batches:
         batches.add(Batch(name="b", rate=2.5, total=7))
         taken = batches.take("b", "me", 0)
@@ -44,22 +44,22 @@ def filled(store: Store, archive_url: str) -> Store:
 
 
 @contextmanager
-def other_kind(url: str, directory: Path, postgres: PostgresServer) -> Iterator[Store]:
+def other_kind(url: str, directory: Path, postgres: PostgresServer) -> Iterator[DeadLetterStore]:
     if url.startswith("postgresql"):
-        with closing(Store(f"sqlite:///{directory}/other.sqlite3")) as opened:
+        with closing(DeadLetterStore(f"sqlite:///{directory}/other.sqlite3")) as opened:
             yield opened
         return
-    with postgres.database(empty=True) as made, closing(Store(made)) as opened:
+    with postgres.database(empty=True) as made, closing(DeadLetterStore(made)) as opened:
         yield opened
 
 
 @pytest.fixture
-def target(archive_url: str, tmp_path: Path, postgres: PostgresServer) -> Iterator[Store]:
+def target(archive_url: str, tmp_path: Path, postgres: PostgresServer) -> Iterator[DeadLetterStore]:
     with other_kind(archive_url, tmp_path, postgres) as opened:
         yield opened
 
 
-def rows(store: Store) -> dict[str, list[Any]]:
+def rows(store: DeadLetterStore) -> dict[str, list[Any]]:
     with store.reading() as connection:
         return {
             table.name: sorted(map(tuple, connection.execute(select(table))), key=repr)
@@ -67,7 +67,7 @@ def rows(store: Store) -> dict[str, list[Any]]:
         }
 
 
-def test_all_that_is_there_arrives(filled: Store, target: Store) -> None:
+def test_all_that_is_there_arrives(filled: DeadLetterStore, target: DeadLetterStore) -> None:
     progress: dict[str, int] = {}
 
     def on_progress(table: str, more: int) -> None:
@@ -82,7 +82,9 @@ def test_all_that_is_there_arrives(filled: Store, target: Store) -> None:
     assert target.version() == SCHEMA
 
 
-def test_numbers_of_what_was_deleted_are_not_given_again(filled: Store, target: Store) -> None:
+def test_numbers_of_what_was_deleted_are_not_given_again(
+    filled: DeadLetterStore, target: DeadLetterStore
+) -> None:
     copy_archive(filled, target, ignore_progress)
     for each in (filled, target):
         each.add([dead("next")])
@@ -91,14 +93,16 @@ def test_numbers_of_what_was_deleted_are_not_given_again(filled: Store, target: 
     assert len(target.reveals(10)) == 2
 
 
-def test_a_copy_of_a_copy(filled: Store, target: Store, tmp_path: Path) -> None:
+def test_a_copy_of_a_copy(filled: DeadLetterStore, target: DeadLetterStore, tmp_path: Path) -> None:
     copy_archive(filled, target, ignore_progress)
-    with closing(Store(f"sqlite:///{tmp_path}/third.sqlite3")) as third:
+    with closing(DeadLetterStore(f"sqlite:///{tmp_path}/third.sqlite3")) as third:
         copy_archive(target, third, ignore_progress)
         assert rows(third) == rows(filled)
 
 
-def test_a_copy_that_is_interrupted_has_left_nothing(filled: Store, target: Store) -> None:
+def test_a_copy_that_is_interrupted_has_left_nothing(
+    filled: DeadLetterStore, target: DeadLetterStore
+) -> None:
     def stop(table: str, _: int) -> None:
         if table == "dead_labels":
             raise KeyboardInterrupt
@@ -112,19 +116,19 @@ def test_a_copy_that_is_interrupted_has_left_nothing(filled: Store, target: Stor
 
 
 def test_what_is_added_meanwhile_stays_behind(
-    filled: Store, target: Store, archive_url: str
+    filled: DeadLetterStore, target: DeadLetterStore, archive_url: str
 ) -> None:
     def add_more(table: str, _: int) -> None:
         if table in ("dead_letters", "dead_labels"):
-            with closing(Store(archive_url)) as writer:
+            with closing(DeadLetterStore(archive_url)) as writer:
                 writer.add([dead("meanwhile", labels={"a": "b"})])
 
     copy_archive(filled, target, add_more)
     assert (target.count(ALL), filled.count(ALL)) == (1205, 1206)
-    assert target.count(Filter(labels=(("a", "b"),))) == 0
+    assert target.count(DeadLetterFilter(labels=(("a", "b"),))) == 0
 
 
-def test_a_target_that_is_not_empty(filled: Store, target: Store) -> None:
+def test_a_target_that_is_not_empty(filled: DeadLetterStore, target: DeadLetterStore) -> None:
     target.create()
     check_target(target)
     target.add([dead("there")])
@@ -137,12 +141,12 @@ def test_a_target_that_is_not_empty(filled: Store, target: Store) -> None:
     assert target.count(ALL) == 1
 
 
-def test_onto_itself(filled: Store) -> None:
+def test_onto_itself(filled: DeadLetterStore) -> None:
     with pytest.raises(InvalidInput, match="not empty"):
         copy_archive(filled, filled, ignore_progress)
 
 
-def test_a_target_of_a_newer_schema(filled: Store, target: Store) -> None:
+def test_a_target_of_a_newer_schema(filled: DeadLetterStore, target: DeadLetterStore) -> None:
     target.create()
     with target.writing() as connection:
         connection.exec_driver_sql("UPDATE alembic_version SET version_num = '99'")
@@ -151,7 +155,7 @@ def test_a_target_of_a_newer_schema(filled: Store, target: Store) -> None:
 
 
 @on_sqlite
-def test_a_row_that_does_not_fit(filled: Store, target: Store) -> None:
+def test_a_row_that_does_not_fit(filled: DeadLetterStore, target: DeadLetterStore) -> None:
     """SQLite keeps no lengths; the message says where, and not what."""
     with filled.writing() as connection:
         connection.exec_driver_sql(f"UPDATE dead_letters SET id = '{'x' * 200}' WHERE seq = 700")
@@ -162,7 +166,7 @@ def test_a_row_that_does_not_fit(filled: Store, target: Store) -> None:
 
 
 @on_sqlite
-def test_texts_that_only_sqlite_takes(filled: Store, target: Store) -> None:
+def test_texts_that_only_sqlite_takes(filled: DeadLetterStore, target: DeadLetterStore) -> None:
     with filled.writing() as connection:
         connection.exec_driver_sql("UPDATE reveals SET what = 'a' || char(0) || 'b'")
     copy_archive(filled, target, ignore_progress)
@@ -170,9 +174,11 @@ def test_texts_that_only_sqlite_takes(filled: Store, target: Store) -> None:
 
 
 @on_postgresql
-def test_a_server_that_is_impatient(filled: Store, target: Store, archive_url: str) -> None:
+def test_a_server_that_is_impatient(
+    filled: DeadLetterStore, target: DeadLetterStore, archive_url: str
+) -> None:
     with filled.writing() as connection:
         name = archive_url.rpartition("/")[2]
         connection.exec_driver_sql(f"ALTER DATABASE {name} SET statement_timeout = '30ms'")
-    with closing(Store(archive_url)) as impatient, impatient.snapshot() as connection:
+    with closing(DeadLetterStore(archive_url)) as impatient, impatient.snapshot() as connection:
         connection.exec_driver_sql("SELECT pg_sleep(0.1)")

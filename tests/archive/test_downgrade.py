@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import Filter, Store, migrations
+from notify.archive import DeadLetterFilter, DeadLetterStore, migrations
 from notify.errors import StoreUnavailable
 from tests.archive import next_schema
 from tests.archive.letters import dead
@@ -19,7 +19,7 @@ def test_a_downgrade_keeps_the_letters_and_can_be_repeated(
     scripts = shutil.copytree(Path(migrations.__file__).parent, tmp_path / "migrations")
     shutil.copy(next_schema.__file__, scripts / "versions")
     monkeypatch.setattr(migrations, "files", lambda _: scripts)
-    with closing(Store(archive_url)) as store:
+    with closing(DeadLetterStore(archive_url)) as store:
         monkeypatch.setattr(migrations, "NEWEST", schema + 1)
         store.create()
         store.add([dead("kept")])
@@ -31,4 +31,4 @@ def test_a_downgrade_keeps_the_letters_and_can_be_repeated(
         store.downgrade(schema)
         monkeypatch.undo()
         store.check()
-        assert [row.letter.id for row in store.find(Filter())] == ["kept"]
+        assert [row.letter.id for row in store.find(DeadLetterFilter())] == ["kept"]

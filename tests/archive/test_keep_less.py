@@ -5,7 +5,7 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
 from notify import load_settings
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.deadletter import DeadLetter
 from tests.cli.conftest import offline  # noqa: F401
 from tests.unit.configs import problems
@@ -28,13 +28,15 @@ KEPT = [("sms", "suppressed", 9), ("email", "refused", 19), ("sms", "refused", 9
 
 def test_only_the_selected_dead_letters_are_deleted_early(offline, tmp_path):  # noqa: F811
     (tmp_path / "notify.toml").write_text(CONFIG)
-    with closing(Store(load_settings().archive.url)) as store:
+    with closing(DeadLetterStore(load_settings().archive.url)) as store:
         store.create()
         store.add([letter(*each) for each in DELETED + KEPT])
         ran = offline("dead", "purge", "--yes", "--json")
         assert (ran.code, ran.err) == (0, "")
         assert json.loads(ran.out)["by_reason"] == {"suppressed": 2, "refused": 1}
-        assert {row.letter.id for row in store.find(Filter())} == {letter(*x).id for x in KEPT}
+        assert {row.letter.id for row in store.find(DeadLetterFilter())} == {
+            letter(*x).id for x in KEPT
+        }
 
 
 def test_a_rule_must_select_something(tmp_path):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.local.servers import PrivateServers
 from tests.archive.conftest import on_sqlite
 from tests.archive.rabbit import Rabbit
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.broker
 
 @pytest.mark.promise
 def test_killed_between_commit_and_acknowledgement(
-    rabbit: Rabbit, store: Store, archive_url: str
+    rabbit: Rabbit, store: DeadLetterStore, archive_url: str
 ) -> None:
     rabbit.kill(letters(300))
     command = ["-m", "tests.archive.killed", rabbit.url]
@@ -37,7 +37,7 @@ def test_killed_between_commit_and_acknowledgement(
 
 
 @on_sqlite
-def test_a_store_slower_than_the_heartbeat(rabbit: Rabbit, store: Store) -> None:
+def test_a_store_slower_than_the_heartbeat(rabbit: Rabbit, store: DeadLetterStore) -> None:
     slow = FaultyStore(store, lambda: threading.Event().wait(4.5))
     rabbit.kill(letters(10))
     with archiving(rabbit.url, store=slow, heartbeat=2) as running:
@@ -48,7 +48,7 @@ def test_a_store_slower_than_the_heartbeat(rabbit: Rabbit, store: Store) -> None
 
 
 def test_a_store_that_goes_away_and_comes_back(
-    rabbit: Rabbit, store: Store, caplog: pytest.LogCaptureFixture
+    rabbit: Rabbit, store: DeadLetterStore, caplog: pytest.LogCaptureFixture
 ) -> None:
     outage = Outage()
     faulty = FaultyStore(store, outage)
@@ -72,7 +72,7 @@ def test_a_store_that_is_away_at_the_start(rabbit: Rabbit, tmp_path: Path) -> No
     blocker = tmp_path / "var"
     directory = blocker / "db"
     blocker.mkdir()
-    late = Store(f"sqlite:///{directory}/archive.sqlite3")
+    late = DeadLetterStore(f"sqlite:///{directory}/archive.sqlite3")
     directory.rmdir()
     rabbit.kill(letters(1))
     with archiving(rabbit.url, store=late) as running:
@@ -86,7 +86,7 @@ def test_a_store_that_is_away_at_the_start(rabbit: Rabbit, tmp_path: Path) -> No
 
 @on_sqlite
 def test_a_broker_that_is_killed_and_restarts(
-    rabbit: Rabbit, store: Store, restartable: PrivateServers
+    rabbit: Rabbit, store: DeadLetterStore, restartable: PrivateServers
 ) -> None:
     with archiving(rabbit.url, store=store, heartbeat=2) as running:
         rabbit.kill(letters(5, "before"))
@@ -96,4 +96,4 @@ def test_a_broker_that_is_killed_and_restarts(
         until_archived(store, 10)
         until_empty(rabbit)
     assert any("RabbitMQ is unavailable" in status for status in running.statuses)
-    assert store.count(Filter(reason="recipient_refused")) == 10
+    assert store.count(DeadLetterFilter(reason="recipient_refused")) == 10

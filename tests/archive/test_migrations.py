@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from sqlalchemy import inspect, select, text
 
-from notify.archive import SCHEMA, RecordStore, Store, migrations
+from notify.archive import SCHEMA, DeadLetterStore, RecordStore, migrations
 from notify.archive.schema import ACTIVITY, METADATA, NOTIFICATION_LABELS, NOTIFICATIONS
 from tests.archive.letters import NOW, dead, raw
 
@@ -45,7 +45,7 @@ def describe(connection):
 
 
 def test_the_migrations_build_the_live_schema(empty_url):
-    with closing(Store(empty_url)) as store:
+    with closing(DeadLetterStore(empty_url)) as store:
         with store.writing() as connection:
             METADATA.create_all(connection)
             live = describe(connection)

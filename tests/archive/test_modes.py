@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from tests.archive.letters import dead
 
 
@@ -24,7 +24,7 @@ def modes(folder: Path) -> dict[str, int]:
 
 
 def test_nobody_beyond_the_group_reads_a_new_archive(tmp_path: Path) -> None:
-    with closing(Store(f"sqlite:///{tmp_path}/archive.sqlite3")) as store:
+    with closing(DeadLetterStore(f"sqlite:///{tmp_path}/archive.sqlite3")) as store:
         store.create()
         store.add([dead("one")])
         found = modes(tmp_path)
@@ -37,12 +37,12 @@ def test_an_old_one_that_everybody_reads_is_closed_and_that_is_said(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     url = f"sqlite:///{tmp_path}/archive.sqlite3"
-    with closing(Store(url)) as store:
+    with closing(DeadLetterStore(url)) as store:
         store.create()
         store.add([dead("one")])
         for name in modes(tmp_path):
             (tmp_path / name).chmod(0o644)
-        with closing(Store(url)) as again:
+        with closing(DeadLetterStore(url)) as again:
             assert again.version() is not None
         assert set(modes(tmp_path).values()) == {0o640}
     assert {each.message for each in caplog.records} == {

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import pytest
 
-from notify.archive import ArchivedLetter, Filter, Store
+from notify.archive import ArchivedLetter, DeadLetterFilter, DeadLetterStore
 from notify.archive.browsing import browse, freeze
 from notify.archive.search import COUNTABLE, INDEXES, LABEL, SPANS
 from notify.core.deadletter import DeadLetter
@@ -64,7 +64,7 @@ def _same_person(row: ArchivedLetter, recipient: str) -> bool:
     return canonical(channel, own) == canonical(channel, recipient)
 
 
-def _fits(row: ArchivedLetter, wanted: Filter) -> bool:
+def _fits(row: ArchivedLetter, wanted: DeadLetterFilter) -> bool:
     letter = row.letter
     content = letter.notification or {}
     words = f"{content.get('body')}\n{letter.detail}".casefold()
@@ -103,7 +103,7 @@ def _hour(row: ArchivedLetter) -> str:
 
 @pytest.mark.parametrize("seed", range(2))
 def test_as_who_looks_at_every_letter(
-    store: Store, seed: int, monkeypatch: pytest.MonkeyPatch
+    store: DeadLetterStore, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if seed:  # Most values count as common, as in a large archive.
         monkeypatch.setattr("notify.archive.search._MAX_COUNTED", 10)
@@ -111,18 +111,22 @@ def test_as_who_looks_at_every_letter(
     store.add([_letter(number, rng) for number in range(_LETTERS)])
     for seq in rng.sample(range(1, _LETTERS + 1), 30):
         replayed(store, seq)
-    everything = sorted(store.stream(Filter()), key=lambda row: (row.letter.dead_at, row.seq))
+    everything = sorted(
+        store.stream(DeadLetterFilter()), key=lambda row: (row.letter.dead_at, row.seq)
+    )
     assert len(everything) == _LETTERS
     for _ in range(_SEARCHES):
         criteria, oldest = _criteria(rng), rng.random() < 0.5
-        wanted = Filter(**criteria, oldest=oldest)
+        wanted = DeadLetterFilter(**criteria, oldest=oldest)
         fitting = [row for row in everything if _fits(row, wanted)]
         expected = [row.seq for row in (fitting if oldest else reversed(fitting))]
         assert [row.seq for row in store.stream(wanted)] == expected, criteria
         # Without one of the criteria, another one's index may drive the search.
         indexed = [name for fields in INDEXES.values() for name in fields if criteria.get(name)]
         for left_out in indexed if len(indexed) > 1 else ():
-            wider = Filter(**{k: v for k, v in criteria.items() if k != left_out}, oldest=True)
+            wider = DeadLetterFilter(
+                **{k: v for k, v in criteria.items() if k != left_out}, oldest=True
+            )
             found = [row.seq for row in store.stream(wider)]
             assert found == [row.seq for row in everything if _fits(row, wider)], wider
         assert store.count(wanted) == len(expected), criteria
@@ -137,13 +141,15 @@ def test_as_who_looks_at_every_letter(
         assert store.counts_by(field, wanted) == counted, (criteria, field)
 
 
-def _check_pages(store: Store, criteria: dict[str, Any], oldest: bool, expected: list[int]) -> None:
+def _check_pages(
+    store: DeadLetterStore, criteria: dict[str, Any], oldest: bool, expected: list[int]
+) -> None:
     """A page after the last letter of the one before; a page by its number."""
     found: list[int] = []
     while page := store.find(
-        Filter(**criteria, oldest=oldest, limit=7, after=found[-1] if found else None)
+        DeadLetterFilter(**criteria, oldest=oldest, limit=7, after=found[-1] if found else None)
     ):
         found += [row.seq for row in page]
     assert found == expected, criteria
-    second = store.find(Filter(**criteria, oldest=oldest, limit=7, offset=7))
+    second = store.find(DeadLetterFilter(**criteria, oldest=oldest, limit=7, offset=7))
     assert [row.seq for row in second] == expected[7:14], criteria

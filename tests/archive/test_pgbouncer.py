@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archive.copying import copy_archive
 from notify.archive.database import time_limit
 from notify.batches import Batch
@@ -67,7 +67,7 @@ def url(postgres, pgbouncer):
 
 def test_several_processes_migrate_write_and_read(url):
     def work(name):
-        with closing(Store(url)) as store, closing(BatchStore(url)) as batches:
+        with closing(DeadLetterStore(url)) as store, closing(BatchStore(url)) as batches:
             store.create()
             # psycopg would prepare a statement at its sixth use.
             for number in range(8):
@@ -78,8 +78,8 @@ def test_several_processes_migrate_write_and_read(url):
 
     with ThreadPoolExecutor() as pool:
         list(pool.map(work, ["a", "b", "c"]))
-    with closing(Store(url)) as store:
-        assert len(list(store.find(Filter(limit=None)))) == 24
+    with closing(DeadLetterStore(url)) as store:
+        assert len(list(store.find(DeadLetterFilter(limit=None)))) == 24
 
 
 def test_it_leaves_nothing_in_the_session_for_other_clients(url):
@@ -91,7 +91,7 @@ def test_it_leaves_nothing_in_the_session_for_other_clients(url):
         UNION ALL SELECT name FROM pg_cursors WHERE is_holdable
         UNION ALL SELECT mode FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()
     """
-    with closing(Store(url)) as store:
+    with closing(DeadLetterStore(url)) as store:
         store.create()
         for number in range(8):
             store.add([dead(f"n-{number}")])
@@ -105,7 +105,7 @@ def test_it_leaves_nothing_in_the_session_for_other_clients(url):
 def test_an_archive_is_copied_in_and_out(url, tmp_path):
     with ExitStack() as stack:
         urls = f"sqlite:///{tmp_path}/first", url, f"sqlite:///{tmp_path}/last"
-        first, pooled, last = (stack.enter_context(closing(Store(each))) for each in urls)
+        first, pooled, last = (stack.enter_context(closing(DeadLetterStore(each))) for each in urls)
         first.create()
         first.add([dead(f"n-{number}") for number in range(600)])
         copied = copy_archive(first, pooled, lambda *_: None)

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from notify.archive import SCHEMA, Filter, Purge, Store
+from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, Purge
 from notify.core.deadletter import DeadLetter
 from notify.errors import StoreUnavailable
 from tests.archive.conftest import on_postgresql
@@ -23,13 +23,13 @@ from tests.waiting import eventually
 pytestmark = on_postgresql
 # Every version must take the same lock, because old and new ones may start at once.
 MIGRATION_LOCK = 0x6E6F7469
-ALL = Filter(limit=None)
+ALL = DeadLetterFilter(limit=None)
 
 
 @pytest.fixture
-def other(archive_url: str) -> Iterator[Store]:
+def other(archive_url: str) -> Iterator[DeadLetterStore]:
     """The same archive on another host."""
-    with closing(Store(archive_url)) as opened:
+    with closing(DeadLetterStore(archive_url)) as opened:
         yield opened
 
 
@@ -46,15 +46,19 @@ def running(postgres: PostgresServer) -> Iterator[PostgresServer]:
     postgres.start()
 
 
-def test_both_names_of_the_driver(archive_url: str, store: Store) -> None:
-    with closing(Store(archive_url.replace("postgresql:", "postgresql+psycopg:"))) as same:
+def test_both_names_of_the_driver(archive_url: str, store: DeadLetterStore) -> None:
+    with closing(
+        DeadLetterStore(archive_url.replace("postgresql:", "postgresql+psycopg:"))
+    ) as same:
         same.add([dead()])
     assert store.count(ALL) == 1
     with store.reading() as connection:
         assert connection.dialect.driver == "psycopg"
 
 
-def test_a_connection_is_found_by_its_name_and_does_not_hang(store: Store, name: str) -> None:
+def test_a_connection_is_found_by_its_name_and_does_not_hang(
+    store: DeadLetterStore, name: str
+) -> None:
     query = f"SELECT application_name FROM pg_stat_activity WHERE datname = '{name}'"
     with store.reading() as connection:
         assert connection.exec_driver_sql(query).scalars().all() == ["notify"]
@@ -81,7 +85,7 @@ def test_a_connection_is_found_by_its_name_and_does_not_hang(store: Store, name:
 def test_a_url_that_does_not_work(
     archive_url: str, change: Callable[[str], str], problem: str
 ) -> None:
-    with closing(Store(change(archive_url))) as wrong:
+    with closing(DeadLetterStore(change(archive_url))) as wrong:
         for use in (wrong.create, wrong.version, lambda: wrong.find(ALL)):
             with pytest.raises(StoreUnavailable, match=problem) as caught:
                 use()
@@ -90,13 +94,13 @@ def test_a_url_that_does_not_work(
 
 def test_tls_by_the_url(archive_url: str, postgres: PostgresServer) -> None:
     verified = f"{archive_url}?sslmode=verify-full&sslrootcert={postgres.certificate}"
-    with closing(Store(verified)) as store, store.reading() as connection:
+    with closing(DeadLetterStore(verified)) as store, store.reading() as connection:
         query = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
         assert connection.exec_driver_sql(query).scalar() is True
 
 
 def test_a_commit_is_durable_whatever_the_default(
-    store: Store, name: str, postgres: PostgresServer
+    store: DeadLetterStore, name: str, postgres: PostgresServer
 ) -> None:
     show = "SELECT current_setting('synchronous_commit'), current_setting('lock_timeout')"
     postgres.execute(name, f"ALTER DATABASE {name} SET synchronous_commit = off")
@@ -108,7 +112,7 @@ def test_a_commit_is_durable_whatever_the_default(
 
 
 def test_isolation_whatever_the_default(
-    store: Store, other: Store, name: str, postgres: PostgresServer
+    store: DeadLetterStore, other: DeadLetterStore, name: str, postgres: PostgresServer
 ) -> None:
     """Two that write to the same rows wait for each other; neither is turned away."""
     postgres.execute(
@@ -129,7 +133,7 @@ def test_isolation_whatever_the_default(
     ],
 )
 def test_a_server_that_refuses(
-    store: Store, name: str, postgres: PostgresServer, setting: str, problem: str
+    store: DeadLetterStore, name: str, postgres: PostgresServer, setting: str, problem: str
 ) -> None:
     many = [dead(f"n-{n}") for n in range(500)]
     postgres.execute("postgres", f"ALTER DATABASE {name} SET {setting}")
@@ -149,8 +153,8 @@ def test_a_migration_takes_its_time(empty_postgresql: str, postgres: PostgresSer
     waited = f"""SELECT 1 FROM pg_stat_activity WHERE datname = '{name}'
         AND wait_event = 'advisory' AND clock_timestamp() - query_start > '1s'"""
     with (
-        closing(Store(empty_postgresql)) as store,
-        closing(Store(empty_postgresql)) as first,
+        closing(DeadLetterStore(empty_postgresql)) as store,
+        closing(DeadLetterStore(empty_postgresql)) as first,
         ThreadPoolExecutor(1) as pool,
     ):
         with first.writing() as connection:
@@ -162,7 +166,7 @@ def test_a_migration_takes_its_time(empty_postgresql: str, postgres: PostgresSer
 
 
 def test_a_full_disk_says_so_and_loses_nothing(
-    store: Store, name: str, postgres: PostgresServer
+    store: DeadLetterStore, name: str, postgres: PostgresServer
 ) -> None:
     """As the server reports it, with a detail that quotes the row."""
     store.add([dead("before")])
@@ -181,7 +185,7 @@ def test_a_full_disk_says_so_and_loses_nothing(
     assert store.add([dead("before"), dead("after")]) == 1
 
 
-def test_a_failure_that_could_quote_a_row_has_a_name_only(store: Store) -> None:
+def test_a_failure_that_could_quote_a_row_has_a_name_only(store: DeadLetterStore) -> None:
     with (
         pytest.raises(StoreUnavailable, match=r"InvalidTextRepresentation \(SQLSTATE 22P02\)") as e,
         store.reading() as connection,
@@ -190,7 +194,9 @@ def test_a_failure_that_could_quote_a_row_has_a_name_only(store: Store) -> None:
     assert "49151" not in str(e.value)
 
 
-def test_a_writer_waits_ten_seconds_for_a_lock(store: Store, other: Store) -> None:
+def test_a_writer_waits_ten_seconds_for_a_lock(
+    store: DeadLetterStore, other: DeadLetterStore
+) -> None:
     with other.writing() as holder:
         holder.exec_driver_sql("LOCK TABLE dead_letters")
         with pytest.raises(StoreUnavailable, match="lock timeout"), store.writing() as writer:
@@ -211,7 +217,7 @@ def test_a_silent_writer_loses_its_locks_and_its_changes(store, other):
 
 
 def test_connections_of_before_a_restart_are_replaced(
-    store: Store, running: PostgresServer
+    store: DeadLetterStore, running: PostgresServer
 ) -> None:
     store.add([dead("before")])
     running.stop()
@@ -224,7 +230,7 @@ def test_connections_of_before_a_restart_are_replaced(
 
 @pytest.mark.broker
 def test_the_archiver_waits_for_a_server_that_was_killed(
-    rabbit: Rabbit, store: Store, other: Store, running: PostgresServer
+    rabbit: Rabbit, store: DeadLetterStore, other: DeadLetterStore, running: PostgresServer
 ) -> None:
     with archiving(rabbit.url, store=store, batch_size=50) as archiver:
         rabbit.kill(letters(100, "before"))
@@ -239,17 +245,19 @@ def test_the_archiver_waits_for_a_server_that_was_killed(
     assert len({row.letter.id for row in other.find(ALL)}) == other.count(ALL) == 400
 
 
-def test_many_archivers_and_purges_at_once(store: Store, other: Store) -> None:
+def test_many_archivers_and_purges_at_once(store: DeadLetterStore, other: DeadLetterStore) -> None:
     """They meet at the same letters, in other orders; nobody waits for ever, all is counted."""
     many = [dead(f"n-{n}", dead_at=NOW + timedelta(seconds=n)) for n in range(60)]
     junk = [raw().evolve(dead_at=NOW + timedelta(minutes=5))] * 2
     rounds: list[list[DeadLetter]] = [many[n::-1] + many[n:] + junk for n in range(30)]
-    purge = Purge(filter=Filter(), open_before=None, before=NOW + timedelta(seconds=20))
+    purge = Purge(filter=DeadLetterFilter(), open_before=None, before=NOW + timedelta(seconds=20))
     with ThreadPoolExecutor(6) as pool:
         adding = pool.map(lambda n: (store, other)[n % 2].add(rounds[n]), range(30))
         purging = pool.map(lambda n: (store, other)[n % 2].purge(purge), range(30))
         added, purged = sum(adding), sum(purging)
     assert added - purged == store.count(ALL)
-    assert store.counts_by("label.team", Filter(channel="sms")) == {"ops": store.count(ALL) - 1}
-    (row,) = store.find(Filter(id=""))
+    assert store.counts_by("label.team", DeadLetterFilter(channel="sms")) == {
+        "ops": store.count(ALL) - 1
+    }
+    (row,) = store.find(DeadLetterFilter(id=""))
     assert row.count == 60

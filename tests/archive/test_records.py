@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from sqlalchemy import inspect
 
-from notify.archive import Filter, Purge, RecordFilter, RecordStore, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore, Purge, RecordFilter, RecordStore
 from notify.archive.copying import copy_archive
 from notify.archiver import retention
 from notify.config import ArchiveSettings
@@ -60,7 +60,7 @@ def test_order_and_repeats_make_no_difference(records: RecordStore) -> None:
 
 
 def test_dead_letters_have_records_that_take_nothing_from_a_sent_one(
-    store: Store, records: RecordStore
+    store: DeadLetterStore, records: RecordStore
 ) -> None:
     records.add([sent("a")])
     late = {"first_queued": NOW + DAY, "dead_at": NOW + DAY, "attempts": ()}
@@ -81,7 +81,7 @@ def test_dead_letters_have_records_that_take_nothing_from_a_sent_one(
 
 
 def test_a_replay_is_listed_once_and_found_under_both_recipients(
-    store: Store, records: RecordStore
+    store: DeadLetterStore, records: RecordStore
 ) -> None:
     records.add([sent(to=BOB, day=1, generation=3, labels={"team": "ops"})])
     store.add([dead(), dead(generation=2)])
@@ -92,7 +92,7 @@ def test_a_replay_is_listed_once_and_found_under_both_recipients(
     assert found(records, state=State.FAILED) == []
 
 
-def test_an_id_that_is_used_again_begins_anew(store: Store, records: RecordStore) -> None:
+def test_an_id_that_is_used_again_begins_anew(store: DeadLetterStore, records: RecordStore) -> None:
     again = sent(day=9, state=State.WAITING, sent_at=None)
     for _ in range(2):
         store.add([dead()])
@@ -106,7 +106,7 @@ def test_an_id_that_is_used_again_begins_anew(store: Store, records: RecordStore
 @on_sqlite
 @pytest.mark.parametrize("ahead", [DAY / 2, 9999 * DAY])
 def test_a_publishers_wrong_clock_does_not_hide_a_replay(
-    store: Store, records: RecordStore, ahead: timedelta
+    store: DeadLetterStore, records: RecordStore, ahead: timedelta
 ) -> None:
     store.add([dead(first_queued=NOW + ahead)])
     records.add([sent(generation=2)])
@@ -190,22 +190,24 @@ def test_activity_counts_each_step_once(records: RecordStore) -> None:
 
 
 def test_records_go_by_age_and_those_of_letters_with_them(
-    store: Store, records: RecordStore
+    store: DeadLetterStore, records: RecordStore
 ) -> None:
     store.add([dead("dead"), dead("replayed")])
     records.add([sent("old"), sent("new", day=2), sent("replayed", generation=2)])
     retention.purge(store, ArchiveSettings(), NOW + 8 * DAY, lambda: False)
     assert dict(found(records)) == {"dead": "failed", "new": "sent", "replayed": "sent"}
-    store.purge(Purge(filter=Filter(), open_before=None))
+    store.purge(Purge(filter=DeadLetterFilter(), open_before=None))
     assert records.purge(NOW + DAY) == 1
     assert found(records, recipient=ADA) == [("new", "sent")]
 
 
-def test_the_letters_of_the_first_schema_get_records(store: Store, records: RecordStore) -> None:
+def test_the_letters_of_the_first_schema_get_records(
+    store: DeadLetterStore, records: RecordStore
+) -> None:
     store.add([dead(), raw()])
     store.downgrade(1)
     with store.reading() as connection:
         assert "notifications" not in inspect(connection).get_table_names()
     store.create()
-    assert store.count(Filter()) == 2
+    assert store.count(DeadLetterFilter()) == 2
     assert found(records, recipient=ADA) == [("n-1", "failed")]

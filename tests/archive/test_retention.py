@@ -8,7 +8,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archiver import retention
 from notify.archiver.mover import LARGEST_BATCH
 from notify.config import ArchiveSettings
@@ -21,7 +21,7 @@ DAY = timedelta(days=1)
 
 
 @pytest.fixture
-def filled(store: Store) -> Store:
+def filled(store: DeadLetterStore) -> DeadLetterStore:
     """A letter of each of the last 12 tens of days, every second one refused, by email."""
     for n in range(12):
         changes: dict[str, Any] = {"reason": Reason.REFUSED, "channel": "email"} if n % 2 else {}
@@ -43,46 +43,46 @@ def never() -> bool:
     ],
 )
 @pytest.mark.promise
-def test_what_is_left(filled: Store, values: dict[str, Any], left: Any) -> None:
+def test_what_is_left(filled: DeadLetterStore, values: dict[str, Any], left: Any) -> None:
     settings = ArchiveSettings.model_validate(values)
     plans = retention.plans(settings, NOW)
     purgeable = sum(filled.count_purgeable(*plans).values()) if plans else 0
     assert retention.purge(filled, settings, NOW, never) == purgeable == 12 - len(left)
-    found = filled.find(Filter())
+    found = filled.find(DeadLetterFilter())
     assert [row.letter.id for row in found] == [f"n-{n}" for n in left]
 
 
-def test_the_newest_are_kept_beside_an_age(store: Store) -> None:
+def test_the_newest_are_kept_beside_an_age(store: DeadLetterStore) -> None:
     store.add([dead(f"n-{n}", dead_at=NOW - timedelta(hours=n)) for n in range(1200)])
     settings = ArchiveSettings.model_validate({"keep": "45d", "keep_most": 1000})
     asked: list[int] = []
 
     def stop() -> bool:
-        asked.append(store.count(Filter()))
+        asked.append(store.count(DeadLetterFilter()))
         return False
 
     retention.purge(store, settings, NOW, stop)
     # What is open and younger than keep_open stays, however many there are.
-    assert store.count(Filter()) == 1000
+    assert store.count(DeadLetterFilter()) == 1000
     assert asked
 
 
-def test_it_ends_when_it_is_told_to(store: Store) -> None:
+def test_it_ends_when_it_is_told_to(store: DeadLetterStore) -> None:
     store.add([dead(f"n-{n}", dead_at=NOW - 90 * DAY) for n in range(700)])
     settings = ArchiveSettings.model_validate({"keep": "45d"})
     assert retention.purge(store, settings, NOW, lambda: True) == 500
-    assert store.count(Filter()) == 200
+    assert store.count(DeadLetterFilter()) == 200
 
 
 def test_the_background_thread_purges_and_reports(
-    filled: Store, monkeypatch: pytest.MonkeyPatch
+    filled: DeadLetterStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(retention, "FIRST_DELAY", 0.0)
     settings = ArchiveSettings.model_validate({"keep": "55d"})
     purged: SimpleQueue[int] = SimpleQueue()
     with retention.purging(filled, settings, threading.Event(), purged.put):
         assert purged.get(timeout=20) == 6
-    assert filled.count(Filter()) == 6
+    assert filled.count(DeadLetterFilter()) == 6
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.archive.database import time_limit
 from notify.errors import QueryTimeout
 
@@ -12,7 +12,7 @@ SELECT count(*) FROM numbers
 """
 
 
-def test_an_endless_query_is_stopped_and_the_next_one_has_no_limit(store: Store) -> None:
+def test_an_endless_query_is_stopped_and_the_next_one_has_no_limit(store: DeadLetterStore) -> None:
     with pytest.raises(QueryTimeout), time_limit(0.01), store.reading() as connection:
         connection.exec_driver_sql(COUNT.format("true"))
     with store.reading() as connection:

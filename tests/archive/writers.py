@@ -6,19 +6,19 @@ import sys
 
 from sqlalchemy import Engine, event
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from tests.archive.letters import dead
 
 
 def create(url: str) -> None:
-    store = Store(url)
+    store = DeadLetterStore(url)
     store.create()
     store.add([dead(f"n-{os.getpid()}")])
     store.close()
 
 
 def die_before_the_commit(url: str) -> None:
-    store = Store(url)
+    store = DeadLetterStore(url)
     store.add([dead("n-committed")])
     event.listen(Engine, "commit", lambda _: os.kill(os.getpid(), signal.SIGKILL))
     store.add([dead(f"n-{number}") for number in range(1000)])

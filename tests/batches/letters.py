@@ -7,7 +7,7 @@ from notify.core.deadletter import DeadLetter, from_envelope
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, Receipt
-from notify.ledger import AttemptRecord, Claimed, ClaimTerms, NextStep
+from notify.ledger import Claimed, ClaimTerms, HistoryEntry, NextStep
 from tests.deployment import Deployment, sms
 
 RETENTION = 3600.0
@@ -40,7 +40,7 @@ def die(
     )
     claim = claimed(deployment, envelope)
     unknown = reason is Reason.UNKNOWN_OUTCOME
-    record = AttemptRecord(
+    record = HistoryEntry(
         generation=generation,
         attempt=1,
         at="2026-01-01T00:00:00.000+00:00",

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.core.message import Envelope
 from notify.ledger import BATCH, REPLAY, Cancellation
 from notify.ledger.cancellations import selectors
@@ -45,7 +45,7 @@ def test_what_waits_in_a_queue_is_archived_and_not_sent(
         assert json.loads(shell("batch", "show", "spring", "--json").out)["state"] == state
     deployment.worker()
     deployment.archiver()
-    cancelled = Filter(reason="cancelled")
+    cancelled = DeadLetterFilter(reason="cancelled")
     eventually(lambda: deployment.store.count(cancelled) == ROWS, "all are archived")
     for id in ("spring-2:7", "spring:a"):
         deployment.until_sent(id)

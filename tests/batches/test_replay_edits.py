@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayEdits, ReplayRequest
 from notify.core.notification import Notification
@@ -141,10 +141,12 @@ def test_what_dies_at_the_last_moment_is_not_changed_with_it(
 
     monkeypatch.setattr(replays.batches, "begin", late)
     done = replays.run(
-        ReplayRequest(wanted=Filter(), actor="ann", edits=ReplayEdits(recipient=NEW))
+        ReplayRequest(wanted=DeadLetterFilter(), actor="ann", edits=ReplayEdits(recipient=NEW))
     )
     assert (done.batch.total, done.sent) == (1, 1)
-    assert [row.letter.id for row in replays.archive.find(Filter(state="open"))] == ["n-2"]
+    assert [row.letter.id for row in replays.archive.find(DeadLetterFilter(state="open"))] == [
+        "n-2"
+    ]
 
 
 def test_another_provider_first(deploy: Callable[..., Deployment]) -> None:
@@ -155,7 +157,9 @@ def test_another_provider_first(deploy: Callable[..., Deployment]) -> None:
     dead_letter(deployment, mail)
     with open_replays(deployment.settings) as replays:
         done = replays.run(
-            ReplayRequest(wanted=Filter(), actor="ann", edits=ReplayEdits(provider="second"))
+            ReplayRequest(
+                wanted=DeadLetterFilter(), actor="ann", edits=ReplayEdits(provider="second")
+            )
         )
     assert (done.sent, done.left_out) == (2, {"no provider": 1})
     assert done.batch.source["replay"]["edits"] == {"provider": "second"}

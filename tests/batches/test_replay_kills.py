@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 import redis
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches import engine
 from notify.batches.batch import RUNNING
 from notify.batches.engine import Options
@@ -42,7 +42,7 @@ def _gone(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def order(number: int, **values: Any) -> ReplayRequest:
-    return ReplayRequest(wanted=Filter(), actor="ann", name=f"run-{number}", **values)
+    return ReplayRequest(wanted=DeadLetterFilter(), actor="ann", name=f"run-{number}", **values)
 
 
 def dead_letter_some(deployment: Deployment, number: int) -> set[str]:
@@ -110,27 +110,29 @@ def test_one_that_was_killed_is_cancelled(deployment: Deployment, replays: Repla
         name = f"run-{number}"
         ids |= dead_letter_some(deployment, number)
         kill(replays, number, step, nth)
-        if replays.archive.count(Filter(state="open")):
-            other = replays.run(ReplayRequest(wanted=Filter(), actor="bob"))
+        if replays.archive.count(DeadLetterFilter(state="open")):
+            other = replays.run(ReplayRequest(wanted=DeadLetterFilter(), actor="bob"))
             assert other.sent + other.others.get(name, 0) == other.batch.total
         assert not cancel_batch(replays.settings, name).notes
         assert replays.batches.results(name).get("", 0) == 0
         assert replays.batches.open_letters(name) == []
-        if replays.archive.count(Filter(state="open")):
-            rest = replays.run(ReplayRequest(wanted=Filter(), actor="eve"))
+        if replays.archive.count(DeadLetterFilter(state="open")):
+            rest = replays.run(ReplayRequest(wanted=DeadLetterFilter(), actor="eve"))
             assert set(rest.results) == {"sent"}
-        assert replays.archive.count(Filter(state="open")) == 0, (step, nth)
+        assert replays.archive.count(DeadLetterFilter(state="open")) == 0, (step, nth)
     deployment.worker()
     deployment.archiver()
     deployment.until_depth("notify.sms.normal", 0)
 
     def ended() -> bool:
         delivered = {each.id for each in deployment.sandbox.received()}
-        cancelled = {row.letter.id for row in replays.archive.stream(Filter(state="open"))}
+        cancelled = {
+            row.letter.id for row in replays.archive.stream(DeadLetterFilter(state="open"))
+        }
         return delivered | cancelled == ids and not delivered & cancelled
 
     eventually(ended, "each is delivered or cancelled")
-    replays.run(ReplayRequest(wanted=Filter(reason="cancelled"), actor="eve"))
+    replays.run(ReplayRequest(wanted=DeadLetterFilter(reason="cancelled"), actor="eve"))
     check_each_once(deployment, ids)
 
 
@@ -151,7 +153,7 @@ def test_what_the_ledger_has_forgotten_is_not_sent_again(
     if ending == "cancelled":
         cancel_batch(replays.settings, "run-1")
         assert replays.batches.results("run-1") == {"replayed": held, "cancelled": COUNT - held}
-        done = replays.run(ReplayRequest(wanted=Filter(), actor="bob"))
+        done = replays.run(ReplayRequest(wanted=DeadLetterFilter(), actor="bob"))
     else:
         done = replays.resume("run-1", options=OPTIONS)
     assert dict(done.results) == {"replayed": held, "sent": COUNT - held}

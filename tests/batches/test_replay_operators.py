@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.batches import Batch, cancelling
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
@@ -35,7 +35,7 @@ def archived(deployment: Deployment, archive_url: str) -> Deployment:
     archive = deployment.settings.archive.model_copy(update={"url": archive_url})
     deployment.settings = deployment.settings.model_copy(update={"archive": archive})
     deployment.store.close()
-    deployment.store = Store(archive_url)
+    deployment.store = DeadLetterStore(archive_url)
     deployment.store.create()
     return deployment
 
@@ -99,7 +99,10 @@ def test_two_operators_at_once_send_each_once(
 ) -> None:
     """Of the same archive, by two filters that find the same."""
     dead_letter(archived, *(text(n) for n in range(COUNT)))
-    filters = {"a": Filter(channel="sms"), "b": Filter(reason="retries_exhausted")}
+    filters = {
+        "a": DeadLetterFilter(channel="sms"),
+        "b": DeadLetterFilter(reason="retries_exhausted"),
+    }
     with open_replays(archived.settings) as replays:
         for name, wanted in filters.items():
             replays.begin(ReplayRequest(wanted=wanted, actor=name, rate=50.0, name=name))
@@ -151,7 +154,7 @@ def test_paused_from_another_shell_and_resumed(
     # What the cancelled one had published is not sent, until somebody wants that after all.
     deployment.worker()
     deployment.archiver()
-    cancelled = Filter(reason="cancelled")
+    cancelled = DeadLetterFilter(reason="cancelled")
     eventually(lambda: replays.archive.count(cancelled) == facts["sent"], "they are archived", 40)
     assert shell("dead", "replay", "--all", "--yes").code == 5
     assert shell("dead", "replay", "--reason", "cancelled", "--yes").code == 0
@@ -167,7 +170,7 @@ def test_cancelled_while_another_host_may_run_it(
     """What that has in hand is its, until it is known to be gone."""
     monkeypatch.setattr(cancelling, "_STOP_TIMEOUT", 0.1)
     dead_letter(deployment, text(1), text(2))
-    replays.begin(ReplayRequest(wanted=Filter(), actor="ann", name="far"))
+    replays.begin(ReplayRequest(wanted=DeadLetterFilter(), actor="ann", name="far"))
     owner = json.dumps({"host": "far", "pid": 1, "machine": "another"})
     replays.batches.take("far", owner, 0)
     wish = ReplayLetter(batch="far", number=1, dead_seq=1, id="n-1", generation=2)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches.batch import PUBLISHED, RUNNING
 from notify.batches.engine import Options
 from notify.batches.replay import Replays
@@ -33,7 +33,7 @@ OPTIONS = Options(
     clock=lambda: 20 * time.monotonic(),
     sleep=lambda seconds: time.sleep(seconds / 20),
 )
-ORDER = ReplayRequest(wanted=Filter(), actor="ann", name="run")
+ORDER = ReplayRequest(wanted=DeadLetterFilter(), actor="ann", name="run")
 
 
 @dataclass
@@ -80,7 +80,7 @@ class Refusing(Publisher):
 
 def dead_letter_some(deployment: Deployment) -> list[str]:
     """The ids of letters that there were not before."""
-    first = deployment.store.count(Filter())
+    first = deployment.store.count(DeadLetterFilter())
     notifications = [text(n) for n in range(first, first + COUNT)]
     dead_letter(deployment, *notifications)
     return [each.id for each in notifications]
@@ -160,10 +160,10 @@ def test_what_no_queue_takes_is_said_and_can_go_again(
     done = failing.run(ORDER, options=OPTIONS)
     assert dict(done.results) == {"sent": COUNT - 2, "failed": 2}
     assert (done.batch.state, done.batch.failed) == (PUBLISHED, 2)
-    assert replays.archive.count(Filter(state="open")) == 2
-    other = replays.plan(ReplayRequest(wanted=Filter(), actor="bob"))
+    assert replays.archive.count(DeadLetterFilter(state="open")) == 2
+    other = replays.plan(ReplayRequest(wanted=DeadLetterFilter(), actor="bob"))
     assert (other.ready, other.left_out) == (2, {})
-    assert replays.run(ReplayRequest(wanted=Filter(), actor="bob", at_most=1)).sent == 1
+    assert replays.run(ReplayRequest(wanted=DeadLetterFilter(), actor="bob", at_most=1)).sent == 1
     done = replays.resume("run", options=OPTIONS)
     assert dict(done.results) == {"sent": COUNT - 1, "on its way": 1}
     assert done.batch.failed == 0

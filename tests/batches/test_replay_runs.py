@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import redis
 
-from notify.archive import Filter, Purge
+from notify.archive import DeadLetterFilter, Purge
 from notify.batches import Batch
 from notify.batches.batch import PUBLISHED
 from notify.batches.replay import Replays
@@ -34,7 +34,7 @@ def suppress(deployment: Deployment, recipient: str) -> None:
 def test_what_a_filter_finds_is_sent_again(deployment: Deployment, replays: Replays) -> None:
     dead_letter(deployment, *(text(n) for n in range(5)))
     dead_letter(deployment, text(7), reason=Reason.REFUSED)
-    order = ReplayRequest(wanted=Filter(reason="retries_exhausted"), actor="ann")
+    order = ReplayRequest(wanted=DeadLetterFilter(reason="retries_exhausted"), actor="ann")
     plan = replays.plan(order)
     assert (plan.matching, plan.ready, plan.left_out) == (5, 5, {})
     assert plan.reasons == {"retries_exhausted": 5}
@@ -45,7 +45,9 @@ def test_what_a_filter_finds_is_sent_again(deployment: Deployment, replays: Repl
     assert done.batch.state == PUBLISHED
     assert (done.sent, done.left_out, done.others) == (5, {}, {})
     assert deployment.ready() == 5
-    assert {row.letter.id for row in replays.archive.find(Filter(state="open"))} == {"n-7"}
+    assert {row.letter.id for row in replays.archive.find(DeadLetterFilter(state="open"))} == {
+        "n-7"
+    }
     record = deployment.ledger.record("n-3")
     assert record is not None
     assert (record.state, record.generation, record.attempt) == ("waiting", 2, 0)
@@ -76,7 +78,7 @@ def test_what_must_not_be_sent_is_left_out_and_said(
         LeftOutReason.UNKNOWN: 2,
     }
 
-    order = ReplayRequest(wanted=Filter(), actor="ann")
+    order = ReplayRequest(wanted=DeadLetterFilter(), actor="ann")
     plan = replays.plan(order)
     assert (plan.left_out, plan.ready) == (expected, 2)
     done = replays.run(order)
@@ -84,7 +86,7 @@ def test_what_must_not_be_sent_is_left_out_and_said(
     assert (done.sent, done.batch.state) == (2, PUBLISHED)
     assert results(replays, done.batch.name)["n-6"] == LeftOutReason.UNKNOWN
 
-    agreed = ReplayRequest(wanted=Filter(), actor="ann", unknown=True)
+    agreed = ReplayRequest(wanted=DeadLetterFilter(), actor="ann", unknown=True)
     plan = replays.plan(agreed)
     assert (plan.ready, plan.doubtful) == (2, 2)
     assert replays.run(agreed).sent == 2
@@ -95,7 +97,9 @@ def test_expired_ones_can_be_given_a_new_life(deployment: Deployment, replays: R
     late = text(1, expires_at=datetime.now(UTC) + timedelta(milliseconds=200))
     dead_letter(deployment, late, text(2))
     eventually(lambda: late.expired(datetime.now(UTC)), "the expiry")
-    order = ReplayRequest(wanted=Filter(), actor="ann", edits=ReplayEdits(expires_in=3600.0))
+    order = ReplayRequest(
+        wanted=DeadLetterFilter(), actor="ann", edits=ReplayEdits(expires_in=3600.0)
+    )
     plan = replays.plan(order)
     assert (plan.ready, plan.renewed) == (2, 1)
     assert replays.run(order).sent == 2
@@ -110,7 +114,7 @@ def test_two_letters_of_one_id_are_sent_once(deployment: Deployment, replays: Re
     replays.archive.add([row.letter.evolve(reason=Reason.DELIVERY_LIMIT)])
     replays.run(ReplayRequest(wanted=(replays.archive.get("n-2")[0].seq,), actor="ann"))
     dead_letter(deployment, text(2), generation=2)
-    order = ReplayRequest(wanted=Filter(id=None), actor="ann")
+    order = ReplayRequest(wanted=DeadLetterFilter(id=None), actor="ann")
     assert replays.plan(order).left_out == {LeftOutReason.SAME_ID: 1}
     done = replays.run(order)
     assert (done.sent, done.left_out) == (2, {"same id": 1})
@@ -125,9 +129,9 @@ def test_what_was_replayed_and_is_forgotten_needs_consent(
 ) -> None:
     """Nobody knows whether it arrived."""
     dead_letter(deployment, text(1))
-    everything = Filter(state="replayed")
+    everything = DeadLetterFilter(state="replayed")
     order = ReplayRequest(wanted=everything, actor="ann")
-    assert replays.run(ReplayRequest(wanted=Filter(), actor="ann")).sent == 1
+    assert replays.run(ReplayRequest(wanted=DeadLetterFilter(), actor="ann")).sent == 1
     with redis.Redis.from_url(deployment.settings.redis.url) as server:
         server.flushdb()
     deployment.ledger.mark()
@@ -147,29 +151,31 @@ def test_a_conflict_is_never_sent(deployment: Deployment, replays: Replays) -> N
         reason=Reason.CONFLICT, notification=other.to_dict(), digest=other.digest
     )
     replays.archive.add([strange, strange.evolve(reason=Reason.UNROUTABLE)])
-    done = replays.run(ReplayRequest(wanted=Filter(), actor="ann", unknown=True))
+    done = replays.run(ReplayRequest(wanted=DeadLetterFilter(), actor="ann", unknown=True))
     assert (done.sent, done.left_out) == (1, {"conflict": 2})
 
 
 def test_at_most_so_many_the_oldest_first(deployment: Deployment, replays: Replays) -> None:
     dead_letter(deployment, *(text(n) for n in range(4)))
     dead_letter(deployment, text(9), generation=3)
-    order = ReplayRequest(wanted=Filter(), actor="ann", at_most=2)
+    order = ReplayRequest(wanted=DeadLetterFilter(), actor="ann", at_most=2)
     assert replays.plan(order).matching == 2
     done = replays.run(order)
     assert results(replays, done.batch.name) == {"n-0": "sent", "n-1": "sent"}
     assert done.batch.source["replay"]["wanted"] == {"state": "open", "at_most": 2}
-    limited = ReplayRequest(wanted=Filter(), actor="ann", most_generations=2)
+    limited = ReplayRequest(wanted=DeadLetterFilter(), actor="ann", most_generations=2)
     assert replays.plan(limited).left_out == {LeftOutReason.TOO_OFTEN: 1}
 
 
 def test_letters_that_come_later_are_not_sent(deployment: Deployment, replays: Replays) -> None:
     dead_letter(deployment, *(text(n) for n in range(3)))
-    name = replays.begin(ReplayRequest(wanted=Filter(), actor="ann"))
+    name = replays.begin(ReplayRequest(wanted=DeadLetterFilter(), actor="ann"))
     dead_letter(deployment, text(7))
     done = replays.resume(name)
     assert (done.batch.total, done.sent) == (3, 3)
-    assert [row.letter.id for row in replays.archive.find(Filter(state="open"))] == ["n-7"]
+    assert [row.letter.id for row in replays.archive.find(DeadLetterFilter(state="open"))] == [
+        "n-7"
+    ]
 
 
 def test_a_channel_that_is_gone_and_what_was_purged(
@@ -182,8 +188,8 @@ def test_a_channel_that_is_gone_and_what_was_purged(
     strange = {**(row.letter.notification or {}), "recipient": "nowhere"}
     replays.archive.add([row.letter.evolve(id="n-9", notification=strange)])
     expected = {LeftOutReason.NO_CHANNEL: 1, LeftOutReason.NOT_PARSED: 1, LeftOutReason.INVALID: 1}
-    assert replays.plan(ReplayRequest(wanted=Filter(), actor="ann")).left_out == expected
-    done = replays.run(ReplayRequest(wanted=Filter(), actor="ann"))
+    assert replays.plan(ReplayRequest(wanted=DeadLetterFilter(), actor="ann")).left_out == expected
+    done = replays.run(ReplayRequest(wanted=DeadLetterFilter(), actor="ann"))
     assert (done.sent, len(done.left_out)) == (2, 3)
     notes = " ".join(each.note for each in replays.batches.letters(done.batch.name))
     assert "nowhere" not in notes
@@ -200,7 +206,7 @@ def test_a_wrong_order_is_refused(replays: Replays, deployment: Deployment) -> N
         (ReplayEdits(body="New"), "body can be changed for only one dead letter"),
         (ReplayEdits(expires_in=-1.0), "expires-in: must be"),
     ):
-        order = ReplayRequest(wanted=Filter(), actor="ann", edits=edits)
+        order = ReplayRequest(wanted=DeadLetterFilter(), actor="ann", edits=edits)
         for act in (replays.plan, replays.run):
             with pytest.raises(UsageError, match=said):
                 act(order)
@@ -211,7 +217,7 @@ def test_an_interrupted_run_is_found_behind_many_others(
     deployment: Deployment, replays: Replays
 ) -> None:
     dead_letter(deployment, text(1))
-    order = ReplayRequest(wanted=Filter(), actor="ann")
+    order = ReplayRequest(wanted=DeadLetterFilter(), actor="ann")
     name = replays.begin(order)
     for number in range(101):
         replays.batches.add(Batch(name=f"later-{number}", state=PUBLISHED))
@@ -220,7 +226,7 @@ def test_an_interrupted_run_is_found_behind_many_others(
 
 def test_what_waits_for_its_turn_is_not_purged(deployment: Deployment, replays: Replays) -> None:
     dead_letter(deployment, text(1), text(2))
-    everything = Purge(filter=Filter(), open_before=None, keep=0)
+    everything = Purge(filter=DeadLetterFilter(), open_before=None, keep=0)
     replays.begin(
         ReplayRequest(wanted=(replays.archive.get("n-1")[0].seq,), actor="ann", name="mine")
     )

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.batches import Batch
 from notify.batches.store import SENT, BatchStore, ReplayLetter, TakeResult
 from notify.errors import NotFound
@@ -16,11 +16,11 @@ from tests.archive.letters import NOW, dead
 
 @pytest.fixture
 def batches(archive_url: str) -> Iterator[BatchStore]:
-    with closing(Store(archive_url)) as store, closing(BatchStore(archive_url)) as opened:
+    with closing(DeadLetterStore(archive_url)) as store, closing(BatchStore(archive_url)) as opened:
         store.create()
         store.add([dead(f"n-{number}", dead_at=NOW) for number in range(40)])
         for name in "abcd":
-            opened.begin(Batch(name=name), Filter())
+            opened.begin(Batch(name=name), DeadLetterFilter())
         yield opened
 
 
@@ -85,7 +85,7 @@ def test_many_at_once(batches: BatchStore, archive_url: str) -> None:
 
 def test_a_replay_without_letters_is_not_begun(batches: BatchStore) -> None:
     with pytest.raises(NotFound):
-        batches.begin(Batch(name="none"), Filter(reason="poison"))
+        batches.begin(Batch(name="none"), DeadLetterFilter(reason="poison"))
     assert batches.find("none") is None
     batches.begin(Batch(name="some"), (3, 7, 99))
     assert [each.dead_seq for each in batches.letters("some")] == [3, 7]

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches import Batch
 from notify.batches.batch import PUBLISHED
 from notify.batches.replay_rules import ReplayRequest
@@ -22,7 +22,7 @@ def batches(archive_url: str) -> Iterator[BatchStore]:
 
 def test_the_stored_fingerprint_of_a_replay_is_the_same_in_every_version() -> None:
     """Otherwise the same command would not resume a replay that an update interrupted."""
-    request = ReplayRequest(wanted=Filter(reason="x"), actor="a", times=("s",))
+    request = ReplayRequest(wanted=DeadLetterFilter(reason="x"), actor="a", times=("s",))
     assert request.fingerprint == "5e08ddfb5447799f48935828a32f60ff0cd386d2e37399b58371d80c9d7631bd"
 
 

@@ -61,7 +61,7 @@ def test_all_but_the_body_has_the_bytes_that_celery_would_write(
     notifications = [
         message(),
         message(sms("您好 👋"), attempt=3, generation=2, trace="00-abc-def-01", alone=True),
-        message(provider="texts", heartbeat=True, rate_limited=2**31 - 1, refusals=1),
+        message(provider="texts", heartbeat=True, uncounted_attempts=2**31 - 1, refusals=1),
     ]
     headers: dict[str, Any] = {
         "n": None,

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.archive.actions import list_actions
 from notify.cli.main import cli
 from tests.cli.conftest import Ran
@@ -57,7 +57,7 @@ def test_changes_are_in_the_archives_audit_log_too(offline, logged, tmp_path):
     offline("suppression", "add", "sms", "+491701234567")
     assert not path.exists()
 
-    with closing(Store(f"sqlite:///{path}")) as archive:
+    with closing(DeadLetterStore(f"sqlite:///{path}")) as archive:
         archive.create()
         offline("cancel", "order-7")
         offline("cancel", "--yes")

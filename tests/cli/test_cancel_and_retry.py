@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from redis import Redis
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches import Batch, open_batches
 from notify.broker.topology import delay_queue
 from notify.core.message import Envelope
@@ -45,7 +45,7 @@ def facts(deployment: Deployment, line: str) -> Any:
 
 
 def until_cancelled(deployment: Deployment, *ids: str) -> None:
-    wanted = Filter(reason="cancelled", limit=None)
+    wanted = DeadLetterFilter(reason="cancelled", limit=None)
     eventually(
         lambda: {row.letter.id for row in deployment.store.stream(wanted)} == set(ids),
         f"exactly {ids} are archived as cancelled",

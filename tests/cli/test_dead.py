@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.broker import Publisher
 from notify.broker.topology import DEAD
 from notify.client import Client
@@ -80,7 +80,7 @@ def test_what_cannot_be_parsed_is_kept_raw_and_not_replayed(
     publisher.publish(DEAD, message)
     publisher.close()
     deployment.archiver()
-    eventually(lambda: deployment.store.count(Filter()), "a dead letter")
+    eventually(lambda: deployment.store.count(DeadLetterFilter()), "a dead letter")
     (shown,) = json.loads(shell("dead", "show", "1", "--reveal", "--json").out)
     assert shown["reason"] == "unparseable"
     assert shown["raw"]
@@ -106,8 +106,8 @@ def test_a_replay_of_several_says_what_became_of_each(deployment: Deployment) ->
     with Client(deployment.settings) as client:
         client.send(late)
         client.send(sms(id="fine", recipient="+491701234568"))
-    eventually(lambda: deployment.store.count(Filter()) == 2, "two dead letters")
-    assert {row.letter.reason for row in deployment.store.find(Filter())} == {"refused"}
+    eventually(lambda: deployment.store.count(DeadLetterFilter()) == 2, "two dead letters")
+    assert {row.letter.reason for row in deployment.store.find(DeadLetterFilter())} == {"refused"}
     eventually(lambda: late.expired(datetime.now(UTC)), "the expiry")
     replayed = deployment.cli("dead", "replay", "late", "fine", "--yes")
     assert replayed.returncode == 5

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.outcomes import Reason
 from tests.archive.conftest import on_sqlite
 from tests.archive.letters import ATTEMPT, dead, raw, replayed, sms
@@ -39,9 +39,9 @@ def offline(offline: Shell, archive_url: str, monkeypatch: pytest.MonkeyPatch) -
 
 
 @pytest.fixture
-def store(archive_url: str) -> Iterator[Store]:
+def store(archive_url: str) -> Iterator[DeadLetterStore]:
     """Two letters of this minute, and two of long ago."""
-    with closing(Store(archive_url)) as opened:
+    with closing(DeadLetterStore(archive_url)) as opened:
         opened.create()
         recent = datetime.now(UTC)
         old = recent - timedelta(days=200)
@@ -85,11 +85,13 @@ def ids(ran: Ran) -> list[str | None]:
         (("--reason", "retries_exhausted"), ["new"]),
     ],
 )
-def test_list(store: Store, offline: Shell, options: tuple[str, ...], found: list[Any]) -> None:
+def test_list(
+    store: DeadLetterStore, offline: Shell, options: tuple[str, ...], found: list[Any]
+) -> None:
     assert ids(offline("dead", "list", *options, "--json")) == found
 
 
-def test_a_table_is_masked_and_says_how_to_go_on(store: Store, offline: Shell) -> None:
+def test_a_table_is_masked_and_says_how_to_go_on(store: DeadLetterStore, offline: Shell) -> None:
     ran = offline("dead", "list", "--limit", "2")
     assert ran.out.endswith("2 of 4\nmore: --after 3\n")
     for last in (("--limit", "2", "--after", "3"), ("--limit", "2", "--page", "2")):
@@ -103,13 +105,13 @@ def test_a_table_is_masked_and_says_how_to_go_on(store: Store, offline: Shell) -
 
 
 @pytest.mark.parametrize("command", ["list", "count", "purge", "replay"])
-def test_no_text_is_not_every_text(store: Store, offline: Shell, command: str) -> None:
+def test_no_text_is_not_every_text(store: DeadLetterStore, offline: Shell, command: str) -> None:
     options = ["--keep", "0"] if command == "purge" else []
     ran = offline("dead", command, "--text", "", *options)
     assert (ran.code, ran.err) == (2, "notify: --text: must not be empty\n")
 
 
-def test_counts(store: Store, offline: Shell) -> None:
+def test_counts(store: DeadLetterStore, offline: Shell) -> None:
     ran = json.loads(offline("dead", "count", "--by", "channel", "--json").out)
     assert ran == {"by": "channel", "total": 4, "counts": {"sms": 2, "": 1, "email": 1}}
     table = offline("dead", "count", "--by", "label.team", "--channel", "email")
@@ -118,7 +120,7 @@ def test_counts(store: Store, offline: Shell) -> None:
     assert "(none)" in offline("dead", "count", "--by", "code").out
 
 
-def test_a_story_for_people(store: Store, offline: Shell) -> None:
+def test_a_story_for_people(store: DeadLetterStore, offline: Shell) -> None:
     history = offline("dead", "show", "mail").out
     for part in (
         "Dead letter 2, open: email to a***@example.com, id mail",
@@ -143,7 +145,7 @@ def test_a_story_for_people(store: Store, offline: Shell) -> None:
     assert [each.what for each in store.reveals(9)] == ["dead show 2"]
 
 
-def test_json_keeps_its_released_sentences(store: Store, offline: Shell) -> None:
+def test_json_keeps_its_released_sentences(store: DeadLetterStore, offline: Shell) -> None:
     (facts,) = json.loads(offline("dead", "show", "mail", "--json").out)
     assert facts["means"] == "the provider says that this recipient does not exist or takes nothing"
     assert facts["todo"] == "correct the recipient where it is kept and send it anew"
@@ -151,7 +153,7 @@ def test_json_keeps_its_released_sentences(store: Store, offline: Shell) -> None
     assert facts["advice"]["command"] == "notify dead replay mail"
 
 
-def test_a_story_with_replays(store: Store, offline: Shell) -> None:
+def test_a_story_with_replays(store: DeadLetterStore, offline: Shell) -> None:
     history = offline("dead", "show", "1").out
     assert "sent again by ann" in history
     assert "What to do: nothing: it was sent again\nCommand: notify status file-2f:17" in history
@@ -161,7 +163,7 @@ def test_a_story_with_replays(store: Store, offline: Shell) -> None:
     assert "notification" not in facts
 
 
-def test_a_story_of_what_could_not_be_read(store: Store, offline: Shell) -> None:
+def test_a_story_of_what_could_not_be_read(store: DeadLetterStore, offline: Shell) -> None:
     history = offline("dead", "show", "4").out
     assert "no attempt is known" in history
     assert "to nobody known, id unknown" in history
@@ -169,7 +171,9 @@ def test_a_story_of_what_could_not_be_read(store: Store, offline: Shell) -> None
     assert "junk" in offline("dead", "show", "4", "--reveal").out
 
 
-def test_attempts_of_strangers_are_told_as_far_as_they_go(store: Store, offline: Shell) -> None:
+def test_attempts_of_strangers_are_told_as_far_as_they_go(
+    store: DeadLetterStore, offline: Shell
+) -> None:
     odd: dict[str, Any] = {"attempt": "x", "outcome": 7, "reason": None, "ms": None, "at": []}
     odd |= {"provider": "[/b]\ud800", "code": "[/b]"}
     odder: dict[str, Any] = {"code": 5, "outcome": {"x": []}}
@@ -193,7 +197,7 @@ def test_attempts_of_strangers_are_told_as_far_as_they_go(store: Store, offline:
     assert "[/b]" in offline("dead", "list").out
 
 
-def test_an_export_of_lines(store: Store, offline: Shell, tmp_path: Path) -> None:
+def test_an_export_of_lines(store: DeadLetterStore, offline: Shell, tmp_path: Path) -> None:
     target = tmp_path / "out.jsonl"
     ran = offline("dead", "export", "--output", str(target))
     assert ran.out == f"4 dead letters in {target}\n"
@@ -211,7 +215,7 @@ def test_an_export_of_lines(store: Store, offline: Shell, tmp_path: Path) -> Non
     ]
 
 
-def test_an_export_for_spreadsheets(store: Store, offline: Shell, tmp_path: Path) -> None:
+def test_an_export_for_spreadsheets(store: DeadLetterStore, offline: Shell, tmp_path: Path) -> None:
     target = tmp_path / "out.csv"
     offline("dead", "export", "--format", "csv", "--output", str(target), "--reveal")
     with target.open(newline="", encoding="utf-8") as file:
@@ -240,7 +244,7 @@ HOSTILE = [
 
 @pytest.mark.parametrize("text", HOSTILE)
 def test_no_cell_is_a_formula_whatever_separates(
-    store: Store, offline: Shell, tmp_path: Path, text: str
+    store: DeadLetterStore, offline: Shell, tmp_path: Path, text: str
 ) -> None:
     store.add([dead("odd", recipient=text, attempts=(ATTEMPT | {"answer": text},))])
     target = tmp_path / "out.csv"
@@ -251,13 +255,15 @@ def test_no_cell_is_a_formula_whatever_separates(
         assert [each for each in cells if each.lstrip(' "\t\r\n')[:1] in set(RUN)] == []
 
 
-def test_an_export_that_cannot_be_written(store: Store, offline: Shell, tmp_path: Path) -> None:
+def test_an_export_that_cannot_be_written(
+    store: DeadLetterStore, offline: Shell, tmp_path: Path
+) -> None:
     ran = offline("dead", "export", "--output", str(tmp_path / "no" / "out.csv"))
     assert (ran.code, ran.out) == (2, "")
     assert "cannot be written: No such file or directory" in ran.err
 
 
-def test_a_purge_shows_before_it_does(store: Store, offline: Shell) -> None:
+def test_a_purge_shows_before_it_does(store: DeadLetterStore, offline: Shell) -> None:
     ran = offline("dead", "purge", "--older-than", "90d")
     assert "2 would be deleted; repeat with --yes" in ran.out
     assert len(ids(offline("dead", "list", "--json"))) == 4
@@ -266,7 +272,7 @@ def test_a_purge_shows_before_it_does(store: Store, offline: Shell) -> None:
     assert ids(offline("dead", "list", "--json")) == [None, "new"]
 
 
-def test_open_letters_that_are_new_stay(store: Store, offline: Shell) -> None:
+def test_open_letters_that_are_new_stay(store: DeadLetterStore, offline: Shell) -> None:
     assert "2 would be deleted" in offline("dead", "purge", "--keep", "0").out
     assert "4 would be deleted" in offline("dead", "purge", "--keep", "0", "--open").out
     assert "1 would be deleted" in offline("dead", "purge", "--keep", "3", "--open").out
@@ -275,7 +281,7 @@ def test_open_letters_that_are_new_stay(store: Store, offline: Shell) -> None:
 @pytest.mark.parametrize("options", [("--json",), ()])
 @on_sqlite
 def test_an_archive_moves_to_postgresql(
-    store: Store,
+    store: DeadLetterStore,
     offline: Shell,
     postgres: PostgresServer,
     options: tuple[str, ...],
@@ -298,20 +304,22 @@ def test_an_archive_moves_to_postgresql(
         monkeypatch.setenv("NOTIFY_ARCHIVE_URL", bare)
         monkeypatch.setenv("NOTIFY_ARCHIVE_PASSWORD_FILE", str(secret))
         assert len(ids(offline("dead", "list", "--json"))) == 4
-    assert store.count(Filter()) == 4
+    assert store.count(DeadLetterFilter()) == 4
 
 
-def test_a_dry_run_of_a_copy_makes_nothing(store: Store, offline: Shell, tmp_path: Path) -> None:
+def test_a_dry_run_of_a_copy_makes_nothing(
+    store: DeadLetterStore, offline: Shell, tmp_path: Path
+) -> None:
     target = tmp_path / "new.sqlite3"
     dry = offline("dead", "copy", "--to", f"sqlite:///{target}")
     assert f"rows would be copied to sqlite:///{target}" in dry.out
     assert not target.exists()
     assert offline("dead", "copy", "--to", f"sqlite:///{target}", "--yes").code == 0
-    with closing(Store(f"sqlite:///{target}")) as copied:
-        assert copied.find(Filter()) == store.find(Filter())
+    with closing(DeadLetterStore(f"sqlite:///{target}")) as copied:
+        assert copied.find(DeadLetterFilter()) == store.find(DeadLetterFilter())
 
 
-def test_who_had_it_shown_is_noted(store: Store, offline: Shell) -> None:
+def test_who_had_it_shown_is_noted(store: DeadLetterStore, offline: Shell) -> None:
     offline("dead", "show", "mail", "--reveal")
     (seen,) = json.loads(offline("dead", "reveals", "--json").out)
     assert (seen["command"], seen["letters"]) == ("dead show 2", 1)

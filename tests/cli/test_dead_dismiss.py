@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archive.actions import list_actions
 from notify.core.outcomes import Reason
 from tests.archive.letters import dead, raw, replayed
@@ -18,7 +18,7 @@ REASONS = ("refused", "retries_exhausted", "cancelled", "suppressed", "endpoint_
 def store(archive_url, offline, monkeypatch):
     """One new letter for each reason, named after it, one without an id, and a replayed one."""
     monkeypatch.setenv("NOTIFY_ARCHIVE_URL", archive_url)
-    with closing(Store(archive_url)) as opened:
+    with closing(DeadLetterStore(archive_url)) as opened:
         opened.create()
         now = datetime.now(UTC)
         letters = [dead(reason, reason=Reason(reason), dead_at=now) for reason in REASONS]
@@ -58,7 +58,7 @@ def test_letters_are_dismissed_by_id_number_and_filter(store, offline):
 
     assert "1 dismissed" in offline("dead", "dismiss", "--needs-attention", "--yes").out
     assert "3 dismissed" in offline("dead", "dismiss", "--all", "--yes").out
-    assert store.counts_by("state", Filter()) == {"dismissed": 6, "replayed": 1}
+    assert store.counts_by("state", DeadLetterFilter()) == {"dismissed": 6, "replayed": 1}
     assert json.loads(offline("dead", "purge", "--keep", "0", "--json").out)["letters"] == 7
 
 
@@ -73,4 +73,4 @@ def test_a_wrong_selection_dismisses_nothing(store, offline):
     ):
         ran = offline("dead", "dismiss", *arguments, "--yes")
         assert (ran.code, problem in ran.err) == (code, True), arguments
-    assert store.count(Filter(state="dismissed")) == 0
+    assert store.count(DeadLetterFilter(state="dismissed")) == 0

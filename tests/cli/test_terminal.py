@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.telemetry.logs import legible
 from tests.archive.letters import ATTEMPT, dead
 from tests.cli.conftest import Ran
@@ -23,7 +23,7 @@ HIDDEN = re.compile("[\x00-\x09\x0b-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2066
 def letter(offline: Callable[..., Ran], tmp_path: Path) -> Iterator[None]:
     """A dead letter that a stranger wrote."""
     attempt = ATTEMPT | {"provider": HOSTILE, "code": HOSTILE, "answer": HOSTILE}
-    with closing(Store(f"sqlite:///{tmp_path}/archive.sqlite3")) as store:
+    with closing(DeadLetterStore(f"sqlite:///{tmp_path}/archive.sqlite3")) as store:
         store.create()
         store.add(
             [

@@ -24,7 +24,7 @@ from redis import Redis
 from sqlalchemy import text
 
 from notify import Notification, load_settings
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.broker.topology import RETURN_EXCHANGE
 from notify.testing.sandbox import Received
 from tests.deployment import Deployment, Process
@@ -103,7 +103,7 @@ class Site:
     def execute(self, statement: str) -> list[tuple[Any, ...]]:
         """Runs SQL in the archive, without migrating it."""
         url = self.deployment.settings.archive.url
-        with closing(Store(url)) as store, store.writing() as connection:
+        with closing(DeadLetterStore(url)) as store, store.writing() as connection:
             result = connection.execute(text(statement))
             return [*map(tuple, result)] if result.returns_rows else []
 

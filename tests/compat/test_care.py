@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.core.outcomes import Reason
 from tests.batches.letters import die, text
 
@@ -41,7 +41,9 @@ def care(deployment, *words):
 
 
 def replayed(deployment):
-    return sorted(row.letter.id for row in deployment.store.find(Filter(state="replayed")))
+    return sorted(
+        row.letter.id for row in deployment.store.find(DeadLetterFilter(state="replayed"))
+    )
 
 
 def test_only_what_the_first_matching_rule_allows_is_replayed(deployment):

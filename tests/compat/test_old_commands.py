@@ -11,7 +11,7 @@ import pytest
 from standardwebhooks import Webhook
 
 from notify import Schedules, run_batch
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches import Options
 from notify.cli.main import cli
 from tests.batches.letters import die, text
@@ -123,9 +123,9 @@ def test_a_backup_is_restored_and_what_it_replaces_is_kept(old, deployment, tmp_
     assert backup.stat().st_mode & 0o777 == 0o600
     store.add([die(deployment, text(2))])
     old("archive", "restore", backup)
-    assert store.count(Filter()) == 2
+    assert store.count(DeadLetterFilter()) == 2
     old("archive", "restore", backup, "--yes")
-    assert [row.letter.id for row in store.find(Filter())] == ["n-1"]
+    assert [row.letter.id for row in store.find(DeadLetterFilter())] == ["n-1"]
     (replaced,) = tmp_path.glob("backup.sqlite3.replaced-*")
     assert "dead letters: 2" in old("archive", "restore", replaced)
 
@@ -136,7 +136,7 @@ def test_what_is_no_backup_is_not_restored(old, deployment, tmp_path, content):
     if content is not None:
         (tmp_path / "file").write_bytes(content)
     old("archive", "restore", tmp_path / "file", "--yes", code=2)
-    assert deployment.store.count(Filter()) == 1
+    assert deployment.store.count(DeadLetterFilter()) == 1
 
 
 def test_for_postgresql_a_backup_names_pg_dump_without_the_password(deployment):

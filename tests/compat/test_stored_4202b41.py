@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify import Schedules
-from notify.archive import SCHEMA, Store
+from notify.archive import SCHEMA, DeadLetterStore
 from notify.archive.copying import copy_archive
 from notify.errors import InvalidInput, StoreUnavailable
 from notify.operations.heartbeat import heartbeat
@@ -96,7 +96,7 @@ def test_every_command_shows_what_the_release_showed(site):
 
 def test_the_archive_gets_the_tables_of_a_new_one_and_keeps_its_others(site, request):
     site.run("dead list")
-    with closing(Store(site.deployment.settings.archive.url)) as store:
+    with closing(DeadLetterStore(site.deployment.settings.archive.url)) as store:
         store.check()
         assert store.version() == SCHEMA
         with store.reading() as connection:
@@ -104,7 +104,9 @@ def test_the_archive_gets_the_tables_of_a_new_one_and_keeps_its_others(site, req
         with pytest.raises(StoreUnavailable, match="no migration leads"):
             store.downgrade(7)
         # A copy has them too, whichever database it is in.
-        with closing(Store(f"sqlite:///{site.deployment.directory}/copy.sqlite3")) as copy:
+        with closing(
+            DeadLetterStore(f"sqlite:///{site.deployment.directory}/copy.sqlite3")
+        ) as copy:
             copied = copy_archive(store, copy, lambda *_: None)
     assert copied["occurrences"] == site.execute("SELECT count(*) FROM occurrences")[0][0] > 0
 
@@ -113,7 +115,7 @@ def test_the_archive_gets_the_tables_of_a_new_one_and_keeps_its_others(site, req
         database = request.getfixturevalue("postgres").database()
         url = database.__enter__()
         request.addfinalizer(lambda: database.__exit__(None, None, None))
-    with closing(Store(url)) as new:
+    with closing(DeadLetterStore(url)) as new:
         new.create()
         with new.reading() as connection:
             tables, indexes, *_ = describe(connection)

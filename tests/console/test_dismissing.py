@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from tests.console.browser import HOSTILE, check_page
 from tests.console.test_operators import actions, archive, click, get
 from tests.waiting import eventually
@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 
 def dismissed(site):
-    return sorted(row.letter.id for row in site.store.find(Filter(state="dismissed")))
+    return sorted(row.letter.id for row in site.store.find(DeadLetterFilter(state="dismissed")))
 
 
 def test_an_operator_dismisses_what_needs_attention(site, plain_page):

@@ -14,7 +14,7 @@ import pytest
 import requests
 from playwright.sync_api import Page, expect
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches import Batch, open_batches
 from notify.batches.store import StoredRow
 from notify.core.deadletter import DeadLetter
@@ -367,7 +367,7 @@ def test_a_replay_outlives_the_web_process(deployment: Deployment) -> None:
     assert process.stop() == 0
     batch = stored(deployment, name)
     assert (batch.status, batch.owner) == ("interrupted", None)
-    assert deployment.store.count(Filter(state="replayed")) == batch.sent
+    assert deployment.store.count(DeadLetterFilter(state="replayed")) == batch.sent
 
 
 @pytest.mark.parametrize(

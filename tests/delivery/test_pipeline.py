@@ -25,7 +25,7 @@ from notify.delivery.pipeline import Pipeline
 from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import Providers
 from notify.delivery.reservation import Reservation
-from notify.directory.suppressions import Standing, Suppression
+from notify.directory.suppressions import RecipientStatus, Suppression
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claim, Claimed, Duplicate, NextStep, Unpublished
 from notify.redis_client.connection import Command
@@ -168,7 +168,9 @@ class Dependencies:
         publisher = SimpleNamespace(publish=lambda *message: self.published.append(message))
         suppressions = SimpleNamespace(
             report=lambda suppression: None,
-            standing_command=lambda *_: Command(parse=lambda answer: Standing(self.suppression)),
+            status_command=lambda *_: Command(
+                parse=lambda answer: RecipientStatus(self.suppression)
+            ),
             success_commands=lambda notification: (),
             record_failure=lambda notification, outcome, name: self.calls.append(("learnt", name)),
         )
@@ -202,7 +204,7 @@ _PROVIDER = {
 }
 
 
-_OF_THE_ENVELOPE = ("provider", "attempt", "rate_limited", "refusals")
+_OF_THE_ENVELOPE = ("provider", "attempt", "uncounted_attempts", "refusals")
 
 
 def envelope(**changes: Any) -> Envelope:
@@ -250,7 +252,7 @@ def limits(dependencies: Dependencies) -> tuple[int, int]:
 
 
 def test_the_next_message_says_how_many_attempts_were_no_retries() -> None:
-    before = {"attempt": 5, "rate_limited": 2, "refusals": 1}
+    before = {"attempt": 5, "uncounted_attempts": 2, "refusals": 1}
     for outcome, expected in ((TOO_MUCH, (3, 2)), (BUSY, (2, 0))):
         dependencies = Dependencies([FakeProvider("a", outcome)])
         dependencies.pipeline().deliver(envelope(**before))
@@ -280,7 +282,7 @@ def test_a_step_that_is_repeated_says_the_same(
 ) -> None:
     dependencies = Dependencies([FakeProvider("a")])
     dependencies.claimed = Unpublished(generation=generation, attempt=5, step=step)
-    dependencies.pipeline().deliver(envelope(attempt=5, rate_limited=2, refusals=1))
+    dependencies.pipeline().deliver(envelope(attempt=5, uncounted_attempts=2, refusals=1))
     assert limits(dependencies) == expected
 
 

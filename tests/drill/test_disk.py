@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.drills.disk import SmallDisk, limit_pages
 from notify.errors import StoreUnavailable
 from tests.archive.letters import dead
@@ -14,7 +14,7 @@ from tests.archive.letters import dead
 
 @pytest.fixture
 def disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SmallDisk:
-    store = Store(_url(tmp_path))
+    store = DeadLetterStore(_url(tmp_path))
     store.create()
     store.close()
     small = SmallDisk(tmp_path / "archive.sqlite3", letters=50)
@@ -25,8 +25,8 @@ def disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SmallDisk:
 
 
 @pytest.fixture
-def store(disk: SmallDisk, tmp_path: Path) -> Iterator[Store]:
-    opened = Store(_url(tmp_path))
+def store(disk: SmallDisk, tmp_path: Path) -> Iterator[DeadLetterStore]:
+    opened = DeadLetterStore(_url(tmp_path))
     yield opened
     opened.close()
 
@@ -35,25 +35,25 @@ def _url(directory: Path) -> str:
     return f"sqlite:///{directory / 'archive.sqlite3'}"
 
 
-def test_all_letters_of_a_drill_fit(store: Store) -> None:
+def test_all_letters_of_a_drill_fit(store: DeadLetterStore) -> None:
     for number in range(50):
         store.add([dead(f"n-{number}")])
-    assert store.count(Filter()) == 50
+    assert store.count(DeadLetterFilter()) == 50
 
 
 def test_a_full_disk_fails_as_sqlite_does_and_goes_on_with_room(
-    store: Store, disk: SmallDisk
+    store: DeadLetterStore, disk: SmallDisk
 ) -> None:
     store.add([dead("first")])
     disk.fill()
     with pytest.raises(StoreUnavailable, match="database or disk is full"):
         store.add([dead(f"n-{number}") for number in range(50)])
-    assert store.count(Filter()) == 1
+    assert store.count(DeadLetterFilter()) == 1
     disk.clear()
     assert store.add([dead(f"n-{number}") for number in range(50)]) == 50
 
 
-def test_it_can_be_filled_again(store: Store, disk: SmallDisk) -> None:
+def test_it_can_be_filled_again(store: DeadLetterStore, disk: SmallDisk) -> None:
     for turn in range(3):
         disk.fill()
         with pytest.raises(StoreUnavailable, match="full"):

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.archive.records.writing import lock_records
 from notify.errors import StoreUnavailable
 from notify.local.processes import notify
@@ -48,12 +48,12 @@ def test_a_host_that_dies_with_the_archives_lock_does_not_keep_it(tmp_path):
         stack.callback(postgres.stop, kill=True)
         postgres.start()
         postgres.wait_until_ready()
-        survivor = stack.enter_context(closing(Store(ARCHIVE_URL)))
+        survivor = stack.enter_context(closing(DeadLetterStore(ARCHIVE_URL)))
         survivor.create()
 
         network.plug_in(address, FIRST_HOST)
         with network.on_host(address):
-            victim = stack.enter_context(closing(Store(ARCHIVE_URL)))
+            victim = stack.enter_context(closing(DeadLetterStore(ARCHIVE_URL)))
             stack.enter_context(suppress(StoreUnavailable))
             transaction = stack.enter_context(victim.writing())
             stack.callback(transaction.invalidate)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.drills.account import RecordAccount, take_account
 from notify.drills.plan import DRILLS, DrillPlan
 from notify.drills.replay import ReplayReport, expected
@@ -100,7 +100,7 @@ def test_exactly_the_right_ones_are_sent_again(tmp_path: Path, archive_url: str)
 
 def test_an_archive_in_which_something_is_is_refused(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path}/somebody.sqlite3"
-    store = Store(url)
+    store = DeadLetterStore(url)
     store.create()
     store.add([dead("n-1")])
     store.close()

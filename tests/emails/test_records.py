@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from notify.archive import PrivacyStore, RecordStore, Store
+from notify.archive import DeadLetterStore, PrivacyStore, RecordStore
 from notify.core.copies import LeftOut
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
@@ -82,7 +82,7 @@ def test_the_bounce_of_a_copy_does_not_make_a_replay_safe():
 def test_an_erased_copy_stays_apart_from_the_recipient(archive_url):
     keys = [hash_recipient("email", MARY)]
     dead = Envelope(notification=mail(id="n-2", bcc=["books@example.com", MARY.upper()]))
-    with closing(Store(archive_url)) as letters:
+    with closing(DeadLetterStore(archive_url)) as letters:
         letters.create()
         letters.add([from_envelope(dead, Reason.REFUSED, "", (), NOW)])
         records, privacy = RecordStore(letters), PrivacyStore(letters)

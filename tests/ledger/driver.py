@@ -9,7 +9,7 @@ import redis
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, Receipt
-from notify.ledger import AttemptRecord, Claim, Claimed, ClaimTerms, Ledger, NewGeneration, NextStep
+from notify.ledger import Claim, Claimed, ClaimTerms, HistoryEntry, Ledger, NewGeneration, NextStep
 from tests.deployment import sms
 
 ID = "order-7"
@@ -131,8 +131,8 @@ class LedgerDriver:
         return self.raw.hgetall(self.key) if kind == "hash" else self.raw.get(self.key)
 
 
-def attempt_record(claim: Claimed, detail: str = "") -> AttemptRecord:
-    return AttemptRecord(
+def attempt_record(claim: Claimed, detail: str = "") -> HistoryEntry:
+    return HistoryEntry(
         generation=claim.generation,
         attempt=claim.attempt,
         at="2026-01-01T00:00:00.000+00:00",

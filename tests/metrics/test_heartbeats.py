@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.archive.search import Filter
+from notify.archive.search import DeadLetterFilter
 from notify.broker import Publisher
 from notify.broker.topology import DEAD
 from notify.config import PROCESSES
@@ -92,7 +92,7 @@ def test_where_nobody_consumes_nothing_piles_up_and_nothing_is_archived(
     eventually(lambda: value(samples(port_of(first, "archiver")), dropped), "the dropped heartbeat")
     assert archiver.popen.poll() is None
     assert deployment.depth(DEAD) == 0
-    assert deployment.store.count(Filter()) == 0
+    assert deployment.store.count(DeadLetterFilter()) == 0
 
 
 def test_what_came_too_late_is_let_go(deployment: Deployment) -> None:

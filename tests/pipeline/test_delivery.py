@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.broker import Publisher
 from notify.broker.topology import delay_queue, work_queue
 from notify.config import BrokerSettings
@@ -175,7 +175,7 @@ def test_a_retry_whose_queue_is_gone_is_archived(deployment: Deployment) -> None
     )
     publisher.close()
     deployment.sandbox.wait_for(1, 20, later.recipient)
-    eventually(lambda: deployment.store.count(Filter()) == 40, "40 dead letters")
-    rows = deployment.store.find(Filter())
+    eventually(lambda: deployment.store.count(DeadLetterFilter()) == 40, "40 dead letters")
+    rows = deployment.store.find(DeadLetterFilter())
     assert {row.letter.reason for row in rows} == {Reason.UNROUTABLE}
     assert {row.letter.id for row in rows} == {notification.id for notification in gone}

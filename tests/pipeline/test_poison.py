@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from tests.deployment import Deployment, sms
@@ -75,7 +75,7 @@ def test_poison_reaches_the_limit_is_driven_again_alone_and_archived(
     deployment.until_logged(archiver, "driven again, alone")
     for notification in innocent:
         deployment.until_sent(notification.id)
-    assert deployment.store.count(Filter()) == 1
+    assert deployment.store.count(DeadLetterFilter()) == 1
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ import pytest
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.ledger import AttemptRecord, Claimed, ClaimTerms, NextStep
+from notify.ledger import Claimed, ClaimTerms, HistoryEntry, NextStep
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
 
@@ -39,7 +39,7 @@ def replay_delivers(deployment: Deployment, one: Envelope, reason: Reason) -> No
 def test_a_retry_whose_queue_was_gone_is_replayed(deployment: Deployment) -> None:
     one = envelope()
     claimed = claim(deployment, one, 30)
-    failed = AttemptRecord(
+    failed = HistoryEntry(
         generation=1, attempt=1, at=one.first_queued.isoformat(), provider="texts", outcome="t"
     )
     deployment.ledger.record_next_step(

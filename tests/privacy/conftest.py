@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import pytest
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.config import Settings
 from notify.core.message import Envelope
 from notify.ledger import Claimed, ClaimTerms, Ledger
@@ -31,8 +31,8 @@ url = "{archive}"
 
 
 @pytest.fixture
-def store(archive_url: str) -> Iterator[Store]:
-    with closing(Store(archive_url)) as opened:
+def store(archive_url: str) -> Iterator[DeadLetterStore]:
+    with closing(DeadLetterStore(archive_url)) as opened:
         opened.create()
         yield opened
 
@@ -54,7 +54,7 @@ def settings(archive_url: str, settings_for: Callable[[str], Settings]) -> Setti
 
 
 @pytest.fixture
-def data(settings: Settings, store: Store) -> Iterator[PersonalData]:
+def data(settings: Settings, store: DeadLetterStore) -> Iterator[PersonalData]:
     with PersonalData(settings) as opened:
         yield opened
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from notify import Notification
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.archiver.erasures import LateLetters
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
@@ -51,7 +51,7 @@ def schedule(schedules, notification):
 
 
 def is_dropped(stores, notification):
-    standing = stores.suppressions.standing_command(notification.recipient, notification)
+    standing = stores.suppressions.status_command(notification.recipient, notification)
     stores.redis.execute(standing)
     return standing.reply.erased
 
@@ -141,7 +141,7 @@ def test_a_dead_letter_that_arrives_later_loses_its_content(stores, people, data
         assert erase(data, "person:a").counts["letters"] == 3
 
     assert "secret" not in everything(stores)
-    assert stores.dead_letters.count(Filter(state="erased")) == 3
+    assert stores.dead_letters.count(DeadLetterFilter(state="erased")) == 3
     assert stores.dead_letters.get("later")[0].letter.notification["body"] == "harmless"
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.core.outcomes import Reason, Receipt
-from notify.ledger import AttemptRecord, ClaimTerms, NextStep
+from notify.ledger import ClaimTerms, HistoryEntry, NextStep
 from tests.archive.letters import ATTEMPT, dead, raw
 from tests.cli.conftest import Ran, offline, shell
 from tests.deployment import Deployment
@@ -43,7 +43,7 @@ def filled(deployment: Deployment) -> Deployment:
 def test_records_of_the_ledger_lose_what_was_said(deployment: Deployment) -> None:
     ledger = deployment.ledger
     _, dying = claim(ledger, "a")
-    record = AttemptRecord(
+    record = HistoryEntry(
         generation=1,
         attempt=1,
         at="",
@@ -88,7 +88,7 @@ def test_shown_erased_and_asked_about(filled: Deployment, shell: Shell) -> None:
     assert "15112345678" not in shown.out
     dry = shell("privacy", "erase", PHONE)
     assert dry.out.endswith("nothing was erased; repeat with --yes\n")
-    assert filled.store.count(Filter(state="erased")) == 0
+    assert filled.store.count(DeadLetterFilter(state="erased")) == 0
     assert shell("privacy", "erased", PHONE).code == 1
     done = shell("privacy", "erase", PHONE, "--yes")
     assert done.code == 5, "the letter to somebody else is left"
@@ -100,7 +100,7 @@ def test_shown_erased_and_asked_about(filled: Deployment, shell: Shell) -> None:
     assert "2" in shell("privacy", "log").out
     rest = shell("privacy", "erase", PHONE, "--yes", "--mentions")
     assert rest.code == 0
-    assert filled.store.count(Filter(state="erased")) == 4
+    assert filled.store.count(DeadLetterFilter(state="erased")) == 4
 
 
 def test_who_opted_out_stays_so(filled: Deployment, shell: Shell) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter, PrivacyStore, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore, PrivacyStore
 from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.config import Settings
@@ -53,7 +53,7 @@ def run(data: PersonalData) -> Erase:
     return act
 
 
-def everything_in(store: Store) -> str:
+def everything_in(store: DeadLetterStore) -> str:
     """All that the database holds, as text."""
     lines = []
     with store.reading() as connection:
@@ -75,7 +75,7 @@ def everything_in(store: Store) -> str:
     return "\n".join(lines)
 
 
-def test_a_stub_stays_for_statistics(store: Store, run: Erase) -> None:
+def test_a_stub_stays_for_statistics(store: DeadLetterStore, run: Erase) -> None:
     store.add([theirs("a"), theirs("file-2f:17", reason=Reason.REFUSED), other()])
     assert run().counts["letters"] == 2
     (row,) = store.get(1)
@@ -91,15 +91,15 @@ def test_a_stub_stays_for_statistics(store: Store, run: Erase) -> None:
     assert letter.attempts[0]["provider"] == "acme"
     assert letter.attempts[0]["code"] == "550"
     assert "answer" not in letter.attempts[0]
-    assert store.counts_by("reason", Filter()) == {"recipient_refused": 2, "refused": 1}
-    assert store.count(Filter(batch="file-2f")) == 1
-    assert store.count(Filter(recipient=NUMBER)) == 0
+    assert store.counts_by("reason", DeadLetterFilter()) == {"recipient_refused": 2, "refused": 1}
+    assert store.count(DeadLetterFilter(batch="file-2f")) == 1
+    assert store.count(DeadLetterFilter(recipient=NUMBER)) == 0
     assert store.get("b")[0].letter.recipient == OTHER
     for trace in ("15112345678", "151 12345678", "Привет", "user +49", "00-ab", "file-2f:17"):
         assert trace not in everything_in(store)
 
 
-def test_once_more_changes_nothing(store: Store, run: Erase, data: PersonalData) -> None:
+def test_once_more_changes_nothing(store: DeadLetterStore, run: Erase, data: PersonalData) -> None:
     store.add([theirs()])
     assert run().counts["letters"] == 1
     before = everything_in(store)
@@ -108,7 +108,9 @@ def test_once_more_changes_nothing(store: Store, run: Erase, data: PersonalData)
     assert len(data.archive.erasures(person=parse_person(NUMBER).key)) == 1
 
 
-def test_a_copy_of_an_erased_letter_does_not_bring_it_back(store: Store, run: Erase) -> None:
+def test_a_copy_of_an_erased_letter_does_not_bring_it_back(
+    store: DeadLetterStore, run: Erase
+) -> None:
     store.add([theirs()])
     run()
     assert store.add([theirs()]) == 0
@@ -118,7 +120,7 @@ def test_a_copy_of_an_erased_letter_does_not_bring_it_back(store: Store, run: Er
 
 
 def test_letters_that_come_meanwhile_go_as_well(
-    store: Store, data: PersonalData, ledger: Ledger
+    store: DeadLetterStore, data: PersonalData, ledger: Ledger
 ) -> None:
     store.add([theirs()])
     found = data.find(parse_person(NUMBER))
@@ -128,11 +130,13 @@ def test_letters_that_come_meanwhile_go_as_well(
     assert (done.counts["letters"], done.counts["records"]) == (2, 1)
 
 
-def test_letters_arrive_while_others_are_erased(archive_url: str, store: Store, run: Erase) -> None:
+def test_letters_arrive_while_others_are_erased(
+    archive_url: str, store: DeadLetterStore, run: Erase
+) -> None:
     store.add([theirs(f"n-{n}") for n in range(150)])
 
     def arrive() -> None:
-        with closing(Store(archive_url)) as own:
+        with closing(DeadLetterStore(archive_url)) as own:
             for n in range(10):
                 own.add([other(f"o-{n}")])
 
@@ -142,12 +146,12 @@ def test_letters_arrive_while_others_are_erased(archive_url: str, store: Store, 
         assert run().counts["letters"] == 150
     finally:
         thread.join()
-    assert store.count(Filter(state="open")) == 10
+    assert store.count(DeadLetterFilter(state="open")) == 10
 
 
 @on_postgresql
 def test_a_replay_that_is_noted_meanwhile(
-    archive_url: str, postgres: PostgresServer, store: Store, run: Erase
+    archive_url: str, postgres: PostgresServer, store: DeadLetterStore, run: Erase
 ) -> None:
     """Each waits for the other's rows, unless both take them in the same order."""
     store.add([theirs()])
@@ -166,7 +170,9 @@ def test_a_replay_that_is_noted_meanwhile(
     assert [each.counts["letters"] for each in erased] == [1]
 
 
-def test_messages_that_nobody_could_read(store: Store, run: Erase, data: PersonalData) -> None:
+def test_messages_that_nobody_could_read(
+    store: DeadLetterStore, run: Erase, data: PersonalData
+) -> None:
     store.add(
         [
             raw(b"\xff to: 0049 151 12345678"),
@@ -178,16 +184,16 @@ def test_messages_that_nobody_could_read(store: Store, run: Erase, data: Persona
     )
     assert len(data.find(parse_person(NUMBER)).facts["unreadable_messages"]) == 4
     assert run().counts["messages"] == 4
-    assert store.count(Filter(state="erased")) == 4
+    assert store.count(DeadLetterFilter(state="erased")) == 4
 
 
-def test_letters_to_others_are_left_unless_told(store: Store, run: Erase) -> None:
+def test_letters_to_others_are_left_unless_told(store: DeadLetterStore, run: Erase) -> None:
     store.add([other("b", "call 0151 12345678, please"), other("c")])
     done = run()
     assert (done.counts["mentions"], done.counts["letters"]) == (0, 0)
     assert done.left == ["1 letters to others name them (1): --mentions erases them"]
     assert run(mentions=True).counts["mentions"] == 1
-    assert [row.letter.id for row in store.find(Filter(state="open"))] == ["c"]
+    assert [row.letter.id for row in store.find(DeadLetterFilter(state="open"))] == ["c"]
 
 
 @pytest.mark.parametrize(
@@ -200,7 +206,7 @@ def test_letters_to_others_are_left_unless_told(store: Store, run: Erase) -> Non
     ],
 )
 def test_whoever_has_a_part_of_their_name_is_somebody_else(
-    store: Store,
+    store: DeadLetterStore,
     data: PersonalData,
     channel: str,
     recipient: str,
@@ -214,11 +220,11 @@ def test_whoever_has_a_part_of_their_name_is_somebody_else(
         ]
     )
     data.erase(data.find(parse_person(recipient, "US")), actor="ann")
-    left = [row.letter.recipient for row in store.find(Filter(state="open", oldest=True))]
+    left = [row.letter.recipient for row in store.find(DeadLetterFilter(state="open", oldest=True))]
     assert left == others
 
 
-def test_a_number_that_is_a_number(store: Store, run: Erase) -> None:
+def test_a_number_that_is_a_number(store: DeadLetterStore, run: Erase) -> None:
     store.add([other()])
     digits = NUMBER.removeprefix("+")
     for what in (digits, f'{{"to": [{digits}], "n": 1, "x": true}}'):
@@ -231,7 +237,7 @@ def test_a_number_that_is_a_number(store: Store, run: Erase) -> None:
 
 
 def test_texts_beside_the_letters(
-    archive_url: str, store: Store, run: Erase, data: PersonalData
+    archive_url: str, store: DeadLetterStore, run: Erase, data: PersonalData
 ) -> None:
     store.add([theirs(), other()])
     store.note_reveal("ann", f"dead list --recipient {NUMBER}", 1)
@@ -250,13 +256,17 @@ def test_texts_beside_the_letters(
     assert "12345678" not in everything_in(store)
 
 
-def test_the_ledger_forgets_with_the_archive(store: Store, run: Erase, ledger: Ledger) -> None:
+def test_the_ledger_forgets_with_the_archive(
+    store: DeadLetterStore, run: Erase, ledger: Ledger
+) -> None:
     store.add([theirs("a"), theirs("z")])
     claim(ledger, "a")
     assert run().counts["records"] == 1
 
 
-def test_whether_somebody_was_erased(store: Store, run: Erase, data: PersonalData) -> None:
+def test_whether_somebody_was_erased(
+    store: DeadLetterStore, run: Erase, data: PersonalData
+) -> None:
     who = parse_person(NUMBER)
     assert data.archive.erasures(person=who.key) == []
     store.add([theirs()])
@@ -273,7 +283,7 @@ def test_nothing_of_them_is_left_in_the_files(
     tmp_path: Path, settings_for: Callable[[str], Settings]
 ) -> None:
     url, who = f"sqlite:///{tmp_path}/files.sqlite3", parse_person(NUMBER)
-    with closing(Store(url)) as store, PersonalData(settings_for(url)) as data:
+    with closing(DeadLetterStore(url)) as store, PersonalData(settings_for(url)) as data:
         store.create()
         for start in range(0, 1000, 100):
             some = range(start, start + 100)
@@ -290,7 +300,7 @@ def test_nothing_of_them_is_left_in_the_files(
 def test_the_files_cannot_be_written_anew(tmp_path: Path) -> None:
     """Somebody writes, or reads for long: that is said, and is no error."""
     url = f"sqlite:///{tmp_path}/files.sqlite3"
-    with closing(Store(url)) as store, closing(PrivacyStore(url)) as privacy:
+    with closing(DeadLetterStore(url)) as store, closing(PrivacyStore(url)) as privacy:
         store.create()
         with privacy.reading() as pooled:
             pooled.exec_driver_sql("PRAGMA busy_timeout=100")
@@ -303,7 +313,7 @@ def test_the_files_cannot_be_written_anew(tmp_path: Path) -> None:
 
 
 def test_what_is_known_is_shown_and_exported(
-    store: Store, data: PersonalData, ledger: Ledger
+    store: DeadLetterStore, data: PersonalData, ledger: Ledger
 ) -> None:
     store.add([theirs(), other("b", f"ask {NUMBER}")])
     claim(ledger, "a")
@@ -378,7 +388,7 @@ def test_schedules_that_cannot_be_read_are_searched_or_named(
         assert run().left == []
 
 
-def test_what_strangers_put_into_names_goes_too(store: Store, run: Erase) -> None:
+def test_what_strangers_put_into_names_goes_too(store: DeadLetterStore, run: Erase) -> None:
     strange = {"provider": "ada@example.com", "code": f"no {NUMBER}", "at": NUMBER, "ms": NUMBER}
     store.add([dead("a", attempts=(ANSWERED | strange,), priority="+4917011111111")])
     assert run().counts["letters"] == 1

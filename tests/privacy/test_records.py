@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.archive import RecordFilter, RecordStore, Store
+from notify.archive import DeadLetterStore, RecordFilter, RecordStore
 from notify.archive.copying import count_rows
 from notify.archiver.mover import move_batch
 from notify.config import Settings
@@ -24,7 +24,7 @@ OTHER = "+4917099999999"
 
 
 def test_records_are_shown_and_erased(
-    settings: Settings, store: Store, ledger: Ledger, data: PersonalData
+    settings: Settings, store: DeadLetterStore, ledger: Ledger, data: PersonalData
 ) -> None:
     with (
         closing(Stores(settings).redis) as redis,

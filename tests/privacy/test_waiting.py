@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify import Notification
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.batches import Options, run_batch
 from notify.core.message import Envelope
 from notify.schedules.store import Schedules
@@ -72,7 +72,9 @@ def test_queued_retried_and_scheduled_notifications_are_dropped(site, worker):
     for id in ("retried", "queued", "scheduled"):
         assert site.until_archived(id, "skipped").reason == "erased"
     assert [each.reason for each in site.until_archived("copied", "sent").copies] == ["erased"]
-    eventually(lambda: deployment.store.count(Filter(state="erased")), "the invalid one's stub")
+    eventually(
+        lambda: deployment.store.count(DeadLetterFilter(state="erased")), "the invalid one's stub"
+    )
     assert (len(site.sandbox.received(who.email)), site.sandbox.received(who.sms)) == (attempts, [])
     assert [each for each in (SECRET, who.email, who.sms) if each in everything(site.stores)] == []
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from tests.archive.letters import dead
 from tests.postgres import PASSWORD, PostgresServer, programs
 
@@ -30,32 +30,32 @@ def run(program: str, places: dict[str, str]) -> None:
 
 
 @pytest.fixture
-def store(archive_url: str) -> Iterator[Store]:
-    with closing(Store(archive_url)) as opened:
+def store(archive_url: str) -> Iterator[DeadLetterStore]:
+    with closing(DeadLetterStore(archive_url)) as opened:
         opened.create()
         opened.add([dead(f"n-{n}") for n in range(6)])
         yield opened
 
 
 @pytest.mark.parametrize("archive_url", ["sqlite"], indirect=True)
-def test_of_sqlite_while_others_write(store: Store, tmp_path: Path) -> None:
+def test_of_sqlite_while_others_write(store: DeadLetterStore, tmp_path: Path) -> None:
     with store.writing() as connection:
         connection.exec_driver_sql("UPDATE dead_letters SET count = 2")
         run("sqlite3", {"/backup/": f"{tmp_path}/", "/var/lib/notify/": f"{tmp_path}/"})
-    with closing(Store(f"sqlite:///{tmp_path}/archive.bak")) as copy:
+    with closing(DeadLetterStore(f"sqlite:///{tmp_path}/archive.bak")) as copy:
         copy.check()
-        found = copy.find(Filter(oldest=True))
+        found = copy.find(DeadLetterFilter(oldest=True))
     assert [(row.letter.id, row.count) for row in found] == [(f"n-{n}", 1) for n in range(6)]
 
 
 @pytest.mark.parametrize("archive_url", ["postgresql"], indirect=True)
 def test_of_postgresql(
-    store: Store, archive_url: str, postgres: PostgresServer, tmp_path: Path
+    store: DeadLetterStore, archive_url: str, postgres: PostgresServer, tmp_path: Path
 ) -> None:
     folder = {"/backup/": f"{tmp_path}/"}
     run("pg_dump", {DATABASE: archive_url} | folder)
     with postgres.database(empty=True) as empty:
         run("pg_restore", {DATABASE: empty} | folder)
-        with closing(Store(empty)) as copy:
+        with closing(DeadLetterStore(empty)) as copy:
             copy.check()
-            assert copy.find(Filter()) == store.find(Filter())
+            assert copy.find(DeadLetterFilter()) == store.find(DeadLetterFilter())

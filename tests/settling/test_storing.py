@@ -12,7 +12,7 @@ from uuid import uuid4
 
 import pytest
 
-from notify.archive import RecordStore, Store
+from notify.archive import DeadLetterStore, RecordStore
 from notify.archive.copying import copy_archive, count_rows
 from notify.archiver.settling import ReceiptArchive
 from notify.directory.suppressions import SuppressionList
@@ -84,7 +84,7 @@ def test_an_unknown_status_is_stored_logged_and_survives_a_rollback(
     (stored,) = records.receipts(["n-1"])["n-1"]
     assert (stored.receipt.state, stored.receipt.code) == ("unlisted", "teleported")
     assert states(records) == ["sent"]
-    with closing(Store(archive_url)) as store:
+    with closing(DeadLetterStore(archive_url)) as store:
         store.downgrade(8)
         store.create()
     (stored,) = records.receipts(["n-1"])["n-1"]
@@ -95,7 +95,7 @@ def test_a_dead_letter_is_closed_whichever_archiver_is_first(
     records: RecordStore, archive_url: str
 ) -> None:
     ids = [f"n-{number}" for number in range(12)]
-    with closing(Store(archive_url)) as store, ThreadPoolExecutor(3) as pool:
+    with closing(DeadLetterStore(archive_url)) as store, ThreadPoolExecutor(3) as pool:
         records.add_receipts([receipt(id=ids[0])])
         store.add([unknown(ids[1])])
         for id in ids:

@@ -152,7 +152,7 @@ def test_a_cancellation_or_opt_out_just_before_the_claim_is_seen(site, monkeypat
         return ask(*arguments, **options)
 
     monkeypatch.setattr(cluster, "on_primary", stop_and_ask)
-    lookup = worker.suppressions.standing_command(message.recipient, message)
+    lookup = worker.suppressions.status_command(message.recipient, message)
     claim = worker.ledger.claim(envelope, "me", TERMS, commands=[lookup])
     assert claim.cancelled
     assert lookup.reply.suppression

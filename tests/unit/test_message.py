@@ -46,7 +46,7 @@ def archived(headers: dict[str, Any], body: bytes) -> deadletter.DeadLetter:
         generation=st.integers(1, 2**31 - 1),
         first_queued=INSTANTS,
         trace=st.none() | st.just("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"),
-        rate_limited=st.integers(1, 2**31 - 1),
+        uncounted_attempts=st.integers(1, 2**31 - 1),
         refusals=st.integers(0, 2**31 - 1),
     )
 )
@@ -173,7 +173,7 @@ def test_a_number_of_rate_limits_that_is_none_counts_as_none(value: Any) -> None
     """Then all attempts use up a retry, as they do without the header."""
     headers = {"notify-rate-limited": value, "notify-refusals": value}
     envelope = decode(headers, make().to_dict())
-    assert (envelope.rate_limited, envelope.refusals) == (0, 0)
+    assert (envelope.uncounted_attempts, envelope.refusals) == (0, 0)
 
 
 @pytest.mark.parametrize("value", ["yesterday", "2027-03-01T09:00:00", 5, 1.5, [1], {"a": 1}, b"x"])

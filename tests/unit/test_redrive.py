@@ -70,7 +70,9 @@ def test_who_may_have_had_it_gets_it_again() -> None:
 def test_what_was_no_retry_is_none_now() -> None:
     headers = {RATE_LIMITED: 2, REFUSALS: 1}
     limited = letter(Reason.DELIVERY_LIMIT, headers=headers)
-    assert envelope_for_redrive(limited) == ENVELOPE.evolve(alone=True, rate_limited=2, refusals=1)
+    assert envelope_for_redrive(limited) == ENVELOPE.evolve(
+        alone=True, uncounted_attempts=2, refusals=1
+    )
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from tests.upgrade.releases import TODAY, Release, feed, logged_errors
 from tests.upgrade.shop import SCOPES, Shop
 from tests.upgrade.traffic import Traffic
@@ -172,6 +172,6 @@ def test_an_upgrade_a_rollback_and_an_upgrade_lose_and_double_nothing(shop, prev
     for person, id in traffic.inboxes.items():
         items = shop.call("GET", f"/v1/people/{person}/inbox").json()["items"]
         assert [each["id"] for each in items] == [id]
-    with closing(Store(deployment.environ["NOTIFY_ARCHIVE_URL"])) as store:
+    with closing(DeadLetterStore(deployment.environ["NOTIFY_ARCHIVE_URL"])) as store:
         assert store.version() == TODAY.schema
     assert logged_errors(deployment) == []

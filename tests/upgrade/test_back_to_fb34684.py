@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import requests
 
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.broker import Publisher
 from notify.broker.topology import RECEIPTS
 from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
@@ -199,7 +199,7 @@ def test_without_redis_the_archive_keeps_its_schema(site, old):
     step = TODAY.step(site.deployment, "downgrade-archive", str(old.schema))
     assert step.returncode == 1
     assert "opt-outs could be lost" in step.stderr
-    with closing(Store(site.deployment.settings.archive.url)) as store:
+    with closing(DeadLetterStore(site.deployment.settings.archive.url)) as store:
         assert store.version() == TODAY.schema
 
 

@@ -8,7 +8,7 @@ import pytest
 import redis
 from sqlalchemy import Engine
 
-from notify.archive import Filter, database
+from notify.archive import DeadLetterFilter, database
 from notify.broker import Publisher
 from notify.config import Settings, load_settings
 from notify.errors import StoreUnavailable
@@ -103,6 +103,6 @@ def test_an_unavailable_archive_is_tried_again(settings: Settings, archive: Path
     archive.mkdir()
     with Stores(settings) as stores:
         with pytest.raises(StoreUnavailable):
-            stores.dead_letters.count(Filter())
+            stores.dead_letters.count(DeadLetterFilter())
         archive.rmdir()
-        assert stores.dead_letters.count(Filter()) == 0
+        assert stores.dead_letters.count(DeadLetterFilter()) == 0

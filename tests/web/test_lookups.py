@@ -15,7 +15,7 @@ import pytest
 
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason, Receipt
-from notify.ledger import AttemptRecord, ClaimTerms, NextStep
+from notify.ledger import ClaimTerms, HistoryEntry, NextStep
 from notify.stores import Stores
 from notify.testing.sandbox import Sandbox
 from tests.archive.letters import dead
@@ -90,7 +90,7 @@ def claim(stores, envelope):
 
 
 def fail(stores, envelope, step, outcome="temporary"):
-    failure = AttemptRecord(
+    failure = HistoryEntry(
         generation=1,
         attempt=envelope.attempt,
         at=datetime.now(UTC).isoformat(),

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.client import Client
 from notify.config import load_settings
 from notify.core.deadletter import CONTENT_TYPE, encode, from_envelope
@@ -71,10 +71,10 @@ def test_no_message_of_a_publisher_holds_up_an_urgent_text(deployment: Deploymen
     deployment.until_sent(text.id)
 
     def archived() -> int:
-        return sum(row.count for row in deployment.store.find(Filter(limit=100)))
+        return sum(row.count for row in deployment.store.find(DeadLetterFilter(limit=100)))
 
     eventually(lambda: archived() == len(strangers), "each message in the archive")
-    raw = [row.letter.raw for row in deployment.store.find(Filter(limit=100))]
+    raw = [row.letter.raw for row in deployment.store.find(DeadLetterFilter(limit=100))]
     assert sorted(each or b"" for each in raw) == sorted(stranger.body for stranger in strangers)
     assert deployment.depth(VICTIM) == 0
     assert worker.popen.poll() is None
@@ -109,8 +109,8 @@ def test_what_only_notify_may_say_is_not_believed(deployment: Deployment) -> Non
     record = deployment.until_sent("claims")
     assert (record.generation, record.attempt) == (1, 1)
 
-    eventually(lambda: deployment.store.count(Filter()) == 5, "the rest in the archive")
-    letters = [row.letter for row in deployment.store.find(Filter(limit=10))]
+    eventually(lambda: deployment.store.count(DeadLetterFilter()) == 5, "the rest in the archive")
+    letters = [row.letter for row in deployment.store.find(DeadLetterFilter(limit=10))]
     assert {each.reason for each in letters if each.id in taken} == {"invalid"}
     assert {each.id for each in letters} > set(taken)
     (forged,) = (each for each in letters if each.reason == "unparseable")

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.broker.topology import DEAD
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
@@ -23,11 +23,11 @@ def test_every_message_ends_somewhere_and_the_worker_lives(deployment: Deploymen
     invalid = strangers.keys() - valid
 
     def at_rest() -> bool:
-        settled = deployment.store.count(Filter()) + len(deployment.sandbox.received())
+        settled = deployment.store.count(DeadLetterFilter()) + len(deployment.sandbox.received())
         return settled >= len(strangers)
 
     eventually(at_rest, "an end for each message", 30)
-    rows = deployment.store.find(Filter(limit=1000))
+    rows = deployment.store.find(DeadLetterFilter(limit=1000))
     assert {item.id for item in deployment.sandbox.received()} == valid
     assert len(deployment.sandbox.received()) == len(valid)
     assert sum(row.count for row in rows) == len(invalid)
@@ -67,7 +67,7 @@ def test_properties_that_the_client_library_cannot_read(
 
     def ends() -> int:
         delivered = {item.id for item in deployment.sandbox.received()} - {after.id}
-        return len(delivered) + deployment.store.count(Filter())
+        return len(delivered) + deployment.store.count(DeadLetterFilter())
 
     eventually(lambda: ends() == 1, "an end for the strange message")
     assert deployment.ready() == deployment.depth(DEAD) == 0

@@ -204,7 +204,8 @@ class RecordStore(Database):
         """Delete the records that last changed before that time, and return their number.
 
         An id stays as long as it has a dead letter, which would otherwise look as if it had never
-        been sent again. ``stop`` is called between two transactions, as in ``Store.purge``.
+        been sent again. ``stop`` is called between two transactions, as in
+        ``DeadLetterStore.purge``.
         """
         with self.writing() as connection:
             sums.purge_sums(connection, before)

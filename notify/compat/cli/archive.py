@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from notify.archive import SCHEMA, Filter, Store
+from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore
 from notify.cli.context import Context, by_option, echo, json_option, pass_context, show, yes_option
 from notify.cli.dead import copy, reveals
 from notify.compat.cli.forms import OldCommand, alias
@@ -33,7 +33,7 @@ archive.add_command(alias("reveals", reveals, "notify dead reveals"))
 @pass_context
 def version(context: Context, as_json: bool) -> None:
     """Show the archive's schema, without migrating it."""
-    with closing(Store(context.settings.archive.url)) as store:
+    with closing(DeadLetterStore(context.settings.archive.url)) as store:
         found = store.version()
     has = "no tables" if found is None else f"schema {found}"
     text = f"the archive has {has}, this program knows schema {SCHEMA}"
@@ -49,7 +49,7 @@ def backup(context: Context, file: Path) -> None:
     path = _archive_path(context, "pg_dump --format=custom --file={file} --dbname={url}", file)
     if file.exists():
         raise InvalidInput(f"{file}: exists already")
-    letters = context.stores.dead_letters.count(Filter())
+    letters = context.stores.dead_letters.count(DeadLetterFilter())
     _save(path, file)
     echo(f"{file}: schema {SCHEMA}, dead letters: {letters}")
 
@@ -66,12 +66,12 @@ def restore(context: Context, file: Path, yes: bool) -> None:
     path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
     # The backup is checked and migrated in a copy, before the archive is touched.
     with _temporary_copy(file, path.parent, InvalidInput) as prepared:
-        with closing(Store(f"sqlite:///{prepared}")) as store:
+        with closing(DeadLetterStore(f"sqlite:///{prepared}")) as store:
             found = store.version()
             if found is None:
                 raise InvalidInput(f"{file}: is not a backup of an archive")
             store.create()
-            echo(f"the backup: schema {found}, dead letters: {store.count(Filter())}")
+            echo(f"the backup: schema {found}, dead letters: {store.count(DeadLetterFilter())}")
         if not yes:
             echo("nothing was changed; repeat with --yes")
             return

@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Final
 
-from notify.archive import ArchivedLetter, Filter
+from notify.archive import ArchivedLetter, DeadLetterFilter
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import LeftOutReason, ReplayRequest
 from notify.batches.store import FAILED, SENT
@@ -91,7 +91,7 @@ class Care:
 
     def cases(self) -> Iterator[CareCase]:
         """Yields a case for each recent open dead letter that a rule holds or replays."""
-        recent = Filter(state="open", since=self._since, oldest=True)
+        recent = DeadLetterFilter(state="open", since=self._since, oldest=True)
         for row in self._stores.dead_letters.stream(recent):
             rule = next((each for each in self._settings.rules if _matches(row, each.match)), None)
             if rule is None or rule.action == "ignore":

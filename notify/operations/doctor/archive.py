@@ -5,7 +5,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from typing import Final
 
-from notify.archive import SCHEMA, Store
+from notify.archive import SCHEMA, DeadLetterStore
 from notify.broker.management import Management
 from notify.broker.topology import DEAD
 from notify.config import Settings
@@ -40,7 +40,7 @@ def gather(settings: Settings) -> ArchiveFacts:
     if path is not None and not path.exists():
         version = None
     else:
-        with closing(Store(url)) as store:
+        with closing(DeadLetterStore(url)) as store:
             version = store.version()
     try:
         with closing(Management(settings.broker)) as api:

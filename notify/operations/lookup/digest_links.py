@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from notify.archive import RecordFilter
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import DIGEST_LABEL, PERSON, EventKind
+from notify.core.runs import DIGEST_LABEL, PERSON, HistoryKind
 from notify.operations.lookup.story import Reader, RunEvent, Story
 from notify.stores import Stores
 
@@ -39,7 +39,7 @@ def digest_ids(item: Story, read: Reader) -> list[str]:
 def named_part(entry: Mapping[str, Any], digest_id: str) -> str | None:
     """The id of the part that an entry of this digest's history has split off, if any."""
     last_word = str(entry.get("detail")).rpartition(" ")[2]
-    is_split = entry.get("reason") == EventKind.NOTE and last_word.startswith(f"{digest_id}-")
+    is_split = entry.get("reason") == HistoryKind.NOTE and last_word.startswith(f"{digest_id}-")
     return last_word if is_split else None
 
 
@@ -78,4 +78,4 @@ def _as_item(run: NotificationRecord, digest_id: str, was_split: bool, stores: S
 
 
 def _is_join(entry: Mapping[str, Any], id: str) -> bool:
-    return entry.get("reason") == EventKind.DIGEST and entry.get("code") not in (None, "", id)
+    return entry.get("reason") == HistoryKind.DIGEST and entry.get("code") not in (None, "", id)

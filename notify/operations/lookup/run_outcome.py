@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from notify.core.record import State
-from notify.core.runs import EventKind
+from notify.core.runs import HistoryKind
 from notify.core.status import SENT_STATES
 from notify.operations.lookup.story import RunEvent, Story
 from notify.operations.lookup.waits import Wait, WaitReason
@@ -34,14 +34,14 @@ def run_wait(run: Story) -> Wait | None:
 
 def routed_headline(run: Story) -> str:
     """Such as "routed: its workflow has finished; email skipped: no address"."""
-    parts = [each.text for each in run.run if each.kind == EventKind.BROADCAST][-1:]
+    parts = [each.text for each in run.run if each.kind == HistoryKind.BROADCAST][-1:]
     parts = parts or [*map(_digest_state, run.digests)] or ["its workflow has finished"]
     if len(run.digests) > 1:
         parts = [f"its digest was split, and one of these has it: {parts[0]}", *parts[1:]]
     for event in run.run:
         if event in run.passed:
             parts.append(event.text)
-        elif event.kind == EventKind.MESSAGE and _is_remarkable(event, run):
+        elif event.kind == HistoryKind.MESSAGE and _is_remarkable(event, run):
             parts.append(f"{event.channel} {event.text}")
     return f"routed: {'; '.join(dict.fromkeys(parts))}"
 
@@ -62,7 +62,7 @@ def unbuilt(run: Story) -> Iterator[RunEvent]:
 def unconfirmed(run: Story) -> list[Story]:
     """The messages of a finished run's last step, if that was given up without a fallback."""
     for each in (run, *run.digests):
-        kinds = (EventKind.FALLBACK, EventKind.MESSAGE, EventKind.REACHED)
+        kinds = (HistoryKind.FALLBACK, HistoryKind.MESSAGE, HistoryKind.REACHED)
         steps = [entry for entry in each.history if entry.get("reason") in kinds]
         last = steps[-1] if steps and each.state is State.ROUTED else {}
         if str(last.get("detail")).startswith(("not delivered", "not sent")):

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from notify.core.record import State
-from notify.core.runs import EventKind
+from notify.core.runs import HistoryKind
 from notify.core.status import DEAD_STATES, SENT_STATES
 from notify.core.times import read_time
 from notify.operations.lookup.digest_links import named_part
@@ -26,7 +26,7 @@ def run_timeline(run: Story, read: Reader, stores: Stores) -> list[RunEvent]:
     received.
     """
     events = [*_events(run, read, stores)]
-    joined = {each.id for each in events if each.kind == EventKind.DIGEST}
+    joined = {each.id for each in events if each.kind == HistoryKind.DIGEST}
     for digest in run.digests:
         events += (
             replace(each, generation=run.generation)
@@ -39,12 +39,12 @@ def _of_digest(digest: Story, is_named: bool) -> Iterator[RunEvent]:
     """A digest's timeline, and its ending unless that is ``routed``."""
     if not is_named:
         at = digest.record.created_at if digest.record else None
-        yield RunEvent(at=at, kind=EventKind.DIGEST, text="continues in a digest", id=digest.id)
+        yield RunEvent(at=at, kind=HistoryKind.DIGEST, text="continues in a digest", id=digest.id)
     yield from digest.run
     if digest.state in (*DEAD_STATES, State.SKIPPED):
         known = digest.ledger or digest.record
         text = f"digest {digest.id}: {digest.outcome}"
-        event = RunEvent(at=known.changed_at if known else None, kind=EventKind.NOTE, text=text)
+        event = RunEvent(at=known.changed_at if known else None, kind=HistoryKind.NOTE, text=text)
         yield _with_status(event, digest)
 
 
@@ -68,19 +68,19 @@ def _events(run: Story, read: Reader, stores: Stores) -> Iterator[RunEvent]:
             text=text,
             generation=entry.get("generation", run.generation),
         )
-        if kind == EventKind.MESSAGE:
+        if kind == HistoryKind.MESSAGE:
             message = read(code)
             said = _describe_message(message, text, run, stores)
             yield _with_status(replace(event, text=said, channel=text), message)
-        elif kind in (EventKind.DIGEST, EventKind.WITHDRAWN) and code and code != run.id:
+        elif kind in (HistoryKind.DIGEST, HistoryKind.WITHDRAWN) and code and code != run.id:
             yield replace(event, id=code)
-        elif kind == EventKind.STARTED and code and (locale := find_locale(code)):
+        elif kind == HistoryKind.STARTED and code and (locale := find_locale(code)):
             yield replace(event, text=f"{text.removesuffix(code)}{locale.english_name or code}")
-        elif kind == EventKind.HELD:
+        elif kind == HistoryKind.HELD:
             yield replace(event, until=read_time(code))
-        elif kind == EventKind.PASSED:
+        elif kind == HistoryKind.PASSED:
             yield replace(event, channel=code or None)
-        elif kind not in (EventKind.FALLBACK, EventKind.REACHED):  # told with their messages
+        elif kind not in (HistoryKind.FALLBACK, HistoryKind.REACHED):  # told with their messages
             yield replace(event, id=named_part(entry, run.id))
 
 
@@ -91,7 +91,7 @@ def _describe_message(message: Story, channel: str, run: Story, stores: Stores) 
         item = stores.inbox.get(run.record.recipient_key, message.id)
         parts = ["read" if item and item.read_at else "not read"]
     for verdict in _about(message.id, run.history):
-        said, late = str(verdict.get("detail")), verdict.get("reason") == EventKind.FALLBACK
+        said, late = str(verdict.get("detail")), verdict.get("reason") == HistoryKind.FALLBACK
         if late and message.state is State.DELIVERED and said.startswith("not delivered"):
             parts.append(f"{said}, so the workflow had already moved on")
         elif said.startswith("not ") if late else said == "read":
@@ -102,6 +102,6 @@ def _describe_message(message: Story, channel: str, run: Story, stores: Stores) 
 def _about(message_id: str, history: Sequence[_Entry]) -> Iterator[_Entry]:
     """Yields the entries that say how the message's step ended."""
     for entry in history:
-        ends_step = entry.get("reason") in (EventKind.FALLBACK, EventKind.REACHED)
+        ends_step = entry.get("reason") in (HistoryKind.FALLBACK, HistoryKind.REACHED)
         if ends_step and message_id in str(entry.get("code")).split(","):
             yield entry

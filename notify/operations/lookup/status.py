@@ -11,7 +11,14 @@ from notify.config import Settings
 from notify.core.conditions import without_conditions
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT, PERSON, EventKind, left_its_digest, message_channel, message_ids
+from notify.core.runs import (
+    EVENT,
+    PERSON,
+    HistoryKind,
+    left_its_digest,
+    message_channel,
+    message_ids,
+)
 from notify.core.status import (
     DEAD_STATES,
     PENDING_STATES,
@@ -100,7 +107,7 @@ def _unrecorded_messages(run: Story, stores: Stores) -> list[dict[str, Any]]:
     """The events of a run's messages, from the ledger. The archive may not keep its record."""
     # The deliveries of a tenant's event have its own channel.
     own = None if run.details.channel == PERSON else run.details.channel
-    kind = {"outcome": EVENT, "reason": EventKind.MESSAGE}
+    kind = {"outcome": EVENT, "reason": HistoryKind.MESSAGE}
     return [
         kind | {"detail": own or message_channel(id), "code": id}
         for id in stores.ledger.run_messages(run.id)

@@ -10,7 +10,7 @@ from notify.core.copies import CopyRecord
 from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL, EventKind
+from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL, HistoryKind
 from notify.core.settlement import settle_copy
 from notify.core.status import DEAD_STATES, PENDING_STATES
 from notify.ledger import Cancellation, Record
@@ -47,7 +47,7 @@ class CopyStatus:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RunEvent:
-    """One line of a run's timeline. ``kind`` is an ``EventKind``, or ``item`` in a digest."""
+    """One line of a run's timeline. ``kind`` is an ``HistoryKind``, or ``item`` in a digest."""
 
     at: datetime | None
     kind: str
@@ -133,8 +133,8 @@ class Story:
     @property
     def passed(self) -> list[RunEvent]:
         """For each channel that a run has left out and not used since, the latest reason."""
-        used = {each.channel for each in self.run if each.kind == EventKind.MESSAGE}
-        latest = {each.channel: each for each in self.run if each.kind == EventKind.PASSED}
+        used = {each.channel for each in self.run if each.kind == HistoryKind.MESSAGE}
+        latest = {each.channel: each for each in self.run if each.kind == HistoryKind.PASSED}
         return [each for channel, each in latest.items() if channel not in used]
 
     @property

@@ -12,7 +12,7 @@ from typing import Any, Final, Literal
 from notify.core.outcomes import Reason
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
-from notify.core.runs import EVENT, PERSON, EventKind, left_its_digest
+from notify.core.runs import EVENT, PERSON, HistoryKind, left_its_digest
 from notify.core.status import DEAD_STATES
 from notify.core.times import read_time, utc
 from notify.operations.lookup.story import RunEvent, Story
@@ -187,7 +187,7 @@ def _attempts(
 
 def _run_event(event: RunEvent) -> Event:
     title = event.text
-    if event.kind == EventKind.MESSAGE:
+    if event.kind == HistoryKind.MESSAGE:
         title = f"{event.channel} {event.id}: {title}"
     elif event.id and event.id not in title:
         title = f"{title}: {event.id}"
@@ -207,7 +207,7 @@ def _attempt(attempt: Mapping[str, Any]) -> Event:
     if outcome == "skipped":
         return Event(at=read_time(attempt["at"]), title=f"skipped: {attempt['detail']}")
     if outcome == EVENT:  # in the dead letter of a run
-        message = f" {attempt['code']}" if attempt["reason"] == EventKind.MESSAGE else ""
+        message = f" {attempt['code']}" if attempt["reason"] == HistoryKind.MESSAGE else ""
         return Event(at=read_time(attempt["at"]), title=f"{attempt['detail']}{message}")
     if outcome == "permanent" and not provider:  # cancelled, suppressed or expired
         title = f"attempt {attempt['attempt']} was not made"

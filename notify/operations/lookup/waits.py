@@ -9,7 +9,7 @@ from typing import Any, Final
 from notify.core.channels import channel_title
 from notify.core.local_time import PLANNED_TEXT
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT, PERSON, EventKind
+from notify.core.runs import EVENT, PERSON, HistoryKind
 from notify.core.times import read_time, utc
 from notify.errors import LedgerUnavailable
 from notify.ledger import Record
@@ -69,7 +69,7 @@ def describe_wait(
     last = history[-1] if history else {}
     if last.get("outcome") != EVENT and (last or not is_run):
         return Wait(reason=WaitReason.RETRY, text="waiting for a retry", until=due)
-    if last.get("reason") == EventKind.HELD:
+    if last.get("reason") == HistoryKind.HELD:
         reason = WaitReason.QUIET_HOURS if is_quiet_hold(last) else WaitReason.DIGEST
         if str(last.get("detail")).startswith(PLANNED_TEXT):
             reason = WaitReason.SEND_AT
@@ -78,7 +78,7 @@ def describe_wait(
             return Wait(reason=reason, text=str(last.get("detail")), until=until)
         ended = "its quiet hours have ended" if is_quiet_hold(last) else "its time has come"
         return Wait(reason=reason, text=f"about to be sent: {ended}", until=due)
-    if last.get("reason") == EventKind.DIGEST:
+    if last.get("reason") == HistoryKind.DIGEST:
         return Wait(reason=WaitReason.DIGEST, text="joining a digest", until=due)
     if step and step.until and step.ends_at and step.ends_at > now.timestamp():
         until = datetime.fromtimestamp(step.ends_at, UTC)
@@ -91,7 +91,7 @@ def describe_wait(
 
 def is_quiet_hold(entry: Mapping[str, Any]) -> bool:
     """Whether an entry of a history says that quiet hours have held the notification."""
-    is_hold = (entry.get("outcome"), entry.get("reason")) == (EVENT, EventKind.HELD)
+    is_hold = (entry.get("outcome"), entry.get("reason")) == (EVENT, HistoryKind.HELD)
     return is_hold and not str(entry.get("detail")).startswith((_COLLECTING, PLANNED_TEXT))
 
 

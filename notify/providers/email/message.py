@@ -240,7 +240,7 @@ class MailComposer:
             if not attachment.inline
         ]
         # No text can contain its own hash, and every attempt gets the same boundary.
-        boundary = f"=_{notification.digest}"
+        boundary = f"=_{notification.content_hash}"
         html = MIMEPart(policy=_POLICY) if notification.body else message
         if notification.html:
             set_text(html, notification.html, "html", eight_bit=eight_bit)

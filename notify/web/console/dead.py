@@ -14,7 +14,7 @@ from fastapi import APIRouter, Form, HTTPException, Query, Request, Response
 from fastapi.responses import StreamingResponse
 from pydantic import BaseModel, Field, model_validator
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archive.browsing import browse
 from notify.archive.letters import LETTER_STATES
 from notify.core.channels import CHANNELS
@@ -88,7 +88,7 @@ class LetterQuery(BaseModel):
         """The filters that are set, without what a subclass adds."""
         return self.model_dump(include={*LetterQuery.model_fields}, exclude_defaults=True)
 
-    def to_filter(self, archive: Store, user: User) -> Filter:
+    def to_filter(self, archive: DeadLetterStore, user: User) -> DeadLetterFilter:
         """Raises ``InvalidInput``, whose message begins with the field."""
         values = {name: value for name, value in self.filters.items() if name in _EXACT}
         values = {name: "" if value == _NONE else value for name, value in values.items()}
@@ -107,7 +107,7 @@ class LetterQuery(BaseModel):
             if not found or not found[0].letter.recipient:
                 raise InvalidInput("recipient: its dead letter was deleted; type it again")
             values["recipient"] = found[0].letter.recipient
-        return Filter(
+        return DeadLetterFilter(
             text=self.text or None, needs_attention=self.needs_attention or None, **values
         )
 
@@ -144,17 +144,21 @@ class LetterSelection(LetterQuery):
     all: bool = False
     up_to: LetterNumber | None = None
 
-    def to_selection(self, archive: Store, user: User) -> Filter | tuple[int, ...]:
+    def to_selection(
+        self, archive: DeadLetterStore, user: User
+    ) -> DeadLetterFilter | tuple[int, ...]:
         """Raises ``UsageError``."""
         if not (self.letter or self.all or self.filters):
             raise UsageError("select some dead letters first, or all that match a filter")
         return tuple(self.letter) or replace(self.to_filter(archive, user), up_to=self.up_to)
 
-    def pinned(self, wanted: Filter | tuple[int, ...], **changes: Any) -> list[tuple[str, Any]]:
+    def pinned(
+        self, wanted: DeadLetterFilter | tuple[int, ...], **changes: Any
+    ) -> list[tuple[str, Any]]:
         """The fields for the next page's form, with the bounds that ``wanted`` has now."""
         # What the user has typed into the last form is asked for again.
         values = self.model_dump(exclude={"why", "number", "name"}, exclude_defaults=True) | changes
-        if isinstance(wanted, Filter):
+        if isinstance(wanted, DeadLetterFilter):
             values["since"] = wanted.since and wanted.since.isoformat()
             values["until"] = wanted.until and wanted.until.isoformat()
             values["up_to"] = wanted.up_to
@@ -214,7 +218,9 @@ def apply_filters(
             recipient = read_recipient(
                 channel_of(recipient), recipient, services.settings.texts.default_region
             )
-        found = browse(services.stores.dead_letters, Filter(recipient=recipient), count=1).letters
+        found = browse(
+            services.stores.dead_letters, DeadLetterFilter(recipient=recipient), count=1
+        ).letters
         if not found:
             errors = {"recipient": "there is no dead letter to this recipient"}
             return _list_page(request, form, status=404, errors=errors)

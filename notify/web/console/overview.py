@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, FastAPI, Query, Request, Response
 
-from notify.archive import Filter
+from notify.archive import DeadLetterFilter
 from notify.archive.records.sums import Periods
 from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
 from notify.core.record import State
@@ -99,8 +99,10 @@ def _read_archive(services: Services, chosen: TimeRange) -> dict[str, Any]:
         "channels": dict(channels),
         "applications": _by_application(services, periods),
         "providers": provider_tallies(records, periods, counts),
-        "open": letters.count(Filter(needs_attention=True), MAX_COUNTED + 1),
-        "unknown": letters.count(Filter(state="open", reason="unknown_outcome"), MAX_COUNTED + 1),
+        "open": letters.count(DeadLetterFilter(needs_attention=True), MAX_COUNTED + 1),
+        "unknown": letters.count(
+            DeadLetterFilter(state="open", reason="unknown_outcome"), MAX_COUNTED + 1
+        ),
         "stopped": [batch for batch in batches if not batch.running],
     }
 

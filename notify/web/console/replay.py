@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Form, Query, Request, Response
 from pydantic import Field
 
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archive.browsing import freeze, last_number
 from notify.batches.replay import new_replay_name
 from notify.batches.replay_rules import ReplayEdits, ReplayRequest
@@ -41,7 +41,7 @@ class _Order(LetterSelection):
     unknown: bool = False
     thorough: bool = False
 
-    def to_request(self, archive: Store, user: User) -> ReplayRequest:
+    def to_request(self, archive: DeadLetterStore, user: User) -> ReplayRequest:
         """Raises ``UsageError``."""
         return ReplayRequest(
             wanted=self.to_selection(archive, user),
@@ -101,7 +101,7 @@ def _plan(services: Services, order: _Order, user: User) -> dict[str, Any]:
     """Counts the selected letters and examines the oldest; returns the values for both pages."""
     wanted = order.to_request(services.stores.dead_letters, user)
     frozen, total = wanted.selection, 0
-    if isinstance(frozen, Filter):
+    if isinstance(frozen, DeadLetterFilter):
         frozen, total = freeze(services.stores.dead_letters, frozen, order.at_most)
     examined = min(order.at_most, MAX_COUNTED if order.thorough else _EXAMINED)
     plan = services.replays.plan(replace(wanted, wanted=frozen, at_most=examined), listed=PAGE_SIZE)

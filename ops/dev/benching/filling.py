@@ -13,7 +13,7 @@ from typing import Final
 from sqlalchemy import Connection
 
 from benching.saying import say
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.archive.records.rows import label_key
 from notify.archive.schema import METADATA
 from notify.core.times import micros
@@ -27,7 +27,7 @@ _QUARTER: Final = 900_000_000
 _TEXT: Final = "your parcel will arrive tomorrow between nine and noon. " * 5
 
 
-def fill(store: Store, records: int) -> None:
+def fill(store: DeadLetterStore, records: int) -> None:
     """Fills the archive if it is empty, and creates the tables and indexes that it lacks."""
     store.create()
     indexes = [index for table in METADATA.sorted_tables for index in table.indexes]

@@ -67,7 +67,12 @@ class Recording:
         assert isinstance(claim, Claimed)
         receipt = Receipt(provider="gateway", provider_id="id")
         stores.ledger.record_sent(
-            sms.id, claim, content_hash=sms.digest, receipt=receipt, retention=60, envelope=envelope
+            sms.id,
+            claim,
+            content_hash=sms.content_hash,
+            receipt=receipt,
+            retention=60,
+            envelope=envelope,
         )
         ((_, fields),) = redis.xrevrange(self._stream, count=1)
         redis.delete(self._stream)

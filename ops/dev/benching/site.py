@@ -17,7 +17,7 @@ from benching.values import Unlike
 from benching.waiting import until
 from benching.work import ids
 from notify import load_settings
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.receipts import ReceiptScope
 from notify.local.servers.ports import choose
@@ -50,7 +50,7 @@ class Site:
             "NOTIFY_RECEIPTS_SECRET_FILE": str(secret),
         }
         self._settings = load_settings(environ=self._environ)
-        with closing(Store(self._environ["NOTIFY_ARCHIVE_URL"])) as archive:
+        with closing(DeadLetterStore(self._environ["NOTIFY_ARCHIVE_URL"])) as archive:
             archive.create()
         self._ours.declare()
         self._sent = 0

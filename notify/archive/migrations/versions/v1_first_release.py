@@ -15,7 +15,7 @@ def upgrade() -> None:
         sa.Column("name", sa.String(64), primary_key=True),
         sa.Column("value", sa.BigInteger, nullable=False),
     )
-    # ``Store.check`` updates this row to prove that the archive can be written.
+    # ``DeadLetterStore.check`` updates this row to prove that the archive can be written.
     op.bulk_insert(meta, [{"name": "checked_at", "value": 0}])
     _create_dead_letters()
     _create_batches()

@@ -19,7 +19,7 @@ from benching.saying import say
 from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 from notify import load_settings
-from notify.archive import Filter, Store
+from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.config.folders import private_file
 from notify.core.times import micros
 from notify.local.servers.ports import choose
@@ -101,9 +101,9 @@ def _add_template_and_callback(config: Path) -> None:
 def _measure(stage: Stage, environ: dict[str, str]) -> tuple[Run, ...]:
     """Times each request once a round, after one that warms the caches."""
     records = stage.sizes.records
-    with closing(Store(environ["NOTIFY_ARCHIVE_URL"])) as store:
+    with closing(DeadLetterStore(environ["NOTIFY_ARCHIVE_URL"])) as store:
         fill(store, records)
-        day = store.find(Filter(limit=1))[0].letter.dead_at - timedelta(days=1)
+        day = store.find(DeadLetterFilter(limit=1))[0].letter.dead_at - timedelta(days=1)
     places = {"day": f"{day:%FT%R}", "middle": records // 20, "middle_schedule": records // 200}
     places["position"] = f"{micros(day - timedelta(days=50))}_0"
     _, key = create_key(Path(environ["NOTIFY_CONFIG"]), name="shop", scopes=["read"])

@@ -17,7 +17,7 @@ from benching.values import Aim, Figure, Findings, Run, Unlike
 from benching.waiting import until
 from benching.work import publish_all, text
 from notify import People, load_settings
-from notify.archive import Store
+from notify.archive import DeadLetterStore
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
@@ -46,7 +46,7 @@ def run(shared: Stage) -> Findings:
             "PostgreSQL": server.url("postgres"),
         }
         for name, url in urls.items():
-            with closing(Store(url)) as store:
+            with closing(DeadLetterStore(url)) as store:
                 store.create()
                 record = partial(Recording(stage, url).run, 0)
                 sizes[f"Record, {name}"] = _growth(store, record) / stage.sizes.recorded
@@ -103,7 +103,7 @@ def _person(stage: Stage) -> dict[str, float]:
     return {"Person, Redis": (_memory(stage) - before) / count}
 
 
-def _add_letters(store: Store, count: int) -> None:
+def _add_letters(store: DeadLetterStore, count: int) -> None:
     """Each has one failed attempt, a template and a label."""
     now = datetime.now(UTC)
     attempt = {"generation": 1, "attempt": 1, "at": now.isoformat(), "provider": "gateway"}
@@ -116,7 +116,7 @@ def _add_letters(store: Store, count: int) -> None:
         store.add([from_envelope(e, Reason.REFUSED, "refused", [attempt], now) for e in envelopes])
 
 
-def _growth(store: Store, write: Callable[[], object]) -> int:
+def _growth(store: DeadLetterStore, write: Callable[[], object]) -> int:
     def size() -> int:
         with store.reading() as connection:
             return int(connection.exec_driver_sql(_SIZE_QUERIES[store.dialect]).scalar_one())

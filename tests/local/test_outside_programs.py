@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from benching.gateway import MODULES
-from notify.testing.local.programs import search_path
+from notify.local.servers.programs import search_path
 from tests import postgres
 
 SETUP = Path(__file__).parents[2] / "ops" / "setup"

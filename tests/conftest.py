@@ -17,12 +17,17 @@ from hypothesis import settings
 from notify.local.servers import Servers
 from notify.loop.runner import EventLoop
 from notify.testing.sandbox import Sandbox
-from tests.deployment import Deployment, new_archive
-from tests.looping import closing_transfers
-from tests.postgres import PostgresServer
-from tests.vhosts import ReusedVhost, Vhost, new_vhost
+from tests.support.archive.postgres import PostgresServer
+from tests.support.deployment import Deployment, new_archive
+from tests.support.looping import closing_transfers
+from tests.support.rabbitmq.vhosts import ReusedVhost, Vhost, new_vhost
 
-pytest_plugins = ["tests.capabilities", "tests.retries", "tests.scheduling", "tests.servers"]
+pytest_plugins = [
+    "tests.support.plugins.capabilities",
+    "tests.support.plugins.retries",
+    "tests.support.plugins.scheduling",
+    "tests.support.plugins.servers",
+]
 
 # A shell ignores SIGINT for what it starts in the background, and so would all our processes:
 # tests of Ctrl-C would depend on how the tests were started.
@@ -55,7 +60,7 @@ def pytest_collection_finish() -> None:
 
 @pytest.fixture
 def loop() -> Iterator[EventLoop]:
-    """A worker's event loop; ``looping.py`` runs functions on it."""
+    """A worker's event loop; ``support/looping.py`` runs functions on it."""
     with closing(EventLoop()) as running, closing_transfers(running):
         yield running
 

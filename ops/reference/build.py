@@ -4,7 +4,7 @@
 
 To change a page, change its source (a help text, a docstring or a constant) and run this again.
 The HTTP API's page is made from ops/openapi.json, so renew that first.
-tests/runbooks/test_reference.py fails while a page is out of date.
+tests/operations/manual/test_reference.py fails while a page is out of date.
 """
 
 import ast

@@ -5,7 +5,7 @@ import tomllib
 import certifi
 
 from notify import load_settings
-from tests.unit.configs import EMAIL, write
+from tests.support.configs import EMAIL, write
 
 SECRETS = {"token": "s3cret-token", "new-key": "whsec_" + "A" * 32, "old-key": "whsec_" + "B" * 32}
 # What all providers over HTTP could have.

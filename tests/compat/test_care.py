@@ -8,7 +8,7 @@ import pytest
 
 from notify.archive import DeadLetterFilter
 from notify.core.outcomes import Reason
-from tests.batches.letters import die, text
+from tests.support.archive.replayable import die, text
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 

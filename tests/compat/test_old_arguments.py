@@ -9,7 +9,7 @@ import pytest
 
 from notify import Schedules, Templates, run_batch
 from notify.compat import deprecated_once
-from tests.deployment import sms
+from tests.support.deployment import sms
 
 TEMPLATE = """
 description = "Says how late it is"

@@ -14,9 +14,9 @@ from notify import Schedules, run_batch
 from notify.archive import DeadLetterFilter
 from notify.batches import Options
 from notify.cli.main import cli
-from tests.batches.letters import die, text
 from tests.compat import surface
-from tests.deployment import sms
+from tests.support.archive.replayable import die, text
+from tests.support.deployment import sms
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 

@@ -15,8 +15,8 @@ from notify.providers import build_provider
 from notify.testing.sandbox import Answer
 from tests.compat import old_config
 from tests.compat.old_config import SECRETS
-from tests.deployment import sms
-from tests.unit.configs import SMS, problems
+from tests.support.configs import SMS, problems
+from tests.support.deployment import sms
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 
 from notify.compat.import_paths import MOVED_MODULES
 from tests.compat import surface
-from tests.deployment import ROOT
+from tests.support.deployment import ROOT
 
 PLUGIN = """
 from notify.outcomes import PermanentFailure, Reason

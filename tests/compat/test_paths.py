@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.compat.surface import FOLDER
-from tests.deployment import ROOT
+from tests.support.deployment import ROOT
 
 # The scripts of an installed release look at these files of the release that they switch to.
 READ_BY_INSTALLERS = [

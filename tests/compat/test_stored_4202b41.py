@@ -12,9 +12,9 @@ from notify.archive import SCHEMA, DeadLetterStore
 from notify.archive.copying import copy_archive
 from notify.errors import InvalidInput, StoreUnavailable
 from notify.operations.heartbeat import heartbeat
-from tests.archive.test_migrations import describe
-from tests.compat.samples import DATABASES, load, notification_in
-from tests.waiting import eventually
+from tests.stores.archive.test_migrations import describe
+from tests.support.release_data import DATABASES, load, notification_in
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis]
 

@@ -10,8 +10,8 @@ import pytest
 import requests
 
 from notify import Client, People
-from tests.compat.samples import given, load, missing
-from tests.waiting import eventually
+from tests.support.release_data import given, load, missing
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis]
 

@@ -5,10 +5,10 @@ import re
 
 import pytest
 
-from tests.compat.samples import given, load, missing
-from tests.deployment import sms
-from tests.endpoints.site import verifies
-from tests.waiting import eventually
+from tests.support.deployment import sms
+from tests.support.release_data import given, load, missing
+from tests.support.waiting import eventually
+from tests.support.workflows.endpoints_site import verifies
 
 pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis]
 

@@ -7,8 +7,8 @@ import requests
 
 from notify import Notification
 from notify.core import deadletter
-from tests.compat.samples import DATABASES, RELEASES, load, notification_in
-from tests.waiting import eventually
+from tests.support.release_data import DATABASES, RELEASES, load, notification_in
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis]
 

@@ -14,8 +14,7 @@ from notify.core.outcomes import PermanentFailure
 from notify.errors import ConfigError
 from notify.providers import build_provider
 from notify.testing.sandbox import Sandbox
-
-from .values import mail, mail_settings, written
+from tests.support.providers.values import mail, mail_settings, written
 
 
 def _without_date(content: bytes) -> bytes:

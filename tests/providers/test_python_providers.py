@@ -11,10 +11,9 @@ from notify.config import providers
 from notify.config.providers import PythonProvider
 from notify.errors import ConfigError
 from notify.providers import build_provider
-from tests.unit.configs import SMS, load, problems
-
-from .python_providers import Pigeon
-from .values import failure, sms
+from tests.providers.python_providers import Pigeon
+from tests.support.configs import SMS, load, problems
+from tests.support.providers.values import failure, sms
 
 HERE = "tests.providers.python_providers"
 TEXTS = "channels/sms.toml"

@@ -15,10 +15,9 @@ from pydantic import SecretStr
 from notify.providers import build_provider
 from notify.providers.http_provider import HttpProvider
 from notify.providers.redaction import MAX_EXCERPT, PrivateData, excerpt, hide, private_to
-
-from .mailpeers import mail_server
-from .peers import Peer, answering
-from .values import (
+from tests.support.providers.mail_peers import mail_server
+from tests.support.providers.peers import Peer, answering
+from tests.support.providers.values import (
     ADDRESS,
     HERE,
     PHONE,

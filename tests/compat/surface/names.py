@@ -212,7 +212,7 @@ def _keys(table, model):
 
 
 def routes():
-    """From the OpenAPI document, which ``tests/web`` compares with the running API."""
+    """From the OpenAPI document, which ``tests/interfaces/web`` compares with the running API."""
     path = ROOT / "ops/openapi.json"
     document = json.loads(path.read_text(encoding="utf-8")) if path.exists() else {"paths": {}}
 

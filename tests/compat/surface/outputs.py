@@ -19,9 +19,9 @@ from unittest.mock import patch
 
 from tests.compat.surface import FOLDER, collect
 from tests.compat.surface.names import ROOT
-from tests.endpoints.site import KEY
-from tests.people.site import PeopleSite, write_workflow
-from tests.waiting import eventually
+from tests.support.waiting import eventually
+from tests.support.workflows.endpoints_site import KEY
+from tests.support.workflows.people_site import PeopleSite, write_workflow
 
 # The keys whose values programs branch on.
 STATES = {"action", "outcome", "reason", "result", "state"}

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .loopback import Vendor, running_vendor
+from tests.support.providers.vendor_api import Vendor, running_vendor
 
 
 @pytest.fixture

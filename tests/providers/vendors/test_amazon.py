@@ -11,10 +11,17 @@ import pytest
 
 from notify.providers.http.client import Request
 from notify.providers.signatures import SIGNERS, SigningContext
-from tests.providers.contracts import contract
-from tests.providers.values import PHONE, TEXTS, failure, mail, sms
-
-from .loopback import PDF, PNG, RECEIPTS_TO, Seen, Vendor, full_email, has_rule
+from tests.support.providers.contracts import contract
+from tests.support.providers.values import PHONE, TEXTS, failure, mail, sms
+from tests.support.providers.vendor_api import (
+    PDF,
+    PNG,
+    RECEIPTS_TO,
+    Seen,
+    Vendor,
+    full_email,
+    has_rule,
+)
 
 REGION = "eu-west-1"
 KEY_ID, SECRET = contract("ses-api")["values"]["key_id"], contract("ses-api")["secrets"]["secret"]

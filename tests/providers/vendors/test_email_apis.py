@@ -14,11 +14,10 @@ from notify.core.attachments import Attachment
 from notify.core.email_features import FEATURES
 from notify.errors import ConfigError
 from notify.providers import build_provider
-from tests.providers.contracts import contract, described, settings_of
-from tests.providers.values import ADDRESS, failure, mail
-from tests.unit.configs import SMS, load
-
-from .loopback import PDF, RECEIPTS_TO, Vendor, full_email
+from tests.support.configs import SMS, load
+from tests.support.providers.contracts import contract, described, settings_of
+from tests.support.providers.values import ADDRESS, failure, mail
+from tests.support.providers.vendor_api import PDF, RECEIPTS_TO, Vendor, full_email
 
 APIS = sorted(name for name in shipped_names() if shipped(name).composes_email)
 ACCEPTED = {"message": "Queued. Thank you."}

@@ -17,12 +17,11 @@ from notify.config.receipts import ReceiptScope
 from notify.local.servers.ports import choose
 from notify.providers.receipts.reading import read_receipt
 from notify.providers.receipts.signatures import VendorRequest
-from tests.ports import is_listening
-from tests.providers.peers import Peer
-from tests.providers.values import failure, sms
-from tests.waiting import eventually
-
-from .loopback import RECEIPTS_TO, Vendor, running_vendor
+from tests.support.ports import is_listening
+from tests.support.providers.peers import Peer
+from tests.support.providers.values import failure, sms
+from tests.support.providers.vendor_api import RECEIPTS_TO, Vendor, running_vendor
+from tests.support.waiting import eventually
 
 CONFIG = """
 group = core

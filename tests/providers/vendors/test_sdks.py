@@ -15,10 +15,10 @@ from notify.errors import ForgedReceipt
 from notify.providers import build_provider
 from notify.providers.receipts.reading import read_events
 from notify.providers.receipts.signatures import VendorRequest
-from tests.providers.contracts import contract, described, settings_of
-from tests.providers.values import HERE, LOOPBACK, PHONE, TEXTS, failure, hook, sms
-
-from .loopback import (
+from tests.support.providers.contracts import contract, described, settings_of
+from tests.support.providers.receipt_signing import SendGrid, Telnyx, base64
+from tests.support.providers.values import HERE, LOOPBACK, PHONE, TEXTS, failure, hook, sms
+from tests.support.providers.vendor_api import (
     PDF,
     PNG,
     RECEIPTS_TO,
@@ -29,7 +29,6 @@ from .loopback import (
     running_vendor,
     source_of,
 )
-from .signing import SendGrid, Telnyx, base64
 
 TEXT = TEXTS[2]
 OUR_HEADERS = {

@@ -23,12 +23,11 @@ from notify.config import ProfileProvider
 from notify.errors import ForgedReceipt, Unavailable
 from notify.providers.receipts.reading import read_events
 from notify.providers.receipts.signatures import VendorRequest
-from tests.providers.contracts import contract, settings_of
-from tests.providers.peers import Peer, make_certificate, server_side
-from tests.providers.proxies import Proxying
-from tests.providers.values import mail_settings
-
-from .loopback import Vendor, running_vendor
+from tests.support.providers.contracts import contract, settings_of
+from tests.support.providers.peers import Peer, make_certificate, server_side
+from tests.support.providers.proxies import Proxying
+from tests.support.providers.values import mail_settings
+from tests.support.providers.vendor_api import Vendor, running_vendor
 
 NOW = datetime(2026, 3, 2, tzinfo=UTC)
 HOST = "sns.eu-west-1.amazonaws.com"

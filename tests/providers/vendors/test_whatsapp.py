@@ -8,12 +8,11 @@ import pytest
 import requests
 
 from notify.config import load_settings
-from tests.deployment import Deployment
-from tests.providers.values import failure, sms
-from tests.waiting import eventually
-
-from .loopback import Vendor
-from .signing import Meta
+from tests.support.deployment import Deployment
+from tests.support.providers.receipt_signing import Meta
+from tests.support.providers.values import failure, sms
+from tests.support.providers.vendor_api import Vendor
+from tests.support.waiting import eventually
 
 
 def body_with(*parameters: dict[str, str]) -> dict:

@@ -26,7 +26,7 @@ from notify.config.callbacks import CallbackSettings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
 from notify.telemetry.memory import tune_garbage_collector
-from tests.postgres import PostgresServer
+from tests.support.archive.postgres import PostgresServer
 
 RECORD: Final = "Record"
 RECEIPT: Final = "Receipt"

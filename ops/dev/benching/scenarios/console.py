@@ -25,7 +25,7 @@ from notify.core.times import micros
 from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
 from notify.schedules.store import Schedules
-from tests.postgres import PostgresServer
+from tests.support.archive.postgres import PostgresServer
 
 # Common values, rare ones, those that nobody has, and common ones that no row has together.
 _FILTERS: Final = (

@@ -15,7 +15,7 @@ from benching.rounds import Contestant, alternate, shown
 from benching.saying import say
 from benching.stage import Stage
 from benching.values import Aim, Findings, Run
-from tests.postgres import PostgresServer
+from tests.support.archive.postgres import PostgresServer
 
 OURS: Final = "Worker"
 CELERY: Final = "Celery task"

@@ -26,8 +26,8 @@ from notify.archive.inbox import InboxStore, View
 from notify.archive.schema import INBOX_ITEMS
 from notify.core.inbox import DEFAULT_PAGE_SIZE
 from notify.local.servers.ports import choose
-from tests.links import links_environ
-from tests.postgres import PostgresServer
+from tests.support.archive.postgres import PostgresServer
+from tests.support.link_settings import links_environ
 
 _SMALL: Final = 10_000
 _PER_PERSON: Final = 200

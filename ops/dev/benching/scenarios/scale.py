@@ -30,7 +30,7 @@ from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord
 from notify.drills.shards import PrivateCluster
 from notify.telemetry.memory import tune_garbage_collector
-from tests.postgres import PostgresServer
+from tests.support.archive.postgres import PostgresServer
 
 _SHARDS: Final = (1, 4, 8)
 _WRITERS: Final = (1, 2, 8)

@@ -25,7 +25,7 @@ from notify.directory.changes import log_key
 from notify.ledger.compaction import Archived, Compaction
 from notify.ledger.scripts import STREAM
 from notify.redis_client.connection import SharedRedis
-from tests.postgres import PostgresServer
+from tests.support.archive.postgres import PostgresServer
 
 _KEYS: Final = "storage"
 _FULL: Final = "Ledger entry of a sent SMS, Redis"

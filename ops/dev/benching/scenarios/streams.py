@@ -25,8 +25,8 @@ from benching.values import Aim, Broken, Figure, Findings, Run
 from notify import Inbox, Notification, load_settings
 from notify.local.servers.ports import choose
 from notify.telemetry.open_files import raise_file_limit
-from tests.links import links_environ
-from tests.postgres import PostgresServer
+from tests.support.archive.postgres import PostgresServer
+from tests.support.link_settings import links_environ
 
 WITHOUT: Final = "No streams"
 _CHANGED: Final = b"data: changed"

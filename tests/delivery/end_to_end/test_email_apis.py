@@ -1,0 +1,108 @@
+"""Email through a vendor's HTTP API, with a mail server as the second provider."""
+
+import json
+from collections.abc import Callable, Iterator
+
+import pytest
+import requests
+
+from notify.config import load_settings
+from notify.testing.sandbox import Answer
+from tests.support.deployment import PROVIDERS, Deployment
+from tests.support.providers.receipt_signing import SendGrid
+from tests.support.providers.values import mail
+from tests.support.providers.vendor_api import Vendor, running_vendor
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
+
+SIGNER = SendGrid()
+
+
+@pytest.fixture
+def vendor() -> Iterator[Vendor]:
+    with running_vendor() as running:
+        yield running
+
+
+@pytest.fixture
+def site(deploy: Callable[..., Deployment], vendor: Vendor, tmp_path) -> Callable[..., Deployment]:
+    (tmp_path / "key").write_text("k" * 44)
+    (tmp_path / "public").write_text(f"{SIGNER.key}\n")
+
+    def make(profile: str, *, api_first: bool = True) -> Deployment:
+        api = (
+            f'[[providers]]\nname = "api"\ntype = "profile"\nprofile = "{profile}"\n'
+            f'values = {{ api = "{vendor.url}", sender = "notify@example.com" }}\n'
+            f'secrets.api_key_file = "{tmp_path}/key"\n'
+        )
+        if profile == "sendgrid-api":
+            api += f'secrets.public_key_file = "{tmp_path}/public"\n'
+        both = api + PROVIDERS["email"] if api_first else PROVIDERS["email"] + api
+        deployment = deploy(providers={"email": both}, unknown="resend")
+        deployment.environ["NOTIFY_RECEIPTS_URL"] = f"{deployment.api_url}/receipts"
+        deployment.environ["NOTIFY_RECEIPTS_SECRET_FILE"] = f"{tmp_path}/key"
+        deployment.settings = load_settings(environ=deployment.environ)
+        return deployment
+
+    return make
+
+
+def test_without_an_idempotency_key_an_unknown_outcome_waits_for_its_receipt(
+    site, vendor: Vendor
+) -> None:
+    deployment, lost, refused = site("sendgrid-api"), mail(), mail()
+    deployment.worker("email")
+    deployment.archiver()
+    deployment.api()
+    vendor.respond = lambda _: None
+    deployment.send(lost)
+    assert deployment.until_settled(lost.id).state == "unknown"
+    assert len(vendor.seen) == 1 and deployment.sandbox.received() == []
+
+    url = deployment.cli("providers", "receipts", "api").stdout.strip()
+    event = {"event": "delivered", "email": lost.recipient, **vendor.seen[0].json["custom_args"]}
+    body = json.dumps([event]).encode()
+    for signer, status in ((SendGrid(), 403), (SIGNER, 200)):
+        assert (
+            requests.post(url, body, headers=signer.headers(body), timeout=60).status_code == status
+        )
+
+    def state() -> str:
+        return json.loads(deployment.cli("status", lost.id, "--json").stdout)["state"]
+
+    eventually(lambda: state() == "delivered", "the receipt")
+
+    vendor.answers(400, {"errors": [{"message": "Not like this"}]})
+    deployment.send(refused)
+    assert deployment.until_sent(refused.id).provider == "mails"
+
+
+@pytest.mark.parametrize("api_first", [True, False])
+def test_a_resend_moves_neither_from_nor_to_an_api(site, vendor: Vendor, api_first: bool) -> None:
+    """The first provider loses the outcome, and is disabled before it can resend."""
+    deployment, email, other = (
+        site("resend-api", api_first=api_first),
+        mail(),
+        mail(recipient="bob@example.com"),
+    )
+    first, second = ("api", "mails") if api_first else ("mails", "api")
+    accepted = (200, {}, '{"id": "m-1"}')
+    vendor.respond = lambda seen: None if email.id in seen.headers["Idempotency-Key"] else accepted
+    deployment.sandbox.script(email.recipient, then=Answer(reset="after"))
+    worker = deployment.worker("email")
+    deployment.send(email)
+    eventually(lambda: deployment.ledger.attempts(email.id), "an unknown outcome")
+    assert deployment.cli("providers", "disable", "email", first).returncode == 0
+    deployment.until_logged(worker, '"outcome":"no provider"')
+    deployment.send(other)
+    assert deployment.until_sent(other.id).provider == second
+
+    vendor.respond = lambda _: accepted
+    deployment.sandbox.script(email.recipient, then=Answer())
+    assert deployment.cli("providers", "enable", "email", first).returncode == 0
+    assert deployment.until_sent(email.id).provider == first
+    keys = [
+        each.headers["Idempotency-Key"] for each in vendor.seen if email.id.encode() in each.body
+    ]
+    assert set(keys) == ({f"{email.id}/1"} if api_first else set())

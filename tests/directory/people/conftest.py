@@ -1,0 +1,36 @@
+"""A configuration with categories, on Redis and an SQLite archive, without RabbitMQ."""
+
+import shutil
+
+import pytest
+
+from notify import People, load_settings
+from notify.stores import Stores
+from tests.interfaces.cli.conftest import offline, stored
+from tests.support.deployment import ROOT
+
+__all__ = ["offline", "stored"]
+
+EMAIL, NUMBER = "ada@example.com", "+4915112345678"
+PHONE, TABLET = "android:phone-0123456789abcdef", "android:tablet-0123456789abcdef"
+
+
+@pytest.fixture
+def run(offline, stored, tmp_path, monkeypatch):
+    """Runs a command in the configuration's directory."""
+    shutil.copy(ROOT / "config" / "categories.toml", tmp_path)
+    (tmp_path / "notify.toml").write_text('[redis]\ntimeout = "30s"\n')
+    monkeypatch.chdir(tmp_path)
+    return offline
+
+
+@pytest.fixture
+def stores(run):
+    with Stores(load_settings()) as opened:
+        yield opened
+
+
+@pytest.fixture
+def people(run):
+    with People(load_settings(), by="shop") as opened:
+        yield opened

@@ -1,0 +1,275 @@
+"""Tenants: their branding and sender, a person's choices for them, and their part of an inbox."""
+
+import json
+from itertools import product
+
+import pytest
+import requests
+from notify_client import Category, InvalidRequest, NotFound
+from notify_client.testing import FakeClient
+
+from notify import InvalidNotification, Tenant, Tenants
+from notify.broker.topology import direct_to_queue
+from notify.core.message import Envelope, encode
+from notify.core.person import person_key
+from notify.operations.directory.consent import restore
+from notify.operations.doctor import consent
+from notify.operations.downgrade import generalise_opt_outs
+from notify.testing.sandbox import Answer
+from notify.workflows.router import Router
+from tests.directory.tenants.conftest import EMAIL_ONLY, SMS_ONLY, cli, emails
+from tests.support.waiting import eventually
+from tests.support.web.api_client import problem
+from tests.support.workflows.people_site import Someone
+from tests.support.workflows.waiting_places import DIGEST
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("tenants")]
+
+BRAND = {"name": "Acme <b>", "logo_url": "https://cdn.example.com/a.png", "color": "#ffdd00"}
+HTML = (
+    '<img src="{{ tenant.logo_url }}"><h1 style="color: {{ tenant.color|default(\'#000\') }}">'
+    "{{ tenant.name }} {{ tenant.properties.city }}</h1>"
+)
+
+
+def test_a_run_gets_its_tenants_branding_and_sender(site, tenant):
+    fields = BRAND | {"sender": "Acme <acme@example.com>", "reply_to": "help@acme.example"}
+    site.light.tenants.put(tenant, **fields, properties={"city": "Bonn"})
+    workflow = site.workflow(EMAIL_ONLY, files={"html.html": HTML})
+    branded, own, plain = (site.someone() for _ in range(3))
+    site.light.send_to(branded.id, workflow, {"code": "7"}, id=branded.run, tenant=tenant)
+    site.send(own, workflow, tenant=tenant, sender="ceo@example.com")
+    site.send(plain, workflow)
+
+    (mail,) = emails(site, branded)
+    assert (mail["From"], mail["Reply-To"]) == (fields["sender"], fields["reply_to"])
+    assert mail.get_body(("html",)).get_content().strip() == (
+        f'<img src="{BRAND["logo_url"]}"><h1 style="color: #ffdd00">Acme &lt;b&gt; Bonn</h1>'
+    )
+    assert emails(site, own)[0]["From"] == "ceo@example.com"
+    assert 'style="color: #000"' in emails(site, plain)[0].get_body(("html",)).get_content()
+    listed = eventually(
+        lambda: len(found := [*site.light.notifications(tenant=tenant)]) == 2 and found, "records"
+    )
+    assert {(each.channel, each.tenant) for each in listed} == {
+        ("person", tenant),
+        ("email", tenant),
+    }
+
+
+def test_a_retry_uses_the_tenants_new_sender(site, tenant):
+    who = site.someone()
+    site.light.tenants.put(tenant, sender="old@example.com")
+    site.sandbox.script(who.email, then=Answer(smtp_stage="dot", smtp_reply="451 4.3.0 Later"))
+    site.send(who, site.workflow(EMAIL_ONLY), tenant=tenant)
+    site.until_state(f"{who.run}:email", "waiting")
+    site.light.tenants.put(tenant, sender="new@example.com")
+    # Of two further attempts, the second has begun after the change.
+    attempts = len(site.ledger.attempts(f"{who.run}:email"))
+    eventually(lambda: len(site.ledger.attempts(f"{who.run}:email")) > attempts, "another attempt")
+    site.sandbox.script(who.email)
+    assert [each["From"] for each in emails(site, who)] == ["new@example.com"]
+
+
+@pytest.mark.parametrize("former", ["old@example.com", "old@no-longer-allowed.example"])
+def test_a_queued_email_is_sent_once_with_the_tenants_new_sender(site, tenant, former):
+    who = site.someone()
+    site.light.tenants.put(tenant, sender="new@example.com")
+    run = site.client.render(
+        site.workflow(EMAIL_ONLY), {"code": "7"}, channel="person", recipient=who.id, tenant=tenant
+    )
+    (email,) = Router(site.settings, site.stores, for_preview=True).preview(run).messages
+    queued = Envelope(notification=email.evolve(sender=former))
+    site.stores.publisher.publish(*direct_to_queue(encode(queued, now=queued.first_queued)))
+    site.until_state(email.id, "sent")
+    assert [each["From"] for each in emails(site, who)] == ["new@example.com"]
+
+
+def test_an_unknown_tenant_is_a_visible_failure(site, tenant):
+    who, workflow = site.someone(), site.workflow(SMS_ONLY)
+    with pytest.raises(InvalidRequest, match="there is no tenant"):
+        site.light.send_to(who.id, workflow, {"code": "7"}, tenant=tenant)
+    with pytest.raises(InvalidRequest, match="tenant: is not used by channel sms"):
+        site.light.send("sms", who.sms, body="x", tenant=tenant)
+    site.send(who, workflow, tenant=tenant)
+    assert site.until_archived(who.run, "failed").reason == "invalid"
+    assert site.accepted(who.sms) == []
+    cli(site, "tenant", "set", tenant)
+    cli(site, "dead", "replay", who.run, "--yes")
+    site.until_state(f"{who.run}:sms", "sent")
+
+
+def test_a_key_needs_the_scope_and_the_sender(site, tenant):
+    path, sender = f"tenants/{tenant}", {"sender": "acme@example.com"}
+    assert problem(site.apps["old"].call("PUT", path, {})) == (403, "not-allowed")
+    assert problem(site.apps["other"].call("PUT", path, sender)) == (403, "not-allowed")
+    assert site.apps["trial"].call("PUT", path, {}).status_code == 200
+    assert problem(site.apps["shop"].call("GET", path)) == (404, "not-found")
+    site.light.tenants.put(tenant, **sender)
+    run = {"channel": "person", "recipient": "u1", "template": site.workflow(EMAIL_ONLY)}
+    run |= {"variables": {"code": "7"}, "tenant": tenant}
+    assert problem(site.apps["old"].call("POST", "notifications", run)) == (403, "not-allowed")
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"color": "red;x:y"},
+        {"logo_url": "http://example.com/a.png"},
+        {"logo_url": 'https://example.com/"x'},
+        {"name": "a\nb"},
+        {"sender": "acme@elsewhere.example"},
+        {"properties": {"Plan": "x"}},
+        {"preferences": {"account": {"*": False}}},
+    ],
+)
+def test_invalid_settings_are_refused(site, tenant, fields):
+    with pytest.raises(InvalidNotification) as refused:
+        Tenants.on(site.stores, by="test").put(tenant, **fields)
+    assert refused.value.field == next(iter(fields))
+
+
+@pytest.fixture(params=["server", "fake"])
+def light(request, site):
+    if request.param == "server":
+        return site.light
+    defaults = {"account": True, "news": True, "offers": False}
+    return FakeClient(
+        categories=[
+            Category(name=name, title=name, required=name == "account", channels={"email": on})
+            for name, on in defaults.items()
+        ]
+    )
+
+
+def test_off_wins_then_on_then_the_tenants_default(site, light, tenant):
+    site.workflow(EMAIL_ONLY)
+    for category, default in product(("news", "offers"), (None, True, False)):
+        defaults = {} if default is None else {category: {"email": default}}
+        light.tenants.put(tenant, preferences=defaults)
+        who = Someone()
+        for general, own in product((None, True, False), repeat=2):
+            light.set_preferences(who.id, {category: {"*": general}})
+            light.set_preferences(who.id, {category: {"email": own}}, tenant=tenant)
+            expected = False not in (general, own) and (
+                True in (general, own) or (category == "news" and default is not False)
+            )
+            found = {each.name: each for each in light.preferences(who.id, tenant=tenant)}
+            assert found[category].channels["email"].enabled is expected, (default, general, own)
+    assert [each.tenant for each in light.person(who.id).tenant_preferences] == [tenant]
+
+
+def test_the_light_client_and_its_fake_store_tenants(light, tenant):
+    stored = light.tenants.put(tenant, name="Acme", properties={"seats": 3})
+    assert light.tenants.get(tenant) == stored
+    assert stored in [*light.tenants.list(page_size=1)]
+    for _ in range(2):
+        light.tenants.delete(tenant)
+    with pytest.raises(NotFound):
+        light.tenants.get(tenant)
+
+
+def test_one_click_mutes_one_tenant_and_its_page_offers_all(site, tenant):
+    who, workflow, second = site.someone("email"), site.workflow(EMAIL_ONLY), f"{tenant}-2"
+    site.workflow(SMS_ONLY)
+    site.light.tenants.put(tenant, **BRAND)
+    site.light.tenants.put(second)
+    site.send(who, workflow, tenant=tenant)
+    url = emails(site, who)[0]["List-Unsubscribe"].strip(" <>")
+    assert requests.post(url, data={"List-Unsubscribe": "One-Click"}, timeout=60).ok
+
+    def outcomes(round):
+        ids = [
+            site.client.send_to(
+                who.id, workflow, {"code": "7"}, id=f"{who.run}-{round}{n}", tenant=t
+            )
+            for n, t in enumerate((tenant, second, None))
+        ]
+        return [site.until_state(id, "routed", "skipped").state for id in ids]
+
+    assert outcomes("a") == ["skipped", "routed", "routed"]
+    page = requests.get(url, timeout=60)
+    assert "Acme &lt;b&gt;" in page.text and "--brand: #ffdd00; --on-brand: #000" in page.text
+    assert "img-src data: https://cdn.example.com;" in page.headers["Content-Security-Policy"]
+    assert 'name="news.email"' in page.text and 'name="news.sms"' not in page.text
+    assert "Example Cloud" not in page.text
+    assert (
+        "Example Cloud" in requests.get(site.light.links(who.id).preferences_url, timeout=60).text
+    )
+    assert requests.get(url.replace(tenant, second), timeout=60).status_code == 404
+
+    assert 'value="for all"' in page.text
+    assert "disabled" in requests.post(url, data={"action": "for all"}, timeout=60).text
+    assert outcomes("b") == ["skipped"] * 3
+
+
+def test_an_opt_out_for_a_tenant_outlasts_erasure_and_deletion_and_a_downgrade(site, tenant):
+    who = site.someone()
+    site.light.tenants.put(tenant)
+    site.people.set_preferences(
+        who.id, {"news": {"*": False}, "offers": {"*": True}}, tenant=tenant
+    )
+    site.people.erase(who.id)
+    site.light.tenants.delete(tenant)
+    person = site.stores.people.get(who.id)
+    assert [(each.category, each.enabled) for each in person.all_preferences] == [("news", False)]
+    assert person.preference("news", "sms") is None
+    assert generalise_opt_outs(site.stores) >= 1
+    fields = site.stores.redis.client.hgetall(f"{site.settings.redis.prefix}:person:{person.key}")
+    assert fields["p:news:*"].startswith("0 ")
+    assert generalise_opt_outs(site.stores) == 0
+
+
+def test_digests_and_the_inbox_are_kept_apart(site, tenant):
+    rule = f'always = ["inbox"]\n{DIGEST}\n{SMS_ONLY}'
+    workflow, who = site.workflow(rule, files={"inbox.txt": "{{ code }}"}), site.someone()
+    tenants, inbox = {"a": tenant, "b": f"{tenant}-2", "c": None}, site.light.inbox
+    for name, each in tenants.items():
+        if each:
+            site.light.tenants.put(each)
+        site.client.send_to(who.id, workflow, {"code": name}, id=who.run + name, tenant=each)
+    eventually(lambda: inbox.unread_count(who.id) == 3, "three items")
+    eventually(lambda: len(site.stores.digests.of_person(person_key(who.id))) == 3, "three digests")
+
+    url = inbox.url(who.id, tenant=tenant)
+    page = requests.get(url, timeout=60).json()
+    assert ([(e["body"], e["tenant"]) for e in page["items"]], page["unread"]) == (
+        [("a", tenant)],
+        1,
+    )
+    foreign = requests.post(f"{url}/archive", json={"ids": [f"{who.run}b:inbox"]}, timeout=60)
+    assert foreign.json() == {"changed": 0, "unread": 1}
+    everything = requests.post(f"{url}/read", json={"all": True}, timeout=60)
+    assert everything.json() == {"changed": 1, "unread": 0}
+    assert requests.get(url.replace(f".{tenant}", ""), timeout=60).status_code == 403
+    assert [inbox.unread_count(who.id, tenant=each) for each in tenants.values()] == [0, 1, 2]
+
+
+def test_the_command_line_manages_tenants_and_the_archive_restores_them(site, tenant):
+    cli(site, "tenant", "set", tenant, "--name", "Acme", "--property", "a=1", "--off", "news.sms")
+    cli(site, "tenant", "set", tenant, "--property", "b=2", "--unset", "name")
+    for wrong, problem_text in (
+        (("--off", "news", "--unset", "preferences"), "--off: cannot be combined with --unset"),
+        (("--logo-url", ""), "--logo-url: is empty; to remove the field, use --unset logo_url"),
+    ):
+        assert problem_text in site.deployment.cli("tenant", "set", tenant, *wrong).stderr
+    shown = json.loads(cli(site, "tenant", "show", tenant, "--json"))
+    assert (shown["name"], shown["properties"]) == (None, {"a": "1", "b": "2"})
+    assert "news      sms      off     tenant" in cli(
+        site, "person", "effective", "u1", "--tenant", tenant
+    )
+
+    eventually(lambda: len(site.stores.changes) == 0, "the changes are archived")
+    prefix = site.settings.redis.prefix
+    site.stores.redis.client.delete(f"{prefix}:tenant:{tenant}", f"{prefix}:tenants")
+    restore(site.stores)
+    assert shown in json.loads(cli(site, "tenant", "list", "--limit", "500", "--json"))["tenants"]
+    cli(site, "tenant", "delete", tenant, "--yes")
+    assert site.deployment.cli("tenant", "show", tenant).returncode == 1
+
+
+def test_the_doctor_names_a_tenant_whose_sender_is_no_longer_allowed(site, tenant):
+    site.stores.tenants.put(Tenant(id=tenant, sender="acme@elsewhere.example"), by="test")
+    findings = consent.check(consent.gather(site.settings))
+    (finding,) = (each for each in findings if "senders.allowed" in str(each))
+    assert f"tenants: {tenant}" in str(finding)

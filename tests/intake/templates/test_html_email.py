@@ -1,0 +1,128 @@
+"""The HTML of usual emails: values in links, Outlook's comments, inlined CSS, a text part."""
+
+import pytest
+
+from notify.errors import InvalidNotification
+from tests.support.intake.folders import declared, load, problems
+
+BUTTON = (
+    '<!--[if mso]><v:roundrect href="{{ link }}" style="width:200px"><center>{{ title }}</center>'
+    "</v:roundrect><![endif]-->"
+)
+
+
+def html(tmp_path, text, **values):
+    template = load(tmp_path, {"subject.txt": "Hi", "html.html": text})
+    return template.render("email", template.samples | values).html
+
+
+def email(tmp_path, text, settings, **files):
+    declaration = declared(settings=settings, who="name")
+    files |= {"template.toml": declaration, "subject.txt": "{{ who }}", "html.html": text}
+    return load(tmp_path, files).render("email", {"who": "A & B.Li"})
+
+
+@pytest.mark.parametrize(
+    ("target", "expected"),
+    [
+        ("https://a.example/orders/{{ count }}/edit", "https://a.example/orders/3/edit"),
+        ("https://a.example/{{ count|urlencode }}/edit", "https://a.example/3/edit"),
+        ("https://a.example/{{ title }}", "https://a.example/..%2Fb.de%3F%22%20%23"),
+        ("https://a.example/{{ title|urlencode }}", "https://a.example/..%2Fb.de%3F%22%20%23"),
+        ("https://a.example/?q={{ title }}", "https://a.example/?q=..%2Fb.de%3F%22%20%23"),
+        ("https://a.example/#{{ day }}", "https://a.example/#2027-03-01"),
+        ("{{ link }}/orders/{{ count }}", "https://example.com/shop/orders/3"),
+        ("{{ link }}?from=email", "https://example.com/shop?from=email"),
+    ],
+)
+def test_a_value_stays_within_its_part_of_a_link(tmp_path, target, expected):
+    values = {"title": '../b.de?" #', "link": "https://example.com/shop"}
+    assert html(tmp_path, f'<a href="{target}">', **values) == f'<a href="{expected}">'
+
+
+@pytest.mark.parametrize(
+    ("target", "value", "expected"),
+    [
+        ("https://a.example/a/{{ coupon }}/b", "..", 'must not be "." or ".."'),
+        ("https://a.example/a/{{ coupon|urlencode }}", ".", 'must not be "." or ".."'),
+        ("https://a.example{% if not urgent %}/{% endif %}{{ coupon }}", ".b.de", "must begin"),
+        ("{% if not urgent %}https://a.example/{% endif %}{{ coupon }}", "b.de", "must begin"),
+        ("{{ coupon }}/a", "b.de", "a link needs a variable of type url"),
+    ],
+)
+def test_a_value_cannot_lead_a_link_elsewhere(tmp_path, target, value, expected):
+    with pytest.raises(InvalidNotification, match=expected):
+        html(tmp_path, f'<a href="{target}">', coupon=value)
+
+
+def test_values_are_escaped_in_outlooks_conditional_comments(tmp_path):
+    assert html(tmp_path, BUTTON, title="<![endif]--><b>") == (
+        '<!--[if mso]><v:roundrect href="https://example.com/a?b=c" style="width:200px"><center>'
+        "&lt;![endif]--&gt;&lt;b&gt;</center></v:roundrect><![endif]-->"
+    )
+    with pytest.raises(InvalidNotification, match="a link needs a variable of type url"):
+        html(tmp_path, BUTTON.replace("link", "title"))
+
+
+@pytest.mark.parametrize("text", ["<!-- {{ who }} -->", "<!--[if {{ who }}]>a<![endif]-->"])
+def test_a_value_in_another_comment_is_refused_with_the_cause(tmp_path, text):
+    (found,) = problems(tmp_path, {"subject.txt": "Hi", "html.html": text})
+    assert found.startswith("one/html.html:1: a value is not allowed in a comment")
+
+
+def test_remainders_and_indexes(tmp_path):
+    text = (
+        "{% for tag in tags %}<tr class=\"{{ ['even', 'odd'][loop.index % 2] }}\">{% endfor %}"
+        '<a href="{{ lines[0].where }}">{{ tags[-1] }} {{ tags[5]|default("-") }}'
+        " {{ tags[:1]|join }} {{ who[0] }}</a>"
+    )
+    assert html(tmp_path, text) == (
+        '<tr class="odd"><tr class="even"><a href="https://example.com/tea">b - a A</a>'
+    )
+
+
+def test_css_is_inlined_on_request(tmp_path):
+    text = (
+        "<!doctype html><html><head><style>p { color: red } @media (max-width: 600px) { p { margin:"
+        ' 0 } }</style><link rel="stylesheet" href="missing.css"></head><body><p>{{ who }}</p>'
+        "<!--[if mso]><b>{{ who }}</b><![endif]--></body></html>"
+    )
+    assert "<p>A &amp; B. Li</p>" in email(tmp_path, text, "").html
+    inlined = email(tmp_path, text, "inline_css = true").html
+    assert '<p style="color: red;">A &amp; B. Li</p>' in inlined
+    assert "@media (max-width: 600px)" in inlined
+    assert "<!--[if mso]><b>A &amp; B. Li</b><![endif]-->" in inlined
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (
+            "<h1>Hello\n  {{ who }}</h1><p>One<br>two&nbsp;&euro;</p>",
+            "Hello A & B. Li\n\nOne\ntwo €",
+        ),
+        ("<head><title>T</title><style>p {}</style></head><p>Text", "Text"),
+        ('<div style="display: none"><div>Pre</div>header</div>Text<br hidden>!', "Text!"),
+        ("<!--[if mso]>Old<![endif]--><!--[if !mso]><!-->New<!--<![endif]-->", "New"),
+        ('<a href="https://a.de/?a&amp;b">Open </a>now', "Open (https://a.de/?a&b) now"),
+        ('<a href="https://a.de">https://a.de</a> <a href="#top">up</a>', "https://a.de up"),
+        ('<a href="mailto:a@a.de">a@a.de</a>', "a@a.de"),
+        ('<a href="https://a.de"><img alt="Logo" src="cid:a"></a>', "Logo (https://a.de)"),
+        ("<ol><li>A<li>B</ol><ul><li>C</li></ul>", "1. A\n2. B\n\n- C"),
+        ("<table><tr><td>Tea</td><td>2</td></tr><tr><td>Sum<td>2</table>", "Tea 2\nSum 2"),
+        ("<pre>a\n  b</pre>c", "a\n  b\n\nc"),
+    ],
+)
+def test_a_text_part_is_derived_on_request(tmp_path, text, expected):
+    assert email(tmp_path, text, "text_from_html = true").body == expected
+
+
+def test_a_text_part_is_not_derived_unasked_or_instead_of_a_file(tmp_path):
+    assert email(tmp_path, "<p>A</p>", "").body is None
+    assert email(tmp_path, "<p>A</p>", "text_from_html = true", **{"text.txt": "B"}).body == "B"
+
+
+@pytest.mark.parametrize("key", ["inline_css", "text_from_html"])
+def test_an_option_for_html_needs_html(tmp_path, key):
+    files = {"template.toml": declared(settings=f"{key} = true"), "sms.txt": "Hello"}
+    assert problems(tmp_path, files) == [f"one/template.toml: {key}: needs the file html.html"]

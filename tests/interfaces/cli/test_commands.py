@@ -1,0 +1,63 @@
+"""The table of commands agrees with the commands, and none is loaded before it is needed."""
+
+import subprocess
+import sys
+
+import click
+
+from notify.cli.main import cli
+from tests.interfaces.cli.test_environment import options
+from tests.support.deployment import ROOT
+
+
+def test_the_help_lists_each_command_in_a_section_and_on_one_line() -> None:
+    lines = cli.get_help(click.Context(cli, info_name="notify", terminal_width=78)).splitlines()
+    titles = [line.split()[0] for line in lines if line.endswith(":") and line[0] != " "]
+    assert titles == ["Options:", "Daily:", "Setting", "Services", "Developing:"]
+    for name, command in cli.commands.items():
+        assert command.name == name
+        if command.hidden:
+            assert not any(line.startswith(f"  {name}  ") for line in lines)
+            continue
+        (line,) = (line for line in lines if line.startswith(f"  {name}  "))
+        assert line.endswith(".")
+        assert not line.endswith("...")
+
+
+def test_every_option_has_help_and_no_summary_is_cut_off() -> None:
+    assert [name for name, option in options(cli) if not option.help] == []
+    for command in cli.commands.values():
+        text = command.get_help(click.Context(command, terminal_width=78))
+        assert "..." not in text.partition("Commands:")[2]
+
+
+def test_what_is_no_command_is_none() -> None:
+    assert "lost" not in cli.commands
+    assert cli.get_command(click.Context(cli), "lost") is None
+
+
+def loaded(script: str) -> set[str]:
+    """The modules that Python has after the script."""
+    script += "\nimport sys\nprint(*sys.modules, file=sys.stderr)"
+    ran = subprocess.run(
+        [sys.executable, "-c", script],
+        capture_output=True,
+        text=True,
+        cwd=ROOT,
+        timeout=60,
+        check=True,
+    )
+    return set(ran.stderr.split())
+
+
+def test_the_help_loads_no_command() -> None:
+    found = loaded("from notify.cli.main import cli\ncli.main(['--help'], standalone_mode=False)\n")
+    ours = {name for name in found if name.startswith("notify.cli.")}
+    assert ours == {"notify.cli.caller", "notify.cli.context", "notify.cli.main"}
+
+
+def test_one_notification_loads_neither_the_archive_nor_the_schedules() -> None:
+    found = loaded("import notify.cli.send")
+    assert {"notify.client", "notify.broker"} <= found
+    needless = {"alembic", "celery", "redbeat", "redis", "rich", "sqlalchemy"}
+    assert found & (needless | {"notify.batches", "notify.schedules", "notify.archive"}) == set()

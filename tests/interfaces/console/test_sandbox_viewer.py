@@ -1,0 +1,201 @@
+"""The page that shows what the sandbox received, with real workers."""
+
+import re
+import select
+import socket
+from base64 import b64decode
+from contextlib import closing
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+from playwright.sync_api import expect
+
+from notify import Attachment, Notification, load_settings
+from notify.local.application import replies_url
+from notify.stores import Stores
+from notify.testing.sandbox import Answer, Sandbox
+from notify.testing.sandbox.push import example_device
+from tests.support.deployment import PROVIDERS, ROOT, Deployment, sms
+from tests.support.link_settings import links_environ
+from tests.support.rabbitmq.vhosts import new_vhost
+from tests.support.waiting import eventually
+from tests.support.web.page_checks import DESK, HOSTILE, PHONE, check_page
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
+PIXEL = b64decode("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7")
+
+
+@pytest.fixture(scope="module")
+def site(servers, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("viewer")
+    push = (ROOT / "config/channels/optional/push.toml").read_text()
+    environ = links_environ(directory)
+    secret = environ["NOTIFY_LINKS_SECRET_FILE"]
+    (directory / "signing").write_text("whsec_" + "c2VjcmV0" * 4)
+    signed = PROVIDERS["webhook"].replace('"plain"', '"standard-webhooks"')
+    providers = {
+        "inbox": "\n",
+        "push": push[push.index("[[providers]]") :],
+        "webhook": f'{signed}secrets.secret_file = "{directory}/signing"\n',
+    }
+    with new_vhost(servers) as vhost, Sandbox() as sandbox:
+        options = {"providers": providers}
+        site = Deployment(directory, sandbox, servers, vhost.url, uuid4().hex, options)
+        with closing(site):
+            site.environ |= environ | {
+                "NOTIFY_API_LISTEN": site.api_url.removeprefix("http://"),
+                "NOTIFY_CONSOLE_LISTEN": site.console_url.removeprefix("http://"),
+                "NOTIFY_RECEIPTS_URL": f"{site.api_url}/receipts",
+                "NOTIFY_RECEIPTS_SECRET_FILE": secret,
+            }
+            site.settings = load_settings(environ=site.environ)
+            sandbox.post_replies_to(replies_url(site.settings))
+            api = site.start("api", "--sandbox-viewer", sandbox.http_url)
+            worker = site.start("worker", "normal")
+            site.archiver()
+            for process in (api, worker):
+                site.until_logged(process, '"event":"ready"')
+            yield site
+            assert "is broken" not in api.text(), api.text()
+
+
+def arrives(site, page, notification):
+    """Sends it while the page is open, and returns the opened message."""
+    page.goto(f"/sandbox?kind={notification.channel}")
+    site.send(notification)
+    message = page.get_by_role("article")
+    status = message.get_by_role("link", name="See its status")
+    expect(status).to_have_attribute("href", f"/notifications/{notification.id}")
+    return message
+
+
+def test_an_email_is_rendered_with_its_headers_and_attachments(site, page):
+    email = Notification(
+        channel="email",
+        recipient="ada@example.com",
+        subject=HOSTILE,
+        body="Grüße:\nhttps://example.com/text.",
+        html='<h1>Grüße</h1><img alt="Logo" src="cid:logo.gif"><a href="https://example.com/a">A</a>',
+        attachments=(
+            Attachment.from_bytes("logo.gif", PIXEL, inline=True),
+            Attachment.from_bytes("Rechnung ü.txt", b"<script>1</script>"),
+        ),
+    )
+    message = arrives(site, page, email)
+    expect(message.get_by_role("heading")).to_have_text(HOSTILE)
+    frame = message.frame_locator("iframe")
+    expect(frame.get_by_role("heading")).to_have_text("Grüße")
+    expect(frame.get_by_role("img")).to_have_attribute("src", re.compile("^data:image/gif"))
+    with page.expect_download() as download:
+        message.get_by_role("link", name="Rechnung ü.txt").click()
+    assert Path(download.value.path()).read_bytes() == b"<script>1</script>"
+    for name in ("Text part", "Links (2)", "All headers"):
+        message.get_by_text(name).click()
+    expect(message.get_by_role("link", name="example.com")).to_have_text(
+        ["https://example.com/a", "https://example.com/text"]
+    )
+    expect(message.locator("pre")).to_have_text(email.body)
+    expect(message.get_by_text("Message-ID")).to_be_visible()
+    message.get_by_role("link", name="See its status").click()
+    expect(page.get_by_role("main")).to_contain_text(email.id)
+
+
+def test_html_runs_no_script_and_reaches_no_other_host(site, browser):
+    with socket.create_server(("127.0.0.1", 0)) as remote, browser.new_context() as context:
+        url = f"http://127.0.0.1:{remote.getsockname()[1]}/"
+        html = (
+            f'<meta http-equiv="refresh" content="0;{url}"><link rel="preconnect" href="{url}">'
+            f'<link rel="stylesheet" href="{url}"><style>@import "{url}";</style>'
+            f'<h1 style="background: url({url})">Inert</h1><img src="{url}">'
+            '<script>document.querySelector("h1").remove()</script>'
+            f'<a href="{url}">Open</a><video src="{url}"></video><iframe src="{url}"></iframe>'
+        )
+        email = Notification(channel="email", recipient="bo@example.com", subject="A", html=html)
+        page = context.new_page()
+        page.goto(f"{site.console_url}/sandbox?kind=email")
+        site.send(email)
+        expect(page.frame_locator("iframe").get_by_role("heading")).to_have_text("Inert")
+        with page.expect_console_message(lambda each: "in a new window" in each.text):
+            page.frame_locator("iframe").get_by_role("link").click()
+        expect(page.frame_locator("iframe").get_by_role("heading")).to_have_text("Inert")
+        # The same holds if the frame's address is opened by itself.
+        page.goto(site.console_url + page.locator("iframe").get_attribute("src"))
+        expect(page.get_by_role("heading")).to_have_text("Inert")
+        assert select.select([remote], [], [], 0)[0] == []
+
+
+def test_an_sms_has_its_segments_and_a_button_replies_stop(site, page):
+    text = sms("Ж" * 71, recipient="+491701230049")
+    message = arrives(site, page, text)
+    expect(message).to_contain_text(re.compile(r"Segments\s*2\s*Encoding\s*UCS-2, because of Ж"))
+    with Stores(site.settings) as stores:
+        message.get_by_role("button", name="Reply STOP").click()
+        expect(page.get_by_role("status")).to_contain_text("has replied STOP")
+        eventually(lambda: stores.suppressions.get("sms", text.recipient), "the opt-out")
+        check_page(page, "sandbox-sms")
+        message.get_by_role("button", name="Reply START").click()
+        eventually(lambda: not stores.suppressions.get("sms", text.recipient), "the opt-in")
+
+
+def test_a_push_and_a_signed_webhook(site, page):
+    push = Notification(channel="push", recipient=example_device("ios"), subject="Hi", body=HOSTILE)
+    expect(arrives(site, page, push).locator(".banner")).to_contain_text(HOSTILE)
+    check_page(page, "sandbox-push")
+    url = f"{site.sandbox.http_url}/hook/shop"
+    message = arrives(site, page, Notification(channel="webhook", recipient=url, data={"order": 7}))
+    (received,) = site.sandbox.received("/hook/shop")
+    expect(message).to_contain_text('"order": 7')
+    expect(message.get_by_text(received.headers["webhook-signature"]).first).to_be_visible()
+    check_page(page, "sandbox-webhook")
+
+
+def test_a_chosen_message_stays_open_while_others_arrive(site, page):
+    site.sandbox.script("+491701230400", Answer(status=400))
+    message = arrives(site, page, sms("The first", recipient="+491701230400"))
+    expect(message).to_contain_text(re.compile(r"Refused with\s*400"))
+    page.set_viewport_size(PHONE)
+    page.get_by_role("link", name="The first").click()
+    expect(message).to_be_visible()
+    page.set_viewport_size(DESK)
+    site.send(sms("The second"))
+    expect(page.get_by_role("link", name="The second")).to_be_visible()
+    expect(page.get_by_role("link", name="The first")).to_have_attribute("aria-current", "true")
+    expect(message).to_contain_text("The first")
+
+
+def test_a_persons_inbox_is_in_the_real_element(site, page):
+    page.goto("/sandbox?kind=sms")
+    page.get_by_role("link", name="Inbox").click()
+    page.get_by_label("The person’s id").fill("org/7 ü")
+    page.keyboard.press("Enter")
+    expect(page.get_by_text("No notifications yet")).to_be_visible()
+    site.send(Notification(id="item-1", channel="inbox", recipient="org/7 ü", body="Hello"))
+    page.get_by_role("button", name="Mark as read").click(timeout=25_000)
+    expect(page.locator("notify-inbox [part~=unread]")).to_have_count(0)
+    check_page(page, "sandbox-inbox")
+    page.get_by_role("link", name="item-1").click()
+    expect(page.get_by_role("main")).to_contain_text("item-1")
+
+
+@pytest.mark.parametrize(
+    ("path", "status"),
+    [
+        ("/sandbox?show=9999", 404),
+        ("/sandbox?kind=fax", 400),
+        ("/sandbox/9999/html", 404),
+        ("/sandbox/inbox?person=..", 400),
+        ("/sandbox/inbox?person=ada&tenant=a+b", 400),
+        ("/sandbox/api/p/forged/inbox", 403),
+    ],
+)
+def test_what_does_not_exist_is_refused(http, path, status):
+    assert http.get(path).status_code == status
+
+
+def test_an_ordinary_api_has_no_viewer_even_with_a_sandbox(deployment, http):
+    deployment.api(console=True)
+    assert 'href="/sandbox"' in http.get("/").text
+    assert 'href="/sandbox"' not in http.get(deployment.console_url).text
+    for path in ("sandbox", "sandbox/inbox", "sandbox/api/p/inbox.js"):
+        assert http.get(f"{deployment.console_url}/{path}").status_code == 404

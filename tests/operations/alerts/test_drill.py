@@ -1,0 +1,567 @@
+"""The alerts, seen firing for real: processes, servers and gateways are broken on purpose, and a
+real Prometheus with the shipped rules (see ``tests.operations.alerts.prometheus``) watches. A real
+Alertmanager with the shipped configuration pages the sandbox.
+"""
+
+import json
+import os
+import signal
+import sqlite3
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import pytest
+import redis
+import requests
+
+from notify.broker import Publisher
+from notify.broker.topology import RECEIPTS
+from notify.client import Client
+from notify.config import load_settings
+from notify.core.message import Envelope
+from notify.core.notification import Notification
+from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
+from notify.local.servers import PrivateServers
+from notify.testing.sandbox import Answer, Sandbox
+from tests.operations.alerts.prometheus import Witness, faster, running, shipped_rules
+from tests.support.deployment import Deployment, Process, sms
+from tests.support.monitoring.alertmanager import Alertmanager, running_alertmanager
+from tests.support.monitoring.promtool import RULES, alerts_of
+from tests.support.monitoring.scrapes import samples, until_shown, value
+from tests.support.ports import first_of
+from tests.support.rabbitmq.amqp_client import connect, drop
+from tests.support.rabbitmq.node import alarm
+from tests.support.waiting import eventually
+from tests.support.workflows.people_site import CATEGORIES, write_workflow
+
+# The rules' windows are shortened to seconds, so this drill needs the machine to itself.
+pytestmark = [
+    pytest.mark.broker,
+    pytest.mark.redis,
+    pytest.mark.drill,
+    pytest.mark.latency,
+    pytest.mark.timeout(1200),
+]
+
+SMS = (
+    '[[providers]]\nname = "texts"\ntype = "profile"\n'
+    'profile = "generic-http"\nvalues.url = "${NOTIFY_SANDBOX_HTTP}/sms"\n'
+    "takes_idempotency_key = true\n"
+    '[providers.breaker]\nwindow = "10s"\nminimum = 5\nopen_for = "60s"\nlongest = "60s"\n'
+    '[[caps]]\nto = ["NG"]\nmessages = 0\nper = "1h"\n'
+)
+HOOKS = (
+    '[[providers]]\nname = "hooks"\ntype = "profile"\n'
+    'profile = "plain"\nallow = "${NOTIFY_WEBHOOK_ALLOW}"\n'
+    "[providers.breaker]\nenabled = false\n"
+)
+OFFSETS = {
+    "archiver": 2,
+    "beat": 3,
+    "exporter": 4,
+    "worker-sms-urgent": 5,
+    "worker-sms-normal": 6,
+    "worker-webhook-urgent": 9,
+    "worker-webhook-normal": 10,
+    "api": 11,
+    "worker-person-urgent": 12,
+    "worker-person-normal": 13,
+}
+QUICK = """
+look_every = "0.5s"
+heartbeat_every = "2s"
+[archive]
+max_backlog = 1000
+"""
+STARTED = "process_start_time_seconds"
+# The port of a second beat on this host.
+STRANGER = 23
+AHEAD = """import time
+true = time.time
+time.time = lambda: true() + 5
+"""
+SLOW_GATEWAY = "+491700000200"
+BROKEN_GATEWAY = "+491700000500"
+
+
+class Stage:
+    """A whole deployment that is watched."""
+
+    def __init__(
+        self,
+        deployment: Deployment,
+        servers: PrivateServers,
+        first: int,
+        witness: Witness,
+        blind: Witness,
+        alertmanager: Alertmanager,
+    ) -> None:
+        self.deployment = deployment
+        self.servers = servers
+        self.first = first
+        self.witness = witness
+        self.blind = blind
+        """Of a Prometheus that has no targets."""
+        self.alertmanager = alertmanager
+        self.over = threading.Event()
+        self.processes: dict[str, Process] = {}
+
+    def see(self, *faults: Callable[["Stage"], list[str]], seconds: float = 60.0) -> None:
+        """Breaks all of these, and sees the alerts that each of them names."""
+        wanted = [name for fault in faults for name in fault(self)]
+        self.witness.until(*wanted, seconds=seconds)
+
+    def notified(self, receiver: str) -> set[str]:
+        """The names of the alerts that Alertmanager has sent to "page" or "ticket"."""
+        posts = self.deployment.sandbox.received(f"/hook/{receiver}")
+        return {
+            alert["labels"]["alertname"]
+            for post in posts
+            for alert in json.loads(post.body)["alerts"]
+        }
+
+    def start(self, name: str) -> None:
+        kind, *queue = name.split("-")
+        self.processes[name] = self.deployment.start(kind, *queue)
+
+    def kill(self, name: str) -> None:
+        self.processes[name].kill()
+
+    def schedule(self, name: str, *what: str) -> None:
+        added = self.deployment.run("schedule", "add", name, *what)
+        assert added.returncode == 0, added.stderr
+
+    def hook_to(self, path: str) -> tuple[str, ...]:
+        """The arguments of a schedule that posts there."""
+        return ("webhook", f"{self.deployment.sandbox.http_url}/hook/{path}", "--data", "1")
+
+    def hook(self, path: str, *answers: Answer, count: int, priority: str = "normal") -> None:
+        """Webhooks whose receiver answers so, each time."""
+        for n in range(count):
+            self.deployment.sandbox.script(f"/hook/{path}{n}", then=answers[0])
+        url = f"{self.deployment.sandbox.http_url}/hook/{path}"
+        self.deployment.send(
+            *(
+                Notification(channel="webhook", recipient=f"{url}{n}", priority=priority, data=n)
+                for n in range(count)
+            )
+        )
+
+
+def targets(first: int, second: int) -> dict[str, Any]:
+    """What is scraped: the processes by their names, and a beat that does not belong to them."""
+    own = [
+        {"targets": [f"127.0.0.1:{first + offset}"], "labels": {"process": name}}
+        for name, offset in OFFSETS.items()
+    ]
+    other = [{"targets": [f"127.0.0.1:{second}"], "labels": {"process": "stranger"}}]
+    return {
+        "scrape_configs": [
+            {"job_name": "notify", "static_configs": own},
+            {"job_name": "strangers", "static_configs": other},
+        ]
+    }
+
+
+@pytest.fixture
+def stage(tmp_path: Path) -> Iterator[Stage]:
+    rules = tmp_path / "rules.yml"
+    rules.write_text(json.dumps(faster(shipped_rules(tmp_path / "reading"))))
+    first = first_of(STRANGER + 1)
+    own = PrivateServers(tmp_path / "servers", fresh=True)
+    with ExitStack() as stack:
+        servers = stack.enter_context(own)
+        sandbox = stack.enter_context(Sandbox())
+        deployment = Deployment(
+            directory=tmp_path / "deployment",
+            sandbox=sandbox,
+            servers=servers,
+            vhost_url=urlsplit(servers.broker_urls[0])._replace(path="/drill").geturl(),
+            prefix="drill",
+            options={
+                "metrics": f"{first}{QUICK}",
+                "providers": {"sms": SMS, "webhook": HOOKS, "email": None, "person": "\n"},
+                "give_up_after": "600s",
+            },
+        )
+        stack.callback(deployment.close)
+        config = targets(first, first + STRANGER) | {"rule_files": [str(rules)]}
+        manager = stack.enter_context(
+            running_alertmanager(tmp_path / "alertmanager", f"{sandbox.http_url}/hook")
+        )
+        config["alerting"] = {
+            "alertmanagers": [{"static_configs": [{"targets": [manager.address]}]}]
+        }
+        prometheus = stack.enter_context(running(tmp_path / "prometheus", config))
+        nothing = running(tmp_path / "blind", {"rule_files": [str(rules)]})
+        blind = Witness(stack.enter_context(nothing))
+        witness = Witness(prometheus)
+        made = Stage(deployment, own, first, witness, blind, manager)
+        stack.enter_context(witness.watching())
+        stack.callback(made.over.set)
+        yield made
+
+
+def test_each_alert_is_seen_firing(stage: Stage) -> None:
+    stage.deployment.environ["NOTIFY_API_LISTEN"] = urlsplit(stage.deployment.api_url).netloc
+    for name in OFFSETS:
+        stage.start(name)
+    healthy(stage)
+    a_template_breaks(stage)
+    an_sms_is_capped(stage)
+    a_worker_stalls(stage)
+    somebody_opts_out(stage)
+    the_last_receipts_come(stage)
+    a_callback_has_no_application(stage)
+    stage.see(a_stranger_joins, a_schedule_breaks, gateways_fail, letters_die)
+    the_gateway_is_one_page(stage)
+    planned = a_beat_is_killed(stage)
+    with an_archive_that_is_locked(stage):
+        stage.see(records_pile_up, seconds=120)
+        stage.see(a_worker_is_killed, the_topology_is_damaged, seconds=60)
+        stage.witness.until("NotifyArchiveAway", "NotifyArchiverLate", seconds=60)
+    stage.witness.until("NotifyCallbacksWait", seconds=90)
+    stage.see(the_archiver_stops)
+    the_beat_comes_back(stage, planned)
+    stage.witness.until("NotifyQueueGrows", "NotifyVersionsDiffer", seconds=150)
+    stage.witness.until("NotifyReceiptsSilent", seconds=150)
+    stage.see(an_application_sends)
+    redis_is_in_trouble(stage)
+    rabbitmq_is_in_trouble(stage)
+    stage.witness.until("NotifyApiErrors", "NotifyApiSlow", seconds=60)
+    stage.see(the_api_is_killed, nobody_leads, nobody_looks)
+    stage.see(no_shard_answers)
+    stage.blind.until("NotifyNothingScraped")
+    seen = stage.witness.seen | stage.blind.seen
+    assert seen.keys() == alerts_of(RULES.read_text()).keys()
+    for name, (_, annotations) in seen.items():
+        assert "<error" not in "".join(annotations.values()), name
+        assert "<no value>" not in "".join(annotations.values()), name
+        assert requests.get(annotations["runbook_url"], timeout=30).text.startswith("# "), name
+    assert "NotifyInhibitor" not in stage.notified("page") | stage.notified("ticket")
+
+
+def healthy(stage: Stage) -> None:
+    """All of it runs, and nothing fires."""
+    for offset in OFFSETS.values():
+        until_shown(stage.first + offset)
+    stage.deployment.send(*(sms(priority=p) for p in ("urgent", "normal") for _ in range(10)))
+    calm = Calm(stage.witness)
+    eventually(lambda: calm.lasts() > 8, "eight seconds of silence while all is well", 120)
+    stage.witness.seen.clear()
+
+
+class Calm:
+    """For how long nothing has fired, in seconds."""
+
+    def __init__(self, witness: Witness) -> None:
+        self._witness = witness
+        self._since = time.monotonic()
+
+    def lasts(self) -> float:
+        if self._witness.look():
+            self._since = time.monotonic()
+        return time.monotonic() - self._since
+
+
+def a_template_breaks(stage: Stage) -> None:
+    """An application has read the workflow before it broke, and goes on sending it."""
+    config = stage.deployment.directory / "config"
+    (config / "categories.toml").write_text(CATEGORIES)
+    write_workflow(config, "code", 'steps = [{ send = ["sms"] }]')
+    with Client(load_settings(environ=stage.deployment.environ)) as client:
+        run = client.render("code", {"code": "7"}, channel="person", recipient="nobody")
+        (config / "templates" / "code" / "sms.txt").write_text("{{")
+        client.send(run)
+    stage.witness.until("NotifyTemplateUnreadable", seconds=60)
+
+
+def an_sms_is_capped(stage: Stage) -> None:
+    stage.deployment.send(sms(recipient="+2348031234567"))
+    stage.witness.until("NotifySmsCapped", seconds=60)
+
+
+def a_worker_stalls(stage: Stage) -> None:
+    process = stage.processes["worker-person-normal"].popen
+    for _ in range(4):
+        process.send_signal(signal.SIGSTOP)
+        time.sleep(1.5)
+        process.send_signal(signal.SIGCONT)
+        time.sleep(1)
+    stage.witness.until("NotifyLoopLag", seconds=60)
+
+
+def somebody_opts_out(stage: Stage) -> None:
+    """A suppression that the archive has, and that Redis will lose."""
+    added = stage.deployment.run("suppression", "add", "sms", "+491700000999")
+    assert added.returncode == 0, added.stderr
+    eventually(lambda: stage.deployment.ledger.consent.state().position, "the archived change")
+
+
+def the_last_receipts_come(stage: Stage) -> None:
+    """The provider of webhooks reports an unknown status, and then deliveries until Prometheus has
+    seen them, and no more."""
+    now = datetime.now(UTC)
+    receipt = DeliveryReceipt(
+        channel="webhook",
+        provider="hooks",
+        state=ReceiptState.DELIVERED,
+        at=now,
+        received_at=now,
+        id="reported",
+    )
+    with closing(Publisher(stage.deployment.settings.broker)) as publisher:
+        unknown = replace(receipt, state=ReceiptState.UNLISTED, code="teleported")
+        publisher.publish(RECEIPTS, encode_receipt(unknown))
+        stage.witness.until("NotifyReceiptStatusUnknown", seconds=60)
+
+        def counted() -> bool:
+            publisher.publish(RECEIPTS, encode_receipt(receipt))
+            return bool(stage.witness.query("increase(notify_receipts_total[1m]) > 0"))
+
+        eventually(counted, "receipts in Prometheus", 60)
+
+
+def a_callback_has_no_application(stage: Stage) -> None:
+    stage.deployment.publish_raw(Envelope(notification=sms(callback="gone")))
+
+
+def records_pile_up(stage: Stage) -> list[str]:
+    """More is sent than ``max_backlog`` has room for, while the archiver can move nothing."""
+    url = f"{stage.deployment.sandbox.http_url}/hook/many"
+    many = (Notification(channel="webhook", recipient=url, data=n) for n in range(1150))
+    with Client(stage.deployment.settings) as client:
+        assert not [each for each in client.send_many(many) if each.error]
+    return ["NotifyRecordsWait", "NotifyRecordsDropped"]
+
+
+def a_stranger_joins(stage: Stage) -> list[str]:
+    """A beat with another configuration and another Redis prefix: a lock of its own. Its host's
+    clock is wrong."""
+    clock = stage.deployment.directory / "clock"
+    clock.mkdir()
+    # Read by the interpreter before anything else.
+    (clock / "sitecustomize.py").write_text(AHEAD)
+    environ = stage.deployment.environ | {
+        "PYTHONPATH": str(clock),
+        "NOTIFY_METRICS_FIRST_PORT": str(stage.first + STRANGER - OFFSETS["beat"]),
+        "NOTIFY_REDIS_PREFIX": "stranger",
+        "NOTIFY_ARCHIVE_URL": f"sqlite:///{stage.deployment.directory}/stranger.sqlite3",
+    }
+    process = Process(["beat"], environ, stage.deployment.directory / "stranger.log", fork=False)
+    stage.deployment.processes.append(process)
+    stage.processes["stranger"] = process
+    return ["NotifyTwoLeaders", "NotifyClockSkew"]
+
+
+def gateways_fail(stage: Stage) -> list[str]:
+    """The only provider of texts answers errors, while more and more is to be sent."""
+    late = datetime.now(UTC) - timedelta(minutes=2)
+    stage.deployment.sandbox.script(SLOW_GATEWAY, then=Answer(delay=1.0))
+
+    def late_ones_page() -> bool:
+        text = sms(recipient=SLOW_GATEWAY, priority="urgent")
+        stage.deployment.publish_raw(Envelope(notification=text, first_queued=late))
+        time.sleep(0.3)  # No more than the worker delivers.
+        return "NotifyUrgentLate" in stage.notified("page")
+
+    eventually(late_ones_page, "a page about late texts", 90)
+    # Nothing pages once they are delivered.
+    stage.alertmanager.until(set(), set(), 'channel="sms"')
+    stage.deployment.sandbox.script(BROKEN_GATEWAY, then=Answer(status=500))
+    texts = [sms(recipient=BROKEN_GATEWAY, priority=p) for p in ("urgent", "normal") * 8]
+    stage.deployment.send(*texts)
+    threading.Thread(target=flood, args=[stage], daemon=True).start()
+    down = ["NotifyProviderDown", "NotifyWorkerPaused", "NotifyHeartbeatSilent"]
+    return [*down, "NotifyQueueOld"]
+
+
+def the_gateway_is_one_page(stage: Stage) -> None:
+    effects = {"NotifyHeartbeatSilent", "NotifyQueueOld"}
+    stage.alertmanager.until({"NotifyWorkerPaused"}, effects, 'channel="sms"')
+    eventually(lambda: "NotifyWorkerPaused" in stage.notified("page"), "the page", 60)
+    eventually(lambda: "NotifyProviderDown" in stage.notified("ticket"), "the ticket", 60)
+
+
+def flood(stage: Stage) -> None:
+    """What makes a queue grow, until that is seen; a trial cannot send any of it either."""
+    with Client(stage.deployment.settings) as client:
+        for _ in client.send_many(sms(recipient=BROKEN_GATEWAY) for _ in range(1100)):
+            pass
+        while "NotifyQueueGrows" not in stage.witness.seen and not stage.over.wait(0.5):
+            for _ in client.send_many(sms(recipient=BROKEN_GATEWAY) for _ in range(2)):
+                pass
+
+
+def letters_die(stage: Stage) -> list[str]:
+    stage.hook("refused", Answer(status=400), count=30)
+    stage.hook("lost", Answer(reset="after"), count=8)
+    url = f"{stage.deployment.sandbox.http_url}/hook/one"
+    one = Notification(channel="webhook", recipient=url, data=1, id="same")
+    stage.deployment.send(one)
+    stage.deployment.until_sent("same")
+    stage.deployment.send(one.evolve(data=2))
+    return ["NotifyDeadLetters", "NotifyUnknownOutcomes", "NotifyUnexpectedLetters"]
+
+
+def a_worker_is_killed(stage: Stage) -> list[str]:
+    stage.kill("worker-webhook-urgent")
+    stage.witness.until("NotifyNoConsumer")
+    return ["NotifyProcessDown"]
+
+
+def the_topology_is_damaged(stage: Stage) -> list[str]:
+    """The queue of the worker that is gone, and what messages return through."""
+    connection = connect(stage.deployment.vhost_url, connect_timeout=5, read_timeout=5)
+    try:
+        channel = connection.channel()
+        channel.exchange_delete("notify.return")
+        channel.queue_delete("notify.webhook.urgent")
+    finally:
+        drop(connection)
+    stage.hook("busy", Answer(status=503), count=4)
+    return ["NotifyDelayQueueStuck", "NotifyRungStuck", "NotifyQueueMissing"]
+
+
+@contextmanager
+def an_archive_that_is_locked(stage: Stage) -> Iterator[None]:
+    path = stage.deployment.directory / "archive.sqlite3"
+    with closing(sqlite3.connect(path, isolation_level=None, timeout=20)) as other:
+        other.execute("BEGIN EXCLUSIVE")
+        stage.hook("unstored", Answer(status=400), count=1)
+        yield
+        other.execute("ROLLBACK")
+
+
+def the_archiver_stops(stage: Stage) -> list[str]:
+    stage.processes["archiver"].stop()
+    return ["NotifyArchiverStopped"]
+
+
+def a_schedule_breaks(stage: Stage) -> list[str]:
+    """Somebody writes into Redis; and another one is wanted half a minute late at most."""
+    stage.schedule("broken", *stage.hook_to("broken"), "--every", "3s")
+    with closing(redis.Redis.from_url(stage.deployment.settings.redis.url)) as server:
+        server.hset("drill:beat:broken", "definition", "nonsense")
+    stage.schedule("often", *stage.hook_to("often"), "--every", "2s", "--grace", "30s")
+    return ["NotifyScheduleQuarantined"]
+
+
+def a_beat_is_killed(stage: Stage) -> datetime:
+    """When something was planned that it does not fire."""
+    stage.kill("beat")
+    # A command takes its time on a busy machine, and what is over already is refused.
+    planned = datetime.now(UTC) + timedelta(seconds=20)
+    stage.schedule("late", *stage.hook_to("late"), "--at", planned.isoformat())
+    return planned
+
+
+def the_beat_comes_back(stage: Stage, planned: datetime) -> None:
+    """More than a minute late, and more than once."""
+    late = planned + timedelta(seconds=62)
+    eventually(lambda: datetime.now(UTC) > late, "a minute and more", 90)
+    # This beat counts what is late and missed, so it must live until Prometheus has seen that.
+    stage.start("beat")
+    stage.witness.until("NotifyScheduleLate", "NotifyScheduleMisfired")
+    for _ in range(3):
+        stage.kill("beat")
+        stage.start("beat")
+        until_shown(stage.first + OFFSETS["beat"])
+        started = value(samples(stage.first + OFFSETS["beat"]), STARTED)
+        this_beat = f'{STARTED}{{process="beat"}} == {started}'
+        eventually(partial(stage.witness.query, this_beat), "a scrape of this beat")
+    stage.witness.until("NotifyProcessRestarts")
+
+
+def redis_is_in_trouble(stage: Stage) -> None:
+    # All but the broken one.
+    assert stage.deployment.run("schedule", "export").returncode == 5
+    with closing(redis.Redis.from_url(stage.deployment.settings.redis.url)) as server:
+        used = int(server.info("memory")["used_memory"])
+        server.config_set("maxmemory", int(used / 0.8))
+        stage.witness.until("NotifyRedisMemory")
+        server.config_set("maxmemory-policy", "allkeys-random")
+        server.config_set("maxmemory", int(server.info("memory")["used_memory"]) + 500_000)
+        for n in range(200):
+            server.set(f"filler:{n}", "x" * 10_000)
+        stage.witness.until("NotifyRedisEvicts")
+        server.config_set("maxmemory", 0)
+        server.flushall()
+        stage.witness.until("NotifyLedgerLostKeys", "NotifySchedulesLost", "NotifyConsentLost")
+    ended = stage.deployment.run("consent", "end-wait", "--yes")
+    assert ended.returncode == 0, ended.stderr
+    stage.hook("slow", Answer(delay=4.0), count=1)
+    eventually(lambda: stage.deployment.sandbox.received("/hook/slow0"), "the request")
+    os.kill(stage.servers.redis_pid, signal.SIGSTOP)
+    try:
+        stage.witness.until("NotifyRedisDown", "NotifyOutcomesHeld")
+        stage.alertmanager.until(set(), {"NotifyOutcomesHeld"}, 'channel=~".+"', 'queue=""')
+    finally:
+        os.kill(stage.servers.redis_pid, signal.SIGCONT)
+
+
+def rabbitmq_is_in_trouble(stage: Stage) -> None:
+    # Their retries are to be published while RabbitMQ takes nothing.
+    stage.hook("late", Answer(status=503, delay=4.0), count=8)
+    # A slow receiver gets only a few at once, and the others never return from their delay queue.
+    received = stage.deployment.sandbox.received
+    eventually(lambda: any(received(f"/hook/late{n}") for n in range(8)), "a request")
+    with alarm(stage.servers):
+        stage.witness.until("NotifyBrokerAlarm", "NotifyPublishingFails", seconds=60)
+    stage.servers.stop_broker(kill=True)
+    stage.witness.until("NotifyBrokerDown")
+
+
+def an_application_sends(stage: Stage) -> list[str]:
+    """Its key expires tomorrow. It goes on sending while the servers are in trouble."""
+    deployment = stage.deployment
+    made = deployment.run("api-key", "create", "shop", "--scope", "send", "--expires", "1d")
+    stage.processes["api"].popen.send_signal(signal.SIGHUP)
+    headers = {"Authorization": f"Bearer {made.stdout.strip()}"}
+    text = {"channel": "sms", "recipient": "+491701234567", "body": "Hello"}
+
+    def send() -> None:
+        while not stage.over.wait(0.25):
+            with suppress(requests.RequestException):
+                requests.post(
+                    f"{deployment.api_url}/v1/notifications",
+                    json=text,
+                    headers=headers,
+                    timeout=0.1,
+                )
+
+    threading.Thread(target=send, daemon=True).start()
+    return ["NotifyApiKeyExpires"]
+
+
+def the_api_is_killed(stage: Stage) -> list[str]:
+    stage.kill("api")
+    return ["NotifyApiDown"]
+
+
+def nobody_leads(stage: Stage) -> list[str]:
+    for name in ("beat", "stranger"):
+        stage.kill(name)
+    return ["NotifyNoLeader"]
+
+
+def nobody_looks(stage: Stage) -> list[str]:
+    stage.witness.until("NotifyNoLeader")
+    stage.kill("exporter")
+    return ["NotifyExporterBlind"]
+
+
+def no_shard_answers(stage: Stage) -> list[str]:
+    """The exporter comes back for a deployment whose ledger is on a cluster."""
+    stage.deployment.environ["NOTIFY_REDIS_PREFIX"] = "clustered"
+    stage.deployment.environ["NOTIFY_REDIS_CLUSTER_URL"] = "redis://127.0.0.1:1"
+    stage.start("exporter")
+    return ["NotifyLedgerShardDown"]

@@ -1,0 +1,121 @@
+"""One cause, one page: from the beginning of an outage until well after its end.
+
+promtool says which alerts fire in each minute, and a real Alertmanager which of them page. Each
+outage lasts from minute 5 to minute 14; ``alert_cases.py`` explains how series are written.
+"""
+
+import json
+import re
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from tests.support.monitoring.alert_cases import (
+    API_FAILURES,
+    API_UP,
+    BULK,
+    DEAD,
+    HEARTBEAT,
+    SMS,
+    TARGET,
+    WORK,
+)
+from tests.support.monitoring.alertmanager import running_alertmanager
+from tests.support.monitoring.promtool import RULES, alerts_of, promtool
+
+MINUTES = 25
+DOWN, RAISED, GONE = "1x4 0x9 1x10", "0x4 1x9 0x10", "1x4 stale _x9 1x10"
+UP, LOOKED = f"up{{{TARGET}}}", "notify_exporter_last_look_timestamp_seconds"
+HEALTHY = {UP: "1x25", "notify_beat_leading": "1x25", LOOKED: "0+60x25"}
+# The backlog goes out, late, within two minutes after the outage.
+STALLED = {
+    f"{HEARTBEAT}{{{SMS}}}": "0+60x4 240x11 1020+60x8",
+    f"notify_queue_oldest_age_seconds{{{WORK}}}": "0x4 60+60x11 0x8",
+    f'notify_queue_messages{{{WORK},state="ready"}}': "0x4 10+10x9 60 20 0x8",
+    f"notify_delivery_seconds_count{{{SMS}}}": "0x14 40 80 100x8",
+    f'notify_delivery_seconds_bucket{{{SMS},le="60.0"}}': "0x25",
+}
+UNCONSUMED = STALLED | {f"notify_queue_consumers{{{WORK}}}": DOWN}
+PAUSED = UNCONSUMED | {
+    f"notify_paused{{{SMS}}}": RAISED,
+    # An idle queue of the channel is not paused, and silent all the same.
+    f"{HEARTBEAT}{{{BULK}}}": "0+60x4 240x11 1020+60x8",
+}
+HELD = {f"notify_held{{{SMS}}}": RAISED}
+UNPUBLISHED = HELD | {
+    'notify_publishes_total{outcome="unconfirmed"}': "0x4 9+9x9 90x10",
+    API_FAILURES: "0x4 9+9x9 90x10",
+}
+UNSEEN = {"notify_beat_leading": GONE, LOOKED: "0+60x4 stale _x9 900+60x10"}
+UNARCHIVED = {f"notify_queue_consumers{{{DEAD}}}": DOWN}
+OUTAGES = {
+    "NotifyWorkerPaused": PAUSED | {'notify_breaker_open{channel="sms",provider="a"}': RAISED},
+    "NotifyRedisDown": PAUSED
+    | HELD
+    | UNARCHIVED
+    | {"notify_redis_up": DOWN, "notify_beat_leading": DOWN},
+    "NotifyBrokerDown": STALLED | UNPUBLISHED | {"notify_broker_up": DOWN},
+    "NotifyBrokerAlarm": STALLED | UNPUBLISHED | {"notify_broker_alarm": RAISED},
+    "NotifyQueueMissing": UNCONSUMED | UNPUBLISHED | {f"notify_queue_missing{{{WORK}}}": RAISED},
+    "NotifyNoConsumer": UNCONSUMED | {UP: DOWN},
+    "NotifyExporterBlind": UNSEEN | {UP: DOWN, API_UP: DOWN},
+    "NotifyArchiverStopped": UNARCHIVED | {'up{job="notify",process="archiver"}': DOWN},
+    "NotifyApiDown": {API_UP: DOWN},
+    "NotifyNothingScraped": UNSEEN | {UP: GONE},
+}
+
+
+def firing(series: dict[str, str], path: Path) -> dict[int, list[dict[str, str]]]:
+    """The labels of the alerts, by minute. promtool shows them because it expects none."""
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "promql_expr_test": [
+            {"expr": 'ALERTS{alertstate="firing"}', "eval_time": f"{n}m"} for n in range(MINUTES)
+        ],
+    }
+    order = re.findall(r"- name: (\S+)", RULES.read_text(encoding="utf-8"))
+    path.write_text(
+        json.dumps({"rule_files": [str(RULES)], "group_eval_order": order, "tests": [test]})
+    )
+    shown = promtool("test", "rules", str(path))
+    return {
+        int(minute): [dict(re.findall(r'\b([a-z]+)="(.*?)"', each)) for each in got.split("{")[1:]]
+        for minute, got in re.findall(
+            r"time: (\d+)m.*\n.*\n\s*got:(.*)", shown.stdout + shown.stderr
+        )
+    }
+
+
+@pytest.mark.parametrize("cause", OUTAGES)
+def test_only_the_cause_pages_and_nothing_after_its_end(cause: str, tmp_path: Path) -> None:
+    minutes = firing(HEALTHY | OUTAGES[cause], tmp_path / "test.yml")
+    assert min(minutes) <= 8
+    with running_alertmanager(tmp_path / "alertmanager", "http://127.0.0.1:1") as manager:
+        for minute, alerts in minutes.items():
+            manager.add([{"labels": labels} for labels in alerts])
+            sent = {cause} if minute < 15 else set()
+            muted = {each["alertname"] for each in alerts if each["severity"] == "page"} - sent
+            assert muted or minute != 14
+            manager.until(sent, muted)
+            now = datetime.now(UTC).isoformat()
+            manager.add([{"labels": labels, "endsAt": now} for labels in alerts])
+
+
+def test_a_paused_channel_does_not_mute_another(tmp_path: Path) -> None:
+    sms = {"channel": "sms", "priority": "urgent"}
+    alerts = [
+        sms | {"alertname": "NotifyInhibitor", "cause": "NotifyWorkerPaused"},
+        sms | {"alertname": "NotifyQueueOld", "severity": "page"},
+        sms | {"alertname": "NotifyHeartbeatSilent", "severity": "page", "channel": "email"},
+    ]
+    with running_alertmanager(tmp_path / "alertmanager", "http://127.0.0.1:1") as manager:
+        manager.add([{"labels": labels} for labels in alerts])
+        manager.until({"NotifyHeartbeatSilent"}, {"NotifyQueueOld"})
+
+
+def test_alertmanager_names_only_alerts_that_exist() -> None:
+    config = RULES.with_name("alertmanager.yml").read_text(encoding="utf-8")
+    names = "|".join(re.findall(r'"Notify\(?([\w|]+)', config)).split("|")
+    assert {f"Notify{name}" for name in names} <= alerts_of(RULES.read_text()).keys()

@@ -1,0 +1,80 @@
+"""The generated reference pages match the code, and leave nothing out."""
+
+import json
+import re
+import subprocess
+import sys
+
+import pytest
+
+import notify
+from notify.cli.main import cli
+from notify.config.reference import reference
+from notify.core.outcomes import Reason
+from notify.core.record import State
+from tests.operations.manual.test_partners import metrics
+from tests.support.manual import MANUAL, REFERENCE
+
+PAGES = {path.name: path.read_text(encoding="utf-8") for path in REFERENCE.glob("*.md")}
+
+
+def test_the_pages_are_up_to_date() -> None:
+    # In a new process: click caches a command's help option as its first caller configured it.
+    command = [sys.executable, "-c", "import build, json; print(json.dumps(build.pages()))"]
+    generated = json.loads(subprocess.check_output(command, cwd=REFERENCE))
+    # tests/providers/profiles/test_profile_table.py generates and checks that page.
+    names = {*generated, *PAGES} - {"providers.md"}
+    stale = [name for name in names if generated.get(name) != PAGES.get(name)]
+    assert not stale, f"run .venv/bin/python ops/reference/build.py to update {sorted(stale)}"
+
+
+@pytest.mark.parametrize(
+    ("page", "pattern", "names"),
+    [
+        (
+            "commands.md",
+            "## notify {}\n",
+            [name for name in cli.commands if not cli.commands[name].hidden],
+        ),
+        ("configuration.md", "| `{}` |", [row["key"] for row in reference()]),
+        ("states.md", "| `{}` |", [*State, *Reason]),
+    ],
+    ids=["commands", "keys", "states"],
+)
+def test_a_page_has_an_entry_for_every_name(page: str, pattern: str, names: list[str]) -> None:
+    assert [name for name in names if pattern.format(name) not in PAGES[page]] == []
+
+
+def test_every_route_and_field_of_the_api_is_documented() -> None:
+    document = json.loads((REFERENCE.parent / "openapi.json").read_bytes())
+    sections = dict(part.split("\n", 1) for part in PAGES["http.md"].split("\n### ")[1:])
+    for path, methods in document["paths"].items():
+        for method, operation in methods.items():
+            queried = [p["name"] for p in operation.get("parameters", ()) if p["in"] == "query"]
+            section = sections[f"{method.upper()} {path}"]
+            assert re.findall(r"^\| `(.+?)` \| query ", section, flags=re.M) == queried
+            assert ("- Scope: `" in section) == path.startswith("/v1/")
+    for name, schema in document["components"]["schemas"].items():
+        fields = re.findall(r"^\| `(.+?)` \|", sections[name], flags=re.M)
+        assert fields == list(schema.get("properties", ()))
+    assert "- Scope: `broadcast` or `read`\n" in sections["GET /v1/broadcasts/{id}"]
+    assert "| `topics` | array of string (at most 100 items) |" in sections["NewBroadcast"]
+
+
+def test_every_public_python_name_is_documented() -> None:
+    documented = re.findall(r"^(?:## |\| `)(\w+)", PAGES["python.md"], flags=re.M)
+    assert set(notify.__all__) <= set(documented)
+
+
+def test_the_metrics_are_listed_under_the_names_that_prometheus_sees() -> None:
+    listed = set(re.findall(r"^\| `(\w+)` \|", PAGES["metrics.md"], flags=re.M))
+    assert listed <= metrics()
+    families = {name.removesuffix("_total") for name in listed}
+    suffix = re.compile(r"_(total|created|bucket|sum|count)$")
+    ours = {suffix.sub("", name) for name in metrics() if name.startswith("notify_")}
+    assert ours == families
+
+
+def test_the_index_links_to_every_page() -> None:
+    index = MANUAL.read_text(encoding="utf-8")
+    assert [name for name in PAGES if f"](../reference/{name})" not in index] == []

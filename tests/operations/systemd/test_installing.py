@@ -1,0 +1,279 @@
+"""What ops/install does with /etc/notify, and what it refuses before it begins."""
+
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+# ops/install's own functions, below another root; the versions are not built here.
+_CONFIGURE = """
+source ops/install
+root=$1 rabbitmq=$2 yes=yes
+source=$PWD
+configure
+make_secrets
+"""
+
+
+@pytest.fixture
+def configure(tmp_path: Path) -> Callable[..., str]:
+    def run(rabbitmq: str = "elsewhere") -> str:
+        ended = subprocess.run(
+            ["bash", "-c", _CONFIGURE, "configure", str(tmp_path), rabbitmq],
+            cwd=ROOT,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert ended.returncode == 0, ended.stderr
+        return ended.stdout
+
+    return run
+
+
+def last_shipped(tmp_path: Path, text: str, name: str = "sms.toml") -> None:
+    """As if the version before had shipped that file with that text."""
+    path = tmp_path / "opt/notify/.shipped/channels" / name
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+
+
+def test_the_second_time_nothing_is_done(configure: Callable[..., str]) -> None:
+    assert "install /etc/notify/channels/sms.toml" in configure()
+    assert configure() == ""
+
+
+def test_what_was_edited_stays_and_news_are_put_beside(
+    configure: Callable[..., str], tmp_path: Path
+) -> None:
+    configure()
+    sms = tmp_path / "etc/notify/channels/sms.toml"
+    sms.write_text("# mine\n")
+    assert configure() == "", "the shipped one is the same as before"
+    last_shipped(tmp_path, "# of the version before\n")
+    assert "/channels/sms.toml, and save the new version as channels/sms.toml.new" in configure()
+    assert sms.read_text() == "# mine\n"
+    shipped = (ROOT / "config/channels/sms.toml").read_text()
+    assert sms.with_name("sms.toml.new").read_text() == shipped
+    assert configure() == "", "it is said once"
+
+
+def test_what_was_not_edited_is_renewed(configure: Callable[..., str], tmp_path: Path) -> None:
+    configure()
+    sms = tmp_path / "etc/notify/channels/sms.toml"
+    sms.write_text("# of the version before\n")
+    last_shipped(tmp_path, "# of the version before\n")
+    assert "update /etc/notify/channels/sms.toml, which was not edited" in configure()
+    assert sms.read_text() == (ROOT / "config/channels/sms.toml").read_text()
+
+
+def test_what_was_removed_stays_away(configure: Callable[..., str], tmp_path: Path) -> None:
+    configure()
+    sms = tmp_path / "etc/notify/channels/sms.toml"
+    sms.unlink()
+    assert configure() == ""
+    assert not sms.exists()
+
+
+def test_what_this_version_does_not_have_goes_unless_it_was_edited(
+    configure: Callable[..., str], tmp_path: Path
+) -> None:
+    configure()
+    for name in ("once.toml", "mine.toml"):
+        last_shipped(tmp_path, "# of another version\n", name)
+        (tmp_path / "etc/notify/channels" / name).write_text("# of another version\n")
+    mine = tmp_path / "etc/notify/channels/mine.toml"
+    mine.write_text("# mine\n")
+    said = configure()
+    assert said == "remove /etc/notify/channels/once.toml, which this version does not have\n"
+    assert not mine.with_name("once.toml").exists()
+    assert mine.read_text() == "# mine\n"
+
+
+@pytest.mark.parametrize("name", ["links-secret", "encryption-key"])
+def test_a_random_secret_is_created_once(configure, tmp_path, name):
+    assert f"create /etc/notify/secrets/{name}" in configure()
+    path = tmp_path / "etc/notify/secrets" / name
+    secret = path.read_text()
+    configure()
+    assert path.read_text() == secret and len(secret) > 40
+
+
+def test_nobody_else_may_read_it(configure: Callable[..., str], tmp_path: Path) -> None:
+    configure()
+    for path in (tmp_path / "etc/notify").rglob("*"):
+        assert path.stat().st_mode & 0o007 == 0, path
+
+
+def test_with_a_rabbitmq_of_its_own_its_users_are_used(
+    configure: Callable[..., str], tmp_path: Path
+) -> None:
+    configure("local")
+    lines = (tmp_path / "etc/notify/notify.toml").read_text().splitlines()
+    assert 'urls = ["amqp://notify-worker@127.0.0.1:5672/notify"]' in lines
+    assert 'management_url = "http://notify-monitor@127.0.0.1:15672"' in lines
+    assert 'password_file = "broker-password"' in lines
+    assert 'management_password_file = "management-password"' in lines
+    assert 'url = "sqlite:////var/lib/notify/archive.sqlite3"' in lines
+
+
+def test_the_login_to_redis_stays_whichever_version_comes(
+    configure: Callable[..., str], tmp_path: Path
+) -> None:
+    configure()
+    target = tmp_path / "etc/notify/notify.toml"
+    last = tmp_path / "opt/notify/.shipped/notify.toml"
+    (tmp_path / "opt/notify/.redis").touch()
+    assert "update /etc/notify/notify.toml" in configure()
+    login = {'url = "redis://default@127.0.0.1:6379/0"', 'password_file = "redis-password"'}
+    assert login <= set(target.read_text().splitlines())
+    assert configure() == ""
+    # The scripts of a version that knows nothing of it take it for an edit, and leave it.
+    assert last.read_text() != target.read_text()
+    # What nobody has edited is renewed, and keeps it.
+    for path in (last, target):
+        path.write_text(path.read_text() + "# of the version before\n")
+    assert "update /etc/notify/notify.toml" in configure()
+    assert login <= set(target.read_text().splitlines())
+    assert "of the version before" not in target.read_text()
+
+
+_UNITS = """
+source ops/install
+root=$1 prefix=/opt/notify yes=yes version=2
+install_units
+"""
+
+
+def test_units_of_other_versions_go_and_a_persons_own_stay(tmp_path: Path) -> None:
+    shipped = {"1": ["notify-once.service", "notify-beat.service"], "2": ["notify-beat.service"]}
+    for version, names in shipped.items():
+        place = tmp_path / "opt/notify" / version / "share/systemd"
+        place.mkdir(parents=True)
+        for name in (*names, "notify.target"):
+            (place / name).write_text(version)
+    units = tmp_path / "usr/local/lib/systemd/system"
+    units.mkdir(parents=True)
+    for name in ("notify-once.service", "notify-beat.service", "notify-backup.service"):
+        (units / name).write_text("1")
+    (tmp_path / "opt/notify/2/share/systemd/notify-report.timer").write_text("2")
+    (units / "notify-report.timer").write_text("mine, before Notify had one of this name")
+    subprocess.run(["bash", "-c", _UNITS, "units", str(tmp_path)], cwd=ROOT, check=True)
+    found = {path.name: path.read_text() for path in units.iterdir()}
+    assert found == {
+        "notify-backup.service": "1",
+        "notify-beat.service": "2",
+        "notify-report.timer": "mine, before Notify had one of this name",
+        "notify.target": "2",
+    }
+
+
+# Each word of a history is one run of a script, without its services.
+_HISTORY = """
+source ops/install
+root=$1 yes=yes
+for x in configure install_units install_command restart_one_by_one; do eval "$x() { :; }"; done
+killed() {
+    version=$1
+    mkdir -p "$root$prefix/$1" && touch "$root$prefix/$1"/.{complete,unproven}
+    switch_to "$1"
+}
+works() { killed "$1" && rm "$root$prefix/$1/.unproven" && forget_old_versions; }
+fails() { killed "$1" && ! (go_back unit); }
+rollback() { switch_to "$(link_name previous)"; }
+for run in $2; do (${run/:/ }) >&2; done
+echo "$(current_version),$(link_name previous),$(versions | sort | xargs)"
+"""
+
+
+@pytest.mark.parametrize(
+    ("history", "current_previous_kept"),
+    [
+        ("works:1 fails:2", "1,,1 2"),
+        ("works:1 works:2 fails:3", "2,1,1 2 3"),
+        ("works:1 works:2 fails:3 works:4", "4,2,1 2 4"),
+        ("works:1 works:2 killed:3 fails:3", "2,1,1 2 3"),
+        ("works:1 works:2 killed:3 fails:4", "2,1,1 2 3 4"),
+        ("works:1 works:2 killed:3 rollback", "2,1,1 2 3"),
+        ("works:1 works:2 rollback rollback", "2,1,1 2"),
+        ("works:1 works:2 rollback fails:2", "1,,1 2"),
+        ("works:1 works:2 works:3 works:4", "4,3,2 3 4"),
+        ("fails:1 works:2", "2,,2"),
+    ],
+)
+def test_the_way_back_always_leads_to_a_version_that_worked(
+    tmp_path: Path, history: str, current_previous_kept: str
+) -> None:
+    command = ["bash", "-c", _HISTORY, "history", str(tmp_path), history]
+    assert subprocess.check_output(command, cwd=ROOT, text=True).strip() == current_previous_kept
+
+
+_LEDGER = """
+source ops/installing
+prefix=$1 yes=yes
+for version in old new newer; do
+    folder=$prefix/$version/lib/python3.11/site-packages/notify/ledger
+    mkdir -p "$folder" && touch "$prefix/$version/.complete"
+    [[ $version == old ]] || cp notify/ledger/tombstones.py "$folder"
+done
+ln -s newer "$prefix/current"
+answer=$3
+step_of() { [[ $* == "newer check-uncompacted" ]] && "$answer"; }
+prepare_archive() { :; }
+(switch_to "$2") >&2 || true
+current_version
+"""
+
+
+@pytest.mark.parametrize(
+    ("wanted", "uncompacted", "current"),
+    [("old", "false", "newer"), ("old", "true", "old"), ("new", "false", "new")],
+)
+def test_a_compacted_ledger_stops_a_switch_to_a_version_that_cannot_read_it(
+    tmp_path, wanted, uncompacted, current
+):
+    command = ["bash", "-c", _LEDGER, "ledger", str(tmp_path), wanted, uncompacted]
+    assert subprocess.check_output(command, cwd=ROOT, text=True).strip() == current
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"),
+    [
+        (["--fast"], "unknown argument: --fast"),
+        (["--without", "worker"], "must list some of exporter,archiver,beat,api, not worker"),
+        (["--rabbitmq", "nearby"], "--rabbitmq: must be local or elsewhere, not nearby"),
+        (["--python", "/bin/false"], "/bin/false is not Python 3.11 or later"),
+    ],
+)
+def test_what_cannot_be_is_said_at_once(arguments: list[str], said: str) -> None:
+    ended = subprocess.run(
+        ["ops/install", *arguments], cwd=ROOT, capture_output=True, text=True, check=False
+    )
+    assert ended.returncode == 1
+    assert said in ended.stderr
+    assert ended.stdout == ""
+
+
+def test_help_is_the_text_at_the_top() -> None:
+    for program in ("ops/install", "ops/rollback", "ops/uninstall", "ops/rabbitmq/setup"):
+        ended = subprocess.run(
+            [program, "--help"], cwd=ROOT, capture_output=True, text=True, check=True
+        )
+        assert "--yes" in ended.stdout
+        assert "set -euo" not in ended.stdout
+
+
+def test_a_dry_run_below_another_root_touches_nothing(tmp_path: Path) -> None:
+    ended = subprocess.run(
+        ["ops/install", "--root", str(tmp_path)],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert ended.returncode == 0, ended.stderr
+    assert "would: build /opt/notify/" in ended.stdout
+    assert ended.stdout.endswith("nothing was changed. Add --yes to make these changes.\n")
+    assert list(tmp_path.iterdir()) == []

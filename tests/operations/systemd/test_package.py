@@ -1,0 +1,127 @@
+"""The Debian package: built, installed, upgraded, removed and purged by the runbook's commands.
+
+The tests follow one machine, in this order.
+"""
+
+import pytest
+
+from tests.operations.systemd.host import UNITS, Host
+from tests.operations.systemd.runbook import commands, first_step
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
+
+SMS = "/etc/notify/channels/sms.toml"
+ENABLED = [unit for unit in UNITS if unit != "notify-exporter"]
+
+
+def follow(host: Host, part: str, checkout: str = "first") -> str:
+    """Without the folder of wheels that stands in for PyPI on this machine."""
+    lines = ["unset PIP_FIND_LINKS PIP_NO_INDEX", *commands("packages.md", part)]
+    return host.follow(lines, f"/srv/shared/{checkout}")
+
+
+def test_a_dry_run_says_everything_and_changes_nothing(bare: Host) -> None:
+    checkout = bare.checkout("first", "0.1.0")
+    said = bare.follow(commands("deploy.md", "Install")[:1], checkout)
+    assert "would: build /opt/notify/0.1.0+" in said
+    assert "would: add the user notify-publisher" in said
+    assert f"would: enable {' '.join(f'{unit}.service' for unit in UNITS)}" in said
+    assert "nothing was changed" in said
+    assert not bare.machine.ask("test", "-e", "/opt/notify")
+    assert not bare.machine.ask("id", "notify")
+
+
+def test_the_package_says_what_the_servers_lack_and_is_green_once_they_have_it(bare: Host) -> None:
+    bare.follow(commands("packages.md", "Build"), "/srv/shared/first")
+    said = follow(bare, "Install")
+    assert "appendonly" in said
+    assert "To finish: notify-install --yes" in said
+    servers = [x for x in commands("deploy.md", "Servers") if not x.startswith("apt-get")]
+    assert servers == first_step(1)
+    bare.follow(servers)
+    assert " runs here" in follow(bare, "Finish")
+    bare.start_sandbox()
+    bare.wait_delivered(bare.send("+491701234567"))
+    bare.wait_green()
+    status = follow(bare, "Diagnosis")
+    assert "Status: install ok installed" in status
+    assert f"This is build {status.split()[-1]}," in status
+    assert bare.run("dpkg", "--verify", "notify-pipeline") == ""
+
+
+def test_the_archive_and_redis_come_back_from_backups(bare: Host) -> None:
+    """Not on the shared machine: the doctor may warn of the lost keys from then on."""
+
+    def restore(part: str) -> str:
+        lines = commands("restore-from-backup.md", part)
+        return bare.follow([x for x in lines if not x.startswith(("pg_", "notify doctor"))])
+
+    schedule = "notify schedule add {} sms +491701234574 --body Hello --every 24h"
+    bare.dead_letter("before-backup")
+    bare.wait_delivered(bare.send("+491701234574", "--id", "sent-before-backup"))
+    bare.run("notify", "suppression", "add", "sms", "+491701234575")
+    bare.shell(schedule.format("in-backup"))
+    restore("Make backups")
+    letters = bare.archived()
+    bare.dead_letter("after-backup")
+    bare.shell(schedule.format("in-copy"))
+    bare.run("systemctl", "start", "notify-schedules")
+    bare.shell('REDISCLI_AUTH="$(cat /etc/notify/secrets/redis-password)" redis-cli -e flushall')
+
+    assert "RDB looks OK" in restore("Diagnosis")
+    restore("Mitigation")
+    verified = restore("Verify")
+    assert "in-backup" in verified
+    assert "in-copy" in verified
+    assert bare.archived() == letters
+    replaced = "sqlite3 /var/lib/notify/replaced.*/archive.sqlite3 'SELECT id FROM dead_letters'"
+    assert "after-backup" in bare.shell(replaced)
+    assert "+491701234575" in bare.run("notify", "suppression", "list", "--reveal")
+    bare.send("+491701234574", "--id", "sent-before-backup")
+    bare.wait_delivered(bare.send("+491701234574"))
+    bare.dead_letter("after-restore")
+    assert bare.accepted()["sent-before-backup"] == 1
+    bare.wait_green(but="redis-keys-lost")
+
+
+def test_an_upgrade_keeps_what_was_edited_and_disabled(bare: Host) -> None:
+    first = bare.version()
+    bare.shell(f"echo '# mine' >>{SMS} && systemctl disable --now notify-exporter")
+    bare.follow(commands("packages.md", "Build"), bare.checkout("second", "0.1.1"))
+    follow(bare, "Install", "second")
+    assert bare.version("previous") == first
+    for unit in ENABLED:
+        assert "/opt/notify/0.1.1+" in bare.machine.read(f"/proc/{bare.pid(unit)}/cmdline")
+    assert bare.pid("notify-exporter") == 0
+    assert "# mine" in bare.machine.read(SMS)
+
+
+def test_after_a_removal_the_next_installation_goes_on_where_it_stopped(bare: Host) -> None:
+    bare.dead_letter("kept")
+    bare.run("systemctl", "stop", "notify-worker@urgent")
+    waiting = bare.send("+491701234568", "--priority", "urgent")
+    assert "No data is removed" in follow(bare, "Remove")
+    assert [bare.pid(unit) for unit in UNITS] == [0] * len(UNITS)
+    assert bare.shell("ls /opt/notify; ls /usr/local/bin; ls /usr/local/lib/systemd/system") == ""
+
+    assert " runs here" in follow(bare, "Install", "second")
+    assert [unit for unit in UNITS if bare.pid(unit)] == ENABLED
+    assert "# mine" in bare.machine.read(SMS)
+    bare.wait_delivered(waiting)
+
+
+def test_a_purge_leaves_only_data_passwords_and_own_files(bare: Host) -> None:
+    bare.machine.write("/etc/notify/templates/mine/sms.txt", "Hello")
+    assert "No data is removed" in follow(bare, "Purge")
+    left = bare.shell("find /etc /opt /usr/local /usr/sbin -path '*/notify*' ! -type d").split()
+    assert set(left) == {
+        "/etc/notify/templates/mine/sms.txt",
+        "/etc/notify/secrets/encryption-key",
+        "/etc/notify/secrets/links-secret",
+        *(
+            f"/etc/notify/secrets/{x}-password"
+            for x in ("broker", "management", "publisher", "redis")
+        ),
+    }
+    assert not bare.machine.ask("test", "-e", "/usr/lib/notify")
+    assert "kept" in bare.archived()

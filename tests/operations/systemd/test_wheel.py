@@ -1,0 +1,48 @@
+"""What the wheel brings besides the code."""
+
+import re
+import zipfile
+from pathlib import Path
+
+import pytest
+from hatchling.builders.wheel import WheelBuilder
+
+ROOT = Path(__file__).parents[3]
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder ``notify`` of the unpacked wheel."""
+    folder = tmp_path_factory.mktemp("wheel")
+    (wheel,) = WheelBuilder(str(ROOT)).build(directory=str(folder), versions=["standard"])
+    with zipfile.ZipFile(wheel) as archive:
+        archive.extractall(folder)
+    return folder / "notify"
+
+
+@pytest.mark.parametrize(
+    ("source", "installed"),
+    [
+        ("notify/providers/profiles", "providers/profiles"),
+        ("config", "share/config"),
+        ("systemd", "share/systemd"),
+        ("ops/runbooks", "share/ops/runbooks"),
+        ("ops/prometheus", "share/ops/prometheus"),
+        ("ops/client-js/browser", "share/ops/client-js/browser"),
+    ],
+)
+def test_the_wheel_has_every_file_of(package: Path, source: str, installed: str) -> None:
+    def files(folder: Path) -> set[Path]:
+        return {x.relative_to(folder) for x in folder.rglob("*") if "__pycache__" not in x.parts}
+
+    assert files(package / installed) == files(ROOT / source)
+
+
+def test_every_link_of_an_installed_page_holds(package: Path) -> None:
+    links = [
+        page.parent / target
+        for page in package.rglob("*.md")
+        for target in re.findall(r"\]\(([^):#]+)[)#]", page.read_text(encoding="utf-8"))
+    ]
+    assert len(links) > 100
+    assert [link for link in links if not link.exists()] == []

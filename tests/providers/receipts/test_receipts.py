@@ -1,0 +1,351 @@
+"""What vendors report is read right, and believed only as far as it is authentic."""
+
+import json
+import tomllib
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from email import message_from_bytes
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from notify.config import AttachmentSettings, Settings, SmtpProvider
+from notify.config.profiles import ReceiptSpec, shipped, shipped_names
+from notify.config.receipts import ReceiptScope
+from notify.core.receipts import DeliveryReceipt, decode_receipt, encode_receipt
+from notify.errors import ForgedReceipt, InvalidInput
+from notify.providers.email.message import MailComposer
+from notify.providers.http_provider import HttpProvider
+from notify.providers.receipts.events import split_events
+from notify.providers.receipts.reading import read_events, read_receipt
+from notify.providers.receipts.signatures import CHECKS, VendorRequest
+from notify.recipients import hash_recipient
+from notify.testing.sandbox import Answer, Sandbox
+from tests.support.configs import EMAIL, SMS, load, problems
+from tests.support.providers.values import mail, sms, sms_settings
+
+NOW = datetime(2026, 3, 2, tzinfo=UTC)
+KEY = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+TOPIC = "arn:aws:sns:eu-west-1:123456789012:events"
+MAIN = '[receipts]\nurl = "https://n.example/receipts/"\nsecret_file = "key"\n'
+GATEWAYS = {
+    "generic-http": 'values.url = "http://127.0.0.1/"',
+    "twilio": 'values = {account = "AC1", sender = "N"}\nsecrets.auth_token_file = "key"',
+    "vonage": 'values = {key = "k", sender = "N"}\nsecrets.api_secret_file = "key"',
+    "aliyun": 'values = {key_id="k", sign_name="N", template="T"}\nsecrets.secret_file = "key"',
+    "tencent": 'values = {key_id = "k", app = "1", template = "T"}\nsecrets.secret_file = "key"',
+    "infobip": 'values = {api = "http://127.0.0.1", sender = "N"}\nsecrets.api_key_file = "key"',
+    "plivo": 'values = {auth_id = "MA1", sender = "N"}\nsecrets.auth_token_file = "key"',
+    "telnyx": 'values.sender = "N"\nsecrets.api_key_file = "key"',
+    "kannel": 'values = {api = "http://127.0.0.1", username = "u"}\nsecrets.password_file = "key"',
+    "whatsapp": 'values = {phone_number_id = "1", language = "de"}\nsecrets.token_file = "key"',
+}
+# The other email APIs share the receipts of their mail servers.
+EMAIL_APIS = {"sendgrid-api": 'values.sender = "n@example.com"\nsecrets.api_key_file = "key"'}
+MAIL_SERVERS = {
+    "ses": f'receipts_topics = ["{TOPIC}"]',
+    "mailgun": 'receipts_secret_file = "key"',
+    "resend": 'receipts_secret_file = "key"',
+    "postmark": "",
+    "dsn": "",
+}
+EXAMPLES = {
+    path.stem: tomllib.loads(path.read_text(encoding="utf-8"))["events"]
+    for path in sorted(Path(__file__).with_name("samples").glob("*.toml"))
+}
+
+
+def with_secrets(root: Path) -> Path:
+    for folder in ("secrets", "providers"):
+        (root / folder).mkdir()
+    (root / "secrets/key").write_text(KEY)
+    (root / "secrets/short").write_text("secret")
+    return root
+
+
+@pytest.fixture(scope="module")
+def settings(tmp_path_factory: pytest.TempPathFactory) -> Settings:
+    """Each shipped profile with receipts has a provider of its name."""
+    texts, mails = (
+        "".join(
+            f'[[providers]]\nname = "{name}"\ntype = "profile"\nprofile = "{name}"\n{keys}\n'
+            for name, keys in profiles.items()
+        )
+        for profiles in (GATEWAYS, EMAIL_APIS)
+    )
+    mails += "".join(
+        f'{EMAIL.replace("mails", name)}receipts = "{name}"\n{keys}\n'
+        for name, keys in MAIL_SERVERS.items()
+    )
+    files = {"notify.toml": MAIN, "channels/sms.toml": texts, "channels/email.toml": mails}
+    return load(with_secrets(tmp_path_factory.mktemp("config")), files)
+
+
+def provider_named(settings: Settings, name: str) -> tuple[ReceiptScope, Any]:
+    scope = ReceiptScope("sms" if name in GATEWAYS else "email", name)
+    providers = settings.channel(scope.channel).providers
+    return scope, next(each for each in providers if each.name == name)
+
+
+def posted(body: str, url: str = "https://n.example/", **headers: str) -> VendorRequest:
+    named = {name.replace("_", "-"): value for name, value in headers.items()}
+    return VendorRequest(url=url, headers=named, body=body.encode(), received_at=NOW)
+
+
+def content_of(example: dict[str, Any], spec: ReceiptSpec) -> Any:
+    """Decodes an example, which has a body or a query."""
+    request = posted(example.get("body", ""), f"https://n.example/?{example.get('query', '')}")
+    return request.content(spec.format)
+
+
+def test_every_shipped_profile_with_receipts_has_examples() -> None:
+    reporting = {name for name in shipped_names() if shipped(name).receipts}
+    reporting -= {f"{name}-api" for name in MAIL_SERVERS}
+    assert (
+        {*EXAMPLES, "dsn"} == {*GATEWAYS, *EMAIL_APIS, *MAIL_SERVERS} == {*reporting, *MAIL_SERVERS}
+    )
+
+
+@pytest.mark.parametrize("name", ["ses", "mailgun", "postmark", "resend"])
+def test_an_email_api_has_the_receipts_of_its_mail_server(settings: Settings, name: str) -> None:
+    own = shipped(f"{name}-api").receipts.model_copy(update={"secret": None})
+    assert own == provider_named(settings, name)[1].receipt_spec
+
+
+@pytest.mark.parametrize("name", EXAMPLES)
+def test_a_vendors_events_are_read_without_personal_data(settings: Settings, name: str) -> None:
+    scope, provider = provider_named(settings, name)
+    for example in EXAMPLES[name]:
+        if "query" in example:
+            scope = scope._replace(id="shop:7", generation="2")
+        content = content_of(example, provider.receipt_spec)
+        (event,) = split_events(content, provider.receipt_spec)
+        receipt = read_receipt(event, provider.receipt_spec, scope, NOW)
+        if isinstance(example["reads"], str):
+            assert receipt == example["reads"], example
+        else:
+            expected = {"suppress": False, "reason": ""} | example["reads"]
+            assert {key: getattr(receipt, key) for key in expected} == expected, example
+            assert "1701234567" not in repr(receipt) and "ada@" not in repr(receipt)
+
+
+@pytest.mark.parametrize("field", ["out_id", "biz_id", "success", "err_code", "report_time"])
+def test_no_value_of_a_field_spoils_a_receipt(settings: Settings, field: str) -> None:
+    scope, provider = provider_named(settings, "aliyun")
+    odd: list[Any] = [None, True, [], [{}], {"a": 1}, -1, 10**400, float("inf"), float("nan")]
+    odd += ["", "\x00", "\ud800", "x" * 9999, "0001-01-01", "9999-12-31T23:59-23:00", "1e99"]
+    for value in odd:
+        event = {"out_id": "a", "biz_id": "b", "success": False, field: value}
+        receipt = read_receipt(event, provider.receipt_spec, scope, NOW)
+        if isinstance(receipt, DeliveryReceipt):
+            body = encode_receipt(receipt).body
+            assert decode_receipt(body) == receipt
+            assert receipt.at == NOW and len(body) < 500 and b"\\u" not in body
+
+
+def test_the_url_of_one_notification_cannot_speak_of_another(settings: Settings) -> None:
+    spec = provider_named(settings, "aliyun")[1].receipt_spec
+    scope = ReceiptScope("sms", "aliyun", "mine", "2")
+    assert read_receipt({"success": True, "out_id": "yours"}, spec, scope, NOW) == "unidentified"
+    receipt = read_receipt({"success": True, "biz_id": "of-yours"}, spec, scope, NOW)
+    assert isinstance(receipt, DeliveryReceipt)
+    assert (receipt.id, receipt.generation, receipt.provider_id) == ("mine", 2, None)
+
+
+def spec_with(**keys: Any) -> ReceiptSpec:
+    return ReceiptSpec.model_validate({"state": "s", "states": {"delivered": ["ok"]}} | keys)
+
+
+def test_events_are_found_in_nested_batches() -> None:
+    spec = spec_with(events=["entry.*.changes.*.statuses.*", "single"])
+    one, two, three = ({"s": number} for number in range(3))
+    changes = [{"statuses": [one, two]}, {"messages": [{}]}, {"statuses": None}]
+    body = {"entry": [{"changes": changes}, {"changes": [{"statuses": [three]}]}]}
+    assert split_events(body, spec) == [one, two, three]
+    assert split_events([{"single": one}, {"other": two}], spec) == [one]
+    for wrong in ([1], {"single": 1}, {"entry": [{"changes": [{"statuses": [{}] * 5001}]}]}):
+        with pytest.raises(InvalidInput):
+            split_events(wrong, spec)
+
+
+def test_each_recipient_of_an_event_gets_a_receipt(settings: Settings) -> None:
+    scope, provider = provider_named(settings, "ses")
+    bounced = [
+        {"emailAddress": "Ada <ADA@example.com>", "diagnosticCode": "smtp; 550 5.1.1 Unknown"},
+        {"emailAddress": "bob@example.com", "diagnosticCode": "smtp; 552 5.2.2 Full"},
+    ]
+    bounce = {"bounceType": "Permanent", "bouncedRecipients": bounced}
+    body = {"eventType": "Bounce", "mail": {"messageId": "m"}, "bounce": bounce}
+    events = split_events(body, provider.receipt_spec)
+    receipts = [read_receipt(each, provider.receipt_spec, scope, NOW) for each in events]
+    assert [(each.recipient_key, each.suppress) for each in receipts] == [
+        (hash_recipient("email", "ada@example.com"), True),
+        (hash_recipient("email", "bob@example.com"), False),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("given", "parts"), [(2, 2), ("3", 3), (0, None), (256, None), (True, None)]
+)
+def test_a_receipt_names_its_part(given: Any, parts: int | None) -> None:
+    spec, scope = spec_with(part="n", parts="of"), ReceiptScope("sms", "acme", "a", "1")
+    receipt = read_receipt({"s": "ok", "n": 1, "of": given}, spec, scope, NOW)
+    assert (receipt.part, receipt.parts) == ("1", parts)
+
+
+# The vectors are from the tests of twilio-python, vonage-python-sdk, mailgun-php and
+# standard-webhooks.
+
+CALL = (
+    "CallSid=CA1234567890ABCDE&Digits=1234&From=%2B14158675309&To=%2B18005551212"
+    "&Caller=%2B14158675309"
+)
+TWILIO = [
+    posted(CALL, f"{site}/myapp.php?foo=1&bar=2", x_twilio_signature=signature)
+    for site, signature in [
+        ("https://mycompany.com", "RSOYDt4T1cUTdK1PDd93/VVr8B8="),
+        ("https://mycompany.com:1234", "RSOYDt4T1cUTdK1PDd93/VVr8B8="),
+        ("https://mycompany.com", "kvajT1Ptam85bY51eRf/AJRuM3w="),
+        ("http://mycompany.com:1234", "Zmvh+3yNM1Phv2jhDCwEM3q5ebU="),
+        ("http://mycompany.com", "0ZXoZLH/DfblKGATFgpif+LLRf4="),
+    ]
+]
+VONAGE = [
+    posted(f"b=2&a=1&timestamp=1461605396&sig={signature}")
+    for signature in (
+        "6af838ef94998832dbfc29020b564830",
+        "C15C21CED558C93A226C305F58F902F2",
+        "a321e824b9b816be7c3f28859a31749a098713d39f613c80d455bbaffae1cd24",
+    )
+]
+MAILGUN = posted(
+    '{"signature": {"timestamp": "1403645220",'
+    ' "token": "5egbgr1vjgqxtrnp65xfznchgdccwh5d6i09vijqi3whgowmn6",'
+    ' "signature": "9cfc5c41582e51246e73c88d34db3af0a3a2692a76fbab81492842f000256d33"}}'
+)
+SVIX = replace(
+    posted(
+        '{"test": 2432232314}',
+        svix_id="msg_p5jXN8AQM9LWM0D4loKWxJek",
+        svix_timestamp="1614265330",
+        svix_signature="v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=",
+    ),
+    received_at=datetime.fromtimestamp(1614265330, UTC),
+)
+
+
+@pytest.mark.parametrize(
+    ("check", "key", "signed"),
+    [
+        *(("twilio", "12345", each) for each in TWILIO),
+        *(("vonage", "secret", each) for each in VONAGE),
+        ("mailgun", "key-3ax6xnjp29jd6fds4gc373sgvjxteol0", MAILGUN),
+        ("standard-webhooks", KEY, SVIX),
+    ],
+)
+def test_published_signatures_hold(check: str, key: str, signed: VendorRequest) -> None:
+    assert CHECKS[check](signed, key)
+    assert not CHECKS[check](signed, key[:-1] + "x")
+    assert not CHECKS[check](replace(signed, body=signed.body.replace(b"2", b"3", 1)), key)
+
+
+def test_a_mailgun_subaccount_is_accepted_with_the_main_accounts_key() -> None:
+    both = b'"signature": "0", "parent-signature": "9'
+    event = replace(MAILGUN, body=MAILGUN.body.replace(b'"signature": "9', both))
+    assert CHECKS["mailgun"](event, "key-3ax6xnjp29jd6fds4gc373sgvjxteol0")
+    assert not CHECKS["mailgun"](event, "another")
+
+
+def test_standard_webhooks_sign_the_raw_bytes_and_the_time() -> None:
+    compact = replace(SVIX, body=SVIX.body.replace(b" ", b""))
+    late = replace(SVIX, received_at=SVIX.received_at + timedelta(minutes=6))
+    assert not any(CHECKS["standard-webhooks"](each, KEY) for each in (compact, late))
+
+
+@pytest.mark.parametrize("name", ["twilio", "mailgun", "resend"])
+def test_a_vendor_that_signs_is_not_believed_without(settings: Settings, name: str) -> None:
+    _, provider = provider_named(settings, name)
+    odd = ("", "[]", "[" * 9999, '{"signature": {"token": "\\ud800", "signature": "ä"}}')
+    for body in (EXAMPLES[name][0]["body"], *odd):
+        with pytest.raises(ForgedReceipt, match="signature"):
+            read_events(posted(body, x_twilio_signature="ä"), provider, provider.receipt_spec)
+
+
+# Asking for receipts.
+
+
+def test_an_answer_that_quotes_the_url_is_redacted(settings: Settings, sandbox: Sandbox) -> None:
+    text, address = sms(), settings.receipts.address(ReceiptScope("sms", "texts", "a", "1"))
+    assert address is not None
+    sandbox.script(text.recipient, Answer(status=400, body=f"bad: {address.url}"))
+    provider = HttpProvider(sms_settings(f"{sandbox.http_url}/sms"))
+    attempt = provider.attempt(text, deadline=10, receipts_to=address)
+    assert attempt.excerpt == "bad: https://n.example/receipts/texts/***?id=a&generation=1"
+
+
+def written(settings: Settings, name: str, id: str = "shop:7") -> bytes:
+    provider: SmtpProvider = provider_named(settings, name)[1]
+    address = settings.receipts.address(ReceiptScope("email", name, id, "2"))
+    composer = MailComposer(provider, AttachmentSettings())
+    notification = mail(id=id, recipient="ada@example.com")
+    assert provider.receipts
+    assert address
+    headers = provider.receipts.headers_for(id, address)
+    return composer.compose(notification, NOW, extra_headers=headers).content
+
+
+def test_a_mail_carries_what_its_vendor_gives_back(settings: Settings) -> None:
+    variables = message_from_bytes(written(settings, "mailgun"))["X-Mailgun-Variables"]
+    assert json.loads(variables) == {"notify-id": "shop:7", "notify-generation": "2"}
+    assert b"X-PM-Metadata-notify-id: shop:7\r\n" in written(settings, "postmark")
+    assert b"X-PM-Metadata-notify-id" not in written(settings, "postmark", "x" * 81)
+
+
+def test_vendors_are_asked_to_keep_a_duplicate_recognizable(settings: Settings) -> None:
+    assert b"X-PM-KeepID: true\r\n" in written(settings, "postmark")
+    assert b"Resend-Idempotency-Key: shop:7/2\r\n" in written(settings, "resend")
+
+
+# The configuration.
+
+HEAD = 'title = "Acme"\nsource = "https://acme.example/"\n'
+REQUEST = HEAD + 'channels = ["sms"]\nrequest.url = "https://acme.example/"\n'
+TABLE = '[receipts]\nstate = "s"\nstates.delivered = ["ok"]\nid = "ref"\n'
+MAILS, OWN = "channels/email.toml", "providers/acme.toml"
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "problem"),
+    [
+        ("notify.toml", 'receipts.url = "https://n.example"', "secret_file: is required"),
+        ("notify.toml", MAIN.replace('"key"', '"short"'), "secret_file: must have at least 24"),
+        ("notify.toml", MAIN.replace('/"', '?a"'), "receipts.url: must be ASCII, without"),
+        ("notify.toml", MAIN + "[archive]\nkeep_sent = 0", "archive.keep_sent: must not be 0"),
+        (MAILS, EMAIL + 'receipts = "postmark"', "0.receipts: needs receipts.url"),
+        (MAILS, EMAIL + 'receipts = "dsn"', "0.receipts: needs receipts.secret_file"),
+        (MAILS, EMAIL + "receipts = [1]", "known: dsn, mailgun, postmark, resend, ses"),
+        (MAILS, EMAIL + 'receipts = "ses"', "receipts_topics: is required"),
+        (MAILS, EMAIL + 'receipts = "mailgun"', "receipts_secret_file: is required"),
+        (MAILS, EMAIL + 'receipts = "resend"\nreceipts_secret_file = "short"', "24 to 64 bytes"),
+        (OWN, REQUEST + 'request.plain = "{receipt_url}"', "receipts: is required"),
+        (OWN, REQUEST + TABLE.replace("id =", "code ="), "needs id or provider_id"),
+        (OWN, REQUEST + TABLE + 'check = "mailgun"', "needs the name of a secret"),
+        (OWN, REQUEST + TABLE + 'check = "twilio"', "check twilio goes with form"),
+        (OWN, REQUEST + TABLE + 'states.pending = ["ok"]', "ok is listed twice"),
+        (OWN, REQUEST + TABLE + 'ignored = ["ok"]', "ok is listed twice"),
+        (OWN, REQUEST + TABLE + 'parts = "count"', "parts: needs part"),
+        (OWN, HEAD + 'headers.X-To = "{recipient}"\n' + TABLE, "no placeholder {recipient}"),
+    ],
+)
+def test_a_mistake_is_named(tmp_path: Path, file: str, text: str, problem: str) -> None:
+    (found,) = problems(with_secrets(tmp_path), {file: text})
+    assert found.startswith(file) and problem in found
+
+
+def test_an_own_profile_without_a_request_is_for_mail_servers_only(tmp_path: Path) -> None:
+    files = {"notify.toml": MAIN, OWN: HEAD + TABLE, MAILS: EMAIL + 'receipts = "acme"'}
+    files["channels/sms.toml"] = SMS.replace("generic-http", "acme")
+    assert problems(with_secrets(tmp_path), files) == [
+        "channels/sms.toml: providers.0.profile: the profile acme has no request"
+    ]

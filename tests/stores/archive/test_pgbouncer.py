@@ -1,0 +1,113 @@
+"""The archive behind a real PgBouncer in transaction mode."""
+
+import os
+import shutil
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import psycopg
+import pytest
+
+from notify.archive import DeadLetterFilter, DeadLetterStore
+from notify.archive.copying import copy_archive
+from notify.archive.database import time_limit
+from notify.batches import Batch
+from notify.batches.store import BatchStore
+from notify.local.servers import ports, programs
+from notify.local.servers.process import GuardedProcess
+from tests.support.archive.dead_letters import dead
+from tests.support.archive.postgres import ACCOUNT, PASSWORD, USER, as_account
+from tests.support.waiting import eventually
+
+# With one server connection, each client meets whatever another has left in the session.
+CONFIG = """\
+[databases]
+* = host=127.0.0.1 port={postgres}
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = {port}
+unix_socket_dir =
+auth_type = scram-sha-256
+auth_file = {directory}/users
+pool_mode = transaction
+default_pool_size = 1
+"""
+
+
+@pytest.fixture(scope="module")
+def pgbouncer(postgres):
+    """Its port."""
+    program = programs.find("pgbouncer")
+    assert program, "pgbouncer is not installed: run ops/setup --tests"
+    port = ports.choose(["pgbouncer"])["pgbouncer"]
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        config, users, log = directory / "pgbouncer.ini", directory / "users", directory / "log"
+        config.write_text(CONFIG.format(postgres=postgres.port, port=port, directory=directory))
+        users.write_text(f'"{USER}" "{PASSWORD}"\n', encoding="utf-8")
+        if os.geteuid() == 0:
+            for path in (directory, config, users):
+                shutil.chown(path, ACCOUNT)
+        command = [*as_account(), str(program), str(config)]
+        process = GuardedProcess(command, log=log, cwd=Path("/"), env=dict(os.environ))
+        stack.callback(process.kill)
+        eventually(lambda: "process up" in log.read_text(), "PgBouncer", 60)
+        yield port
+
+
+@pytest.fixture
+def url(postgres, pgbouncer):
+    """An empty database, reached through PgBouncer."""
+    with postgres.database(empty=True) as direct:
+        yield direct.replace(f":{urlsplit(direct).port}/", f":{pgbouncer}/")
+
+
+def test_several_processes_migrate_write_and_read(url):
+    def work(name):
+        with closing(DeadLetterStore(url)) as store, closing(BatchStore(url)) as batches:
+            store.create()
+            # psycopg would prepare a statement at its sixth use.
+            for number in range(8):
+                store.add([dead(f"{name}-{number}")])
+                batches.add(Batch(name=f"{name}-{number}", rate=1, total=1))
+                with time_limit(30):
+                    assert len(store.get(f"{name}-{number}")) == 1
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(work, ["a", "b", "c"]))
+    with closing(DeadLetterStore(url)) as store:
+        assert len(list(store.find(DeadLetterFilter(limit=None)))) == 24
+
+
+def test_it_leaves_nothing_in_the_session_for_other_clients(url):
+    changed = "SELECT name FROM pg_settings WHERE source = 'session' AND name NOT IN"
+    # PgBouncer itself sets these for each client.
+    changed += " ('application_name', 'client_encoding', 'DateStyle', 'TimeZone')"
+    left = f"""{changed}
+        UNION ALL SELECT name FROM pg_prepared_statements
+        UNION ALL SELECT name FROM pg_cursors WHERE is_holdable
+        UNION ALL SELECT mode FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()
+    """
+    with closing(DeadLetterStore(url)) as store:
+        store.create()
+        for number in range(8):
+            store.add([dead(f"n-{number}")])
+        with time_limit(30):
+            store.get("n-1")
+        store.vacuum()
+    with psycopg.connect(url, autocommit=True) as other:
+        assert other.execute(left).fetchall() == []
+
+
+def test_an_archive_is_copied_in_and_out(url, tmp_path):
+    with ExitStack() as stack:
+        urls = f"sqlite:///{tmp_path}/first", url, f"sqlite:///{tmp_path}/last"
+        first, pooled, last = (stack.enter_context(closing(DeadLetterStore(each))) for each in urls)
+        first.create()
+        first.add([dead(f"n-{number}") for number in range(600)])
+        copied = copy_archive(first, pooled, lambda *_: None)
+        assert copy_archive(pooled, last, lambda *_: None) == copied
+        assert copied["dead_letters"] == 600

@@ -1,0 +1,273 @@
+"""No id or name that a caller chooses can reach a Redis key that belongs to something else."""
+
+import re
+from contextlib import ExitStack, closing, suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+import notify
+from notify.config import BreakerSettings, LimitSettings, RedisSettings, load_settings
+from notify.config.limits import ThrottleSettings, Window
+from notify.core.broadcasts import FanOutProgress
+from notify.core.endpoints import StoredEndpoint
+from notify.core.message import Envelope
+from notify.core.notification import ID_PATTERN, Notification
+from notify.core.outcomes import Reason, TemporaryFailure
+from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.replies import Reply
+from notify.core.tenant import Tenant
+from notify.directory.endpoints import EndpointStore
+from notify.directory.erasures import ErasedAddresses
+from notify.directory.people import PersonStore, PersonUpdate
+from notify.directory.suppressions import SuppressionList
+from notify.directory.tenants import TenantStore
+from notify.directory.topics import TopicStore
+from notify.errors import InvalidInput, NotFound
+from notify.ledger import Cancellation, Ledger
+from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger.digests import DigestStore
+from notify.ledger.fan_outs import FanOuts
+from notify.ledger.runs import FixedStep, Runs, RunState
+from notify.ledger.stream import RecordStream
+from notify.limits import CapWindow, Limits, ProviderAccount, Sample
+from notify.redis_client.connection import SharedRedis
+from notify.schedules.store import Schedules
+from notify.stores.archive_uses import ArchiveUses
+from notify.stores.inbox_deletions import InboxDeletions
+from notify.stores.key_uses import KeyUses
+from notify.stores.sessions import Sessions
+from notify.stores.template_versions import TemplateVersions
+from tests.support.deployment import sms
+from tests.support.redis.ledger_driver import ID, LedgerDriver
+
+pytestmark = pytest.mark.redis
+
+ACCOUNT = ProviderAccount(channel="email", provider="relay")
+URL = "https://shop.example/hook"
+OWNER = "owner"
+"""The id or name under which the existing keys were written."""
+SHARED = {"marker", "probe", "cancelled", "beat::schedule", "beat::recipients", "consent:log"}
+"""Keys to which every caller adds."""
+
+
+@pytest.fixture
+def stores(driver, redis_url):
+    own = RedisSettings(url=redis_url, prefix=driver.prefix)
+    settings = load_settings("config", {}).model_copy(update={"redis": own})
+    with ExitStack() as stack:
+        redis, prefix = stack.enter_context(closing(SharedRedis(own.url, 5))), driver.prefix
+        yield SimpleNamespace(
+            ledger=Ledger(redis, prefix=prefix, max_backlog=10),
+            stream=RecordStream(redis, prefix=prefix),
+            admissions=Admissions(redis, prefix=prefix),
+            limits=Limits(redis, prefix=prefix),
+            suppressions=SuppressionList(redis, prefix=prefix),
+            people=PersonStore(redis, prefix=prefix),
+            erasures=ErasedAddresses(redis, prefix=prefix),
+            tenants=TenantStore(redis, prefix=prefix),
+            endpoints=EndpointStore(redis, prefix=prefix),
+            topics=TopicStore(redis, prefix=prefix),
+            fan_outs=FanOuts(redis, prefix=prefix),
+            runs=Runs(redis, prefix=prefix),
+            digests=DigestStore(redis, prefix=prefix),
+            versions=TemplateVersions(redis, prefix=prefix),
+            inbox_deletions=InboxDeletions(redis, prefix=prefix),
+            key_uses=KeyUses(redis, prefix=prefix),
+            archive_uses=ArchiveUses(redis, prefix=prefix),
+            sessions=Sessions(redis, prefix=prefix),
+            schedules=stack.enter_context(Schedules(settings)),
+        )
+
+
+def admission(id, content_hash="d1"):
+    now = datetime.now(UTC).replace(microsecond=0)
+    return Admission(
+        id=id, content_hash=content_hash, channel="sms", priority="normal", at=now, kept=600
+    )
+
+
+def endpoint(tenant):
+    values = {"events": (), "profile": "slack", "url_key": "k", "sealed": "s"}
+    return StoredEndpoint(tenant=tenant, id="e", created_at=datetime.now(UTC), **values)
+
+
+def cancellation(id):
+    now = datetime.now(UTC)
+    return Cancellation(kind="id", value=id, before=now, kept_until=int(now.timestamp()) + 600)
+
+
+def schedule(stores, id):
+    now = datetime.now(UTC)
+    values = {"channel": "sms", "recipient": sms().recipient, "body": "x"}
+    once = stores.schedules.read_once(id, values | {"at": now + timedelta(hours=1)}, None, now)
+    stores.schedules.put([once])
+
+
+def fill_every_family(stores, driver):
+    now = datetime.now(UTC)
+    sender = LedgerDriver(ledger=stores.ledger, raw=driver.raw, prefix=driver.prefix)
+    sender.record(sender.claimed(), "sent")
+    stores.ledger.cancel(cancellation(OWNER))
+    stores.ledger.probe()
+    stores.ledger.compaction.note_cursor("1")
+    stores.ledger.note_progress("sms.normal", 1)
+    stores.ledger.note_pause("sms.normal", "a reason")
+    driver.raw.persist(f"{driver.prefix}:paused:sms.normal")
+    stores.ledger.note_backlog(1, now)
+
+    stores.admissions.settle([(admission(OWNER), True)])
+    stores.admissions.for_test_keys.settle([(admission(OWNER), True)])
+    stores.admissions.take_tokens(OWNER, 1, rate=0.001, burst=1)
+    stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
+    stores.key_uses.write(OWNER)
+    stores.archive_uses.note(OWNER, "archive")
+    stores.versions.note_file(OWNER, OWNER)
+    stores.inbox_deletions.add(OWNER, [OWNER], keep=600)
+    stores.sessions.begin(OWNER, 600)
+    stores.sessions.count_guess(OWNER, 600)
+    stores.sessions.path_secret()
+    stores.runs.fix(
+        OWNER, RunState(), step=FixedStep(number=0, messages={}, started_at=0), keep=600
+    )
+    item = Notification(id=OWNER, channel="person", recipient=OWNER, template="comments")
+    for id in (OWNER, "second", "third"):
+        stores.digests.join(
+            item.evolve(id=id), OWNER, new_id=OWNER, due=now, max_items=1, retention=600
+        )
+    stores.digests.withdraw(OWNER, "second")
+    stores.versions.keep(OWNER, "files", current_of=OWNER)
+    schedule(stores, OWNER)
+    stores.erasures.mark([OWNER], people=[OWNER])
+    stores.tenants.put(Tenant(id=OWNER), by="ada")
+    stores.endpoints.write(None, endpoint(OWNER), by="ada")
+    stores.topics.change([(OWNER, OWNER, True)], by="ada")
+    stores.fan_outs.advance(OWNER, FanOutProgress(), keep=600)
+    stores.people.update(PersonUpdate(key=OWNER, fields={"sms": sms().recipient}), by="ada")
+    driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
+    driver.raw.set(f"{driver.prefix}:move", "the lock of a move")
+    driver.raw.hset(f"{driver.prefix}:closed", "n", 1)
+    driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
+
+    limits = LimitSettings.model_validate({"rate": "50/s", "concurrency": 5, "daily": 100})
+    for priority in ("normal", "urgent"):
+        stores.limits.reserve(ACCOUNT, limits, cost=1, priority=priority, lease=600)
+    stores.limits.report("email", {"relay": Sample(failed=1)}, {"relay": BreakerSettings()})
+    stores.limits.set_mode(ACCOUNT, "disabled", by="ada")
+    throttle = ThrottleSettings(per_recipient=(Window(messages=1, per=600),))
+    stores.limits.throttle("sms", sms().recipient, "d1", OWNER, throttle)
+    stores.limits.count_in([CapWindow("NG", frozenset(), 600, 1)], OWNER, unless="none")
+    stores.ledger.holds.note(Envelope(notification=sms(id=OWNER), first_queued=now), now, 600)
+    silence = stores.limits.report_receiver_command(URL, "silent")
+    driver.raw.eval(silence.script, *silence.args[2:])
+
+    hook = Notification(channel="webhook", recipient=URL, data={})
+    stores.suppressions.record_failure(hook, TemporaryFailure(Reason.PROVIDER_ERROR), "webhook")
+    receipt = DeliveryReceipt(
+        channel="sms", provider="texts", state=ReceiptState.OPTED_OUT, at=now, received_at=now
+    )
+    stores.suppressions.add_for(next(iter(stores.stream)), receipt)
+    stop = {"sender": sms().recipient, "keyword": "STOP", "stop": True, "identity": "1"}
+    stores.suppressions.apply_reply(Reply(channel="sms", provider="texts", at=now, **stop))
+
+
+def use_everywhere(text, stores, driver):
+    """Passes ``text`` to everything that makes a key from a caller's id or name."""
+    stores.admissions.for_test_keys.reserve([(admission(text), True)])
+    stores.admissions.for_test_keys.settle([(admission(text), False)])
+    stores.admissions.reserve([(admission(text), True)])
+    stores.admissions.settle([(admission(text), True)])
+    assert stores.ledger.admission(text).content_hash == "d1"
+    stores.ledger.forget_admission(text)
+    stores.admissions.settle([(admission(text), False)])
+    stores.admissions.take_tokens(text, 1, rate=0.001, burst=1)
+    stores.admissions.keep_first(f"alerts:{text}", "other", 600, prolong=True)
+    assert stores.admissions.available
+    if ID_PATTERN.fullmatch(text):
+        driver.claim(id=text)
+    stores.ledger.erase(text)
+    stores.ledger.cancel(cancellation(text))
+    with suppress(InvalidInput):
+        schedule(stores, text)
+    with suppress(NotFound):
+        stores.schedules.remove(text)
+    stores.runs.mark_read([text])
+    stores.runs.erase([text])
+    stores.digests.mark_published(text)
+    stores.digests.close(text, retention=600)
+    stores.endpoints.write(None, endpoint(text), by="ada")
+    stores.tenants.delete(text, by="ada")
+    stores.topics.change([(text, "u1", True), (text, "u1", False)], by="ada")
+    stores.fan_outs.advance(text, FanOutProgress(), keep=600)
+    stores.sessions.end(text)
+    stores.sessions.forget_guesses(text)
+
+
+def dump(driver):
+    keys = driver.raw.scan_iter(f"{driver.prefix}:*", count=10_000)
+    read = {
+        "string": driver.raw.get,
+        "hash": driver.raw.hgetall,
+        "zset": lambda key: driver.raw.zrange(key, 0, -1),
+        "set": driver.raw.smembers,
+        "stream": lambda key: [*map(str, driver.raw.xrange(key))],
+    }
+    return {key.partition(":")[2]: read[driver.raw.type(key)](key) for key in keys}
+
+
+def families(keys):
+    return {key.partition(":")[0] for key in keys}
+
+
+def families_in_source():
+    """Yields the word after the Redis prefix in each key that the source code spells out."""
+    package = Path(notify.__file__).parent
+    for path in package.rglob("*.py"):
+        of_schedules = "schedules" in path.relative_to(package).parts
+        for prefix, word in re.findall(r'f"\{([\w.]*prefix)\}:([a-z-]+)[:"]', path.read_text()):
+            # The schedules' own prefix already ends with the family "beat".
+            if prefix.endswith("redis.prefix") or not (of_schedules or "schedules" in prefix):
+                yield word
+
+
+def test_no_text_of_a_caller_reaches_a_key_of_another_family(stores, driver):
+    fill_every_family(stores, driver)
+    before = dump(driver)
+    in_source = set(families_in_source())
+    assert {"n", "a", "note", "beat"} <= in_source <= families(before), (
+        "add it to fill_every_family"
+    )
+
+    # Each key, and each of its endings: one of them would spell the key in a family that overlaps.
+    endings = {key.split(":", n)[-1] for key in before for n in range(key.count(":") + 1)}
+    for text in sorted(endings - {OWNER, ID}):
+        use_everywhere(text, stores, driver)
+
+    after = dump(driver)
+    assert [key for key in before.keys() - SHARED if after.get(key) != before[key]] == []
+    for key in SHARED:
+        assert set(before[key]) <= set(after[key])
+    assert families(after.keys() - before.keys()) <= {"n", "api-rate", "alerts", "fan-out"}
+    assert stores.limits.states("email", ["relay"])["relay"].mode == "disabled"
+
+
+@pytest.mark.parametrize("end", ["claim", "erasure", "cancellation"])
+def test_a_note_of_an_earlier_release_counts_until_it_ends(end, stores, driver):
+    key = f"{driver.prefix}:a:{ID}"
+    driver.raw.set(key, "accepted|d1||1790000000.000|sms|urgent", ex=600)
+    assert stores.ledger.admission(ID).priority == "urgent"
+    uses = stores.admissions.reserve(
+        [(admission(ID), True), (admission(ID, content_hash="d2"), True)]
+    )
+    assert uses == [IdUse.ACCEPTED, IdUse.CONFLICT]
+
+    if end == "claim":
+        driver.claimed()
+    elif end == "erasure":
+        stores.ledger.forget_admission(ID)
+    else:
+        schedule(stores, ID)
+        stores.schedules.cancel(ID)
+    assert (driver.raw.exists(key), stores.ledger.admission(ID)) == (0, None)

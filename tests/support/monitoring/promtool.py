@@ -1,0 +1,85 @@
+"""Prometheus's own programs, and what they say about the rules that are shipped."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from tests.support.monitoring.alert_cases import Case
+
+ROOT = Path(__file__).parents[3]
+RULES = ROOT / "ops" / "prometheus" / "notify.rules.yml"
+RUNBOOKS = ROOT / "ops" / "runbooks"
+
+
+def program(name: str) -> str:
+    found = shutil.which(name)
+    assert found, f"{name} is not installed: run ops/setup"
+    return found
+
+
+def promtool(*arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [program("promtool"), *arguments]
+    environ = os.environ | {"GOGC": "800"}  # or it mostly collects garbage
+    return subprocess.run(
+        command, env=environ, capture_output=True, text=True, timeout=60, check=False
+    )
+
+
+def alerts_of(text: str) -> dict[str, list[str]]:
+    """The alerts of a file of rules, each with its runbooks."""
+    found: dict[str, list[str]] = {}
+    name = ""
+    for line in text.splitlines():
+        if match := re.match(r"\s+- alert: (\S+)$", line):
+            name = match[1]
+            found.setdefault(name, [])
+        elif match := re.match(r'\s+runbook_url: ".+/(\S+)"$', line):
+            found[name].append(match[1])
+    return found
+
+
+def as_tests(cases: Sequence[Case], directory: Path, *, annotated: bool = False) -> list[str]:
+    """Files for ``promtool test rules``: JSON, which is YAML.
+
+    Each group of rules has its own, because promtool evaluates all rules of a file for every case.
+    With ``annotated`` every case expects silence, so that promtool shows what fires instead.
+    """
+    text, paths = RULES.read_text(encoding="utf-8"), []
+    for number, group in enumerate(re.split(r"(?m)^(?=  - name: )", text)[1:]):
+        rules, path = directory / f"rules-{number}.yml", directory / f"tests-{number}.yml"
+        # A rule about other alerts needs them all.
+        rules.write_text(text if "ALERTS" in group else f"groups:\n{group}", encoding="utf-8")
+        own = [case for case in cases if case.alert in alerts_of(group)]
+        tests = [_annotated(case) if annotated else _as_test(case) for case in own]
+        content = {"rule_files": [str(rules)], "evaluation_interval": "1m", "tests": tests}
+        path.write_text(json.dumps(content))
+        paths.append(str(path))
+    return paths
+
+
+def _series(case: Case) -> dict[str, Any]:
+    series = [{"series": name, "values": values} for name, values in case.series.items()]
+    return {"name": case.name, "interval": "1m", "input_series": series}
+
+
+def _as_test(case: Case) -> dict[str, Any]:
+    expected = [{"labels": _firing(case.alert, labels), "value": 1} for labels in case.fires]
+    query = f'ALERTS{{alertname="{case.alert}",alertstate="firing"}}'
+    test = {"expr": query, "eval_time": case.at, "exp_samples": expected}
+    return _series(case) | {"promql_expr_test": [test]}
+
+
+def _annotated(case: Case) -> dict[str, Any]:
+    test = {"alertname": case.alert, "eval_time": case.at, "exp_alerts": []}
+    return _series(case) | {"alert_rule_test": [test]}
+
+
+def _firing(alert: str, labels: Any) -> str:
+    every = {"alertname": alert, "alertstate": "firing", **labels}
+    pairs = ",".join(f'{name}="{value}"' for name, value in every.items())
+    return f"ALERTS{{{pairs}}}"

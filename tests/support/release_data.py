@@ -1,0 +1,330 @@
+"""Loads a release's stored data (see ``tests/compat/releases``) into a test's servers."""
+
+import hmac
+import json
+import re
+import shutil
+import sqlite3
+import time
+from base64 import urlsafe_b64encode
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import chdir, closing, contextmanager
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pika
+import psycopg
+import pytest
+import requests
+from cryptography.fernet import Fernet
+from redis import Redis
+from sqlalchemy import text
+
+from notify import Notification, load_settings
+from notify.archive import DeadLetterStore
+from notify.broker.topology import RETURN_EXCHANGE
+from notify.testing.sandbox import Received
+from tests.support.deployment import Deployment, Process
+from tests.support.waiting import eventually
+
+RELEASES = Path(__file__).parents[1] / "compat/releases"
+DATABASES = ("sqlite", "postgresql")
+# Where the samples say that their files are.
+_FILES = "/srv/notify"
+# The address of the sandbox that received the samples' webhooks. Nothing may be sent there.
+_RECEIVER = re.compile(r"http://127\.0\.0\.1:[0-9]+")
+_ISO_TIME = re.compile(r'(timestamp[\\": ]+)?\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d')
+# Seconds, milliseconds or microseconds since 1970, for the years 2023 to 2033.
+_UNIX_TIME = re.compile(r"(?<![\w.+])(1[7-9]\d{8})(?=(?:\d{3}){0,2}\b)")
+# The encrypted URL and secrets of an endpoint: a Fernet token.
+_SEALED = re.compile(r"\bgAAAAA[\w-]+=*")
+
+
+@dataclass
+class Site:
+    """A deployment that has the configuration and the data of a sample, and has run nothing yet."""
+
+    deployment: Deployment
+    sample: Path
+    redis: Redis
+    shift: int = 0
+    """The seconds that are added to every time in the sample."""
+    _tokens: dict[str, str] = field(default_factory=dict)
+    """Each token is encrypted again only once, so that Redis and the archive agree."""
+
+    @property
+    def files(self) -> Path:
+        return self.deployment.directory / "files"
+
+    def read(self, name: str) -> str:
+        """A file of the sample, with the paths and the times of this site."""
+        stored = (self.sample / name).read_text(encoding="utf-8")
+        moved = shifted(stored, self.shift).replace(_FILES, str(self.files))
+        return _SEALED.sub(lambda found: self._resealed(found[0]), moved)
+
+    def _resealed(self, token: str) -> str:
+        """Shifts the time until which a rotated secret signs. Other tokens stay as they are.
+
+        It encrypts as the release did. Using today's code would hide a change of the format.
+        """
+        if token not in self._tokens:
+            secret = (self.sample.parent / "config/secrets/encryption-key").read_bytes()
+            cipher = Fernet(urlsafe_b64encode(hmac.digest(secret, b"notify endpoints", "sha256")))
+            plain = cipher.decrypt(token).decode()
+            moved = shifted(plain, self.shift)
+            self._tokens[token] = (
+                token if moved == plain else cipher.encrypt(moved.encode()).decode()
+            )
+        return self._tokens[token]
+
+    def key(self, name: str) -> str:
+        return f"{self.deployment.prefix}:{name}"
+
+    def run(self, command: str, code: int = 0) -> str:
+        """The output of a command that must end with this exit code."""
+        with chdir(self.deployment.directory):
+            ran = self.deployment.cli(*command.split())
+        assert ran.returncode == code, f"{command}: {ran.stdout}{ran.stderr}"
+        return ran.stdout
+
+    def json(self, command: str, code: int = 0) -> Any:
+        return json.loads(self.run(f"{command} --json", code))
+
+    def call(self, method: str, path: str, key: str = "", **arguments: Any) -> requests.Response:
+        """A request to the API. ``key`` names one of the API keys that the release gave out."""
+        keys = given(self.sample.parent.name)["api_keys"]
+        headers = {"Authorization": f"Bearer {keys[key]}"} if key else {}
+        url = self.deployment.api_url + path
+        return requests.request(method, url, headers=headers, timeout=30, **arguments)
+
+    def execute(self, statement: str) -> list[tuple[Any, ...]]:
+        """Runs SQL in the archive, without migrating it."""
+        url = self.deployment.settings.archive.url
+        with closing(DeadLetterStore(url)) as store, store.writing() as connection:
+            result = connection.execute(text(statement))
+            return [*map(tuple, result)] if result.returns_rows else []
+
+    def compare(self, expected: dict[str, Any]) -> None:
+        """Runs commands, whose output must include all that the release printed."""
+        found = []
+        for command, printed in expected.items():
+            with chdir(self.deployment.directory):
+                ran = self.deployment.cli(*command.split())
+            if ran.returncode not in (0, 1, 5) or (printed is None and ran.returncode):
+                found.append(f"{command}: exit code {ran.returncode}: {ran.stderr}")
+            elif printed is not None:
+                found += missing(printed, json.loads(ran.stdout or "null"), command)
+        assert not found, "\n".join(found)
+
+    def messages(self) -> list[dict[str, Any]]:
+        return json.loads(self.read("wire.json"))
+
+    def queue_messages(self) -> None:
+        """Publishes the messages that waited, as if that had been a moment ago.
+
+        Their delays are over. Their webhooks, and those of schedules, go to this test's sandbox.
+        """
+        self._redirect_schedules()
+        for message in self.messages():
+            self.publish(self._redirected(message))
+
+    def publish(self, message: dict[str, Any]) -> None:
+        delayed = message["queue"].startswith("notify.delay.")
+        exchange = RETURN_EXCHANGE if delayed else message["exchange"]
+        headers, properties = dict(message["headers"]), dict(message["properties"])
+        # A shifted sample has recent times already, and a cancellation is compared with them.
+        if "timestamp" in properties and not self.shift:
+            properties["timestamp"] = int(time.time())
+        if "notify-first-queued" in headers and not self.shift:
+            headers["notify-first-queued"] = datetime.now(UTC).isoformat()
+        with pika.BlockingConnection(pika.URLParameters(self.deployment.vhost_url)) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            channel.basic_publish(
+                exchange,
+                message["routing_key"],
+                message["body"].encode(),
+                pika.BasicProperties(headers=headers, **properties),
+                mandatory=True,
+            )
+
+    def _redirected(self, message: dict[str, Any]) -> dict[str, Any]:
+        """Another recipient means another digest, which the ledger has to know too."""
+        moved = message | {"body": self._redirect(message["body"])}
+        if moved != message and "task" in message["headers"]:
+            before, after = notification_in(message), notification_in(moved)
+            key = self.key(f"n:{before.id}")
+            if self.redis.type(key) == "hash" and self.redis.hget(key, "d") == before.digest:
+                self.redis.hset(key, "d", after.digest)
+        return moved
+
+    def _redirect_schedules(self) -> None:
+        if "INTO schedules " in self.read("archive.sql").replace("public.", "").replace('"', ""):
+            for (spec,) in self.execute("SELECT spec FROM schedules"):
+                for old in _RECEIVER.findall(spec):
+                    new = self._redirect(old)
+                    self.execute(f"UPDATE schedules SET spec = replace(spec, '{old}', '{new}')")
+        for key in self.redis.scan_iter(self.key("beat:[^:]*"), count=1000):
+            self.redis.hset(key, "definition", self._redirect(self.redis.hget(key, "definition")))
+
+    def _redirect(self, stored: str) -> str:
+        return _RECEIVER.sub(self.deployment.sandbox.http_url, stored)
+
+    def start_worker(self, priority: str = "normal") -> Process:
+        """A worker for all channels. That for normal takes bulk too."""
+        worker = self.deployment.start("worker", priority)
+        self.deployment.until_logged(worker, '"event":"ready"')
+        return worker
+
+    def received(self) -> Counter[str]:
+        """How often the sandbox has accepted each id."""
+        return Counter(each.id for each in self.deployment.sandbox.received() if each.accepted)
+
+    def arrived(self, id: str) -> Received:
+        """The only request with this id."""
+        (only,) = (each for each in self.deployment.sandbox.received() if each.id == id)
+        return only
+
+    def until_state(self, id: str, *states: str) -> None:
+        def reached() -> bool:
+            ran = self.deployment.cli("status", id, "--json")
+            return json.loads(ran.stdout or "{}").get("state") in states
+
+        eventually(reached, f"{id} is {' or '.join(states)}", 40)
+
+    def work_off(self) -> None:
+        """Runs a worker until it has dealt with all in the normal and bulk queues."""
+        worker = self.start_worker()
+        queues = [pair for pair in self.deployment.settings.queues() if pair[1] != "urgent"]
+
+        def empty() -> bool:
+            return not any(self.deployment.ready(*pair) for pair in queues)
+
+        eventually(empty, "the queues are empty")
+        assert worker.stop() == 0
+        # A worker that stops gives back what it had not begun.
+        if not empty():
+            self.work_off()
+
+
+def given(release: str) -> dict[str, Any]:
+    """The keys, passwords, links and secrets that a release gave out, and the sample's times."""
+    return json.loads((RELEASES / release / "given.json").read_text())
+
+
+def shifted(stored: str, seconds: int) -> str:
+    """Adds the seconds to every time in a text, and keeps each time's notation."""
+
+    def later(found: re.Match[str]) -> str:
+        if found[1]:  # An event's timestamp is content, whose hash is in the ledger.
+            return found[0]
+        return (datetime.fromisoformat(found[0]) + timedelta(seconds=seconds)).isoformat(found[2])
+
+    return _ISO_TIME.sub(later, _UNIX_TIME.sub(lambda found: str(int(found[0]) + seconds), stored))
+
+
+def notification_in(message: dict[str, Any]) -> Notification:
+    return Notification.from_dict(json.loads(message["body"])[1]["notification"])
+
+
+def missing(expected: Any, found: Any, where: str) -> Iterator[str]:
+    """What ``found`` lacks of ``expected``. It may have further keys, but no further items."""
+    if isinstance(expected, dict) and isinstance(found, dict):
+        for key, value in expected.items():
+            yield from missing(value, found.get(key), f"{where}: {key}")
+    elif isinstance(expected, list) and isinstance(found, list) and len(expected) == len(found):
+        for number, pair in enumerate(zip(expected, found, strict=True)):
+            yield from missing(*pair, f"{where}: {number}")
+    elif expected != found:
+        yield f"{where}: {expected!r} has become {found!r}"
+
+
+@contextmanager
+def load(
+    request: pytest.FixtureRequest, release: str, database: str, *, now: float | None = None
+) -> Iterator[Site]:
+    """``now`` is the moment in the sample's own time that becomes the present."""
+    shift = 0 if now is None else int(time.time()) - int(now)
+    deployment: Deployment = request.getfixturevalue("deployment")
+    directory, url = deployment.directory, deployment.environ["NOTIFY_REDIS_URL"]
+    with closing(Redis.from_url(url, decode_responses=True)) as redis:
+        site = Site(deployment, RELEASES / release / database, redis, shift)
+        shutil.copytree(RELEASES / release / "files", site.files)
+        shutil.copytree(RELEASES / release / "config", directory / release)
+        if (keys := directory / release / "api-keys.toml").exists():
+            keys.write_text(shifted(keys.read_text(), shift))
+        with _archive(request, site, database) as archive_url:
+            deployment.environ |= {
+                "NOTIFY_CONFIG": str(directory / release),
+                "NOTIFY_ARCHIVE_URL": archive_url,
+                "NOTIFY_REDIS_PREFIX": deployment.prefix,
+                "NOTIFY_METRICS_FIRST_PORT": "0",
+                "NOTIFY_LOG_FORMAT": "json",
+                "SAMPLE_FILES": str(site.files),
+                "STATE_DIRECTORY": str(directory),
+            }
+            if (site.sample.parent / "config/secrets/encryption-key").exists():
+                # The URLs of endpoints are encrypted, so they are diverted instead of rewritten.
+                deployment.environ["NOTIFY_WEBHOOK_SANDBOX"] = deployment.sandbox.http_url
+            deployment.settings = load_settings(environ=deployment.environ)
+            site.run("queues declare")
+            _fill_redis(site)
+            yield site
+            for process in deployment.processes:
+                if process.popen.poll() is None:
+                    process.kill()
+
+
+@contextmanager
+def _archive(request: pytest.FixtureRequest, site: Site, database: str) -> Iterator[str]:
+    script = site.read("archive.sql")
+    if database == "sqlite":
+        path = site.deployment.directory / "sample.sqlite3"
+        path.touch(0o640)
+        with closing(sqlite3.connect(path)) as connection:
+            connection.executescript(script)
+        yield f"sqlite:///{path}"
+        return
+    with request.getfixturevalue("postgres").database(empty=True) as url:
+        with psycopg.connect(url) as connection:
+            connection.execute(script)
+        yield url
+
+
+def _fill_redis(site: Site) -> None:
+    """Each key gets the time to live that it had when the sample was taken."""
+    entries = json.loads(site.read("redis.json"))
+    prefix = entries[0]["key"].partition(":")[0] + ":"
+    with site.redis.pipeline() as pipe:
+        for entry in entries:
+            key, value = site.key(entry["key"].removeprefix(prefix)), entry["value"]
+            pipe.delete(key)
+            if entry["type"] == "string":
+                pipe.set(key, value)
+            elif entry["type"] == "hash":
+                pipe.hset(key, mapping=value)
+            elif entry["type"] == "set":
+                pipe.sadd(key, *value)
+            elif entry["type"] == "zset":
+                pipe.zadd(key, {name.replace(prefix, site.key("")): value[name] for name in value})
+            else:
+                for id, fields in value:
+                    pipe.xadd(key, fields, id)
+            if "ttl_ms" in entry:
+                pipe.pexpire(key, entry["ttl_ms"])
+        if (binary := site.sample / "redis-binary.json").exists():
+            for name, tombstones in json.loads(binary.read_text()).items():
+                for hashed_id, value in tombstones.items():
+                    moved = _shifted_tombstone(bytes.fromhex(value), site.shift)
+                    pipe.hset(site.key(name.removeprefix(prefix)), bytes.fromhex(hashed_id), moved)
+        pipe.execute()
+
+
+def _shifted_tombstone(value: bytes, seconds: int) -> bytes:
+    """A tombstone begins with its expiry in seconds, and its time in milliseconds."""
+    expiry = int.from_bytes(value[:4]) + seconds
+    finished = int.from_bytes(value[4:10]) + seconds * 1000
+    return expiry.to_bytes(4) + finished.to_bytes(6) + value[10:]

@@ -1,0 +1,82 @@
+"""The benchmarks work; how fast anything is, is not tested."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from benching.registry import SCENARIOS
+
+ROOT = Path(__file__).parents[3]
+# A few that share servers, so that several processes can run them side by side.
+GROUPS = {
+    "publishing": ("publish", "api", "email"),
+    "delivering": ("deliver", "cost", "urgent", "end-to-end"),
+    "broadcasting": ("broadcast", "events"),
+    "storing": ("schedules", "console", "inbox", "people"),
+    "mailing": ("signed", "render"),
+    "settling": ("receipts", "archive", "scale"),
+    "sizes": ("memory", "storage", "growth", "streams"),
+}
+
+
+def bench(*arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [sys.executable, "-m", "benching", *arguments],
+        env=dict(os.environ) | {"PYTHONPATH": "ops/dev"},
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        timeout=600,
+        check=False,
+    )
+
+
+def test_each_scenario_is_tried() -> None:
+    tried = [name for group in GROUPS.values() for name in group]
+    assert sorted(tried) == sorted(scenario.name for scenario in SCENARIOS)
+
+
+@pytest.mark.drill
+@pytest.mark.benchmark
+@pytest.mark.timeout(630)
+@pytest.mark.parametrize("group", GROUPS)
+def test_the_short_form_prints_a_table_for_each_scenario(group: str) -> None:
+    done = bench("--short", *(f"--only={name}" for name in GROUPS[group]))
+    assert done.returncode == 0, done.stderr
+    for name in GROUPS[group]:
+        assert f"(`{name}`)\n\n|  | " in done.stdout
+
+
+@pytest.mark.drill
+@pytest.mark.benchmark
+@pytest.mark.timeout(630)
+def test_the_short_form_compares_with_a_commit(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    done = bench("--short", "--against", "HEAD")
+    assert done.returncode == 0, done.stderr
+    compared = re.findall(r"^\| (.+): CPU.* ÷ \1 at \w{8}: CPU", done.stdout, re.MULTILINE)
+    assert compared == [
+        *("Worker", "`notify api`", "End to end", *["Worker with a replica"] * 2),
+        *("Worker", "Worker, signed HTML", "HTML and derived text", "Plain SMS", "One-step run"),
+    ]
+    assert done.stdout.count("Not compared") == sum(each.own is None for each in SCENARIOS)
+
+
+def test_each_scenario_is_reported() -> None:
+    page = (ROOT / "ops/performance.md").read_text()
+    assert [each.name for each in SCENARIOS if f"`{each.name}`" not in page] == []
+
+
+def test_the_list_names_all() -> None:
+    done = bench("--list")
+    names = [line.split()[0] for line in done.stdout.splitlines()]
+    assert names == [scenario.name for scenario in SCENARIOS]
+
+
+@pytest.mark.parametrize("arguments", [["--only", "nothing"], ["--rounds", "0"]])
+def test_what_there_is_not_to_measure(arguments: list[str]) -> None:
+    assert bench(*arguments).returncode == 2

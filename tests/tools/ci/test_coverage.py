@@ -1,0 +1,73 @@
+"""The stages of ``.ci/run`` and ``.ci/release`` together leave out no test."""
+
+import ast
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+
+
+@pytest.fixture
+def calls(scripts):
+    for tier in (".ci/run", ".ci/release"):
+        done = scripts.run(tier)
+        assert done.returncode == 0, done.stdout + done.stderr
+    return scripts.calls()
+
+
+def collect(call, file: Path) -> dict[str, list[str]]:
+    """Asks the real pytest what it selects with the arguments and variables of a stage."""
+    options = "--collect-only", "-qqq", "-p", "tests.tools.ci.selection", "-p", "no:cacheprovider"
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", *call.arguments, *options],
+        env=call.environ | {"SELECTION_FILE": str(file)},
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 0, f"{call.arguments}\n{done.stdout}{done.stderr}"
+    return json.loads(file.read_text())
+
+
+def written_functions() -> set[tuple[str, str]]:
+    """Read from the files, because a ``conftest.py`` can hide a file from pytest."""
+    return {
+        (str(path.relative_to(ROOT)), node.name)
+        for path in ROOT.glob("tests/**/test_*.py")
+        for node in ast.parse(path.read_bytes()).body
+        if isinstance(node, ast.FunctionDef) and node.name.startswith("test_")
+    }
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.geteuid() != 0, reason="the stages run as root, and others skip some tests")
+def test_every_test_belongs_to_a_stage(calls, tmp_path: Path) -> None:
+    found, selected = set(), set()
+    for call in calls:
+        # Another RabbitMQ only repeats tests.
+        if call.program.endswith("pytest") and "NOTIFY_RABBITMQ_SERVER" not in call.environ:
+            result = collect(call, tmp_path / "selection.json")
+            found.update(result["found"])
+            selected.update(result["selected"])
+    assert found - selected == set()
+    functions = {tuple(name.partition("[")[0].split("::")) for name in selected}
+    assert written_functions() - functions == set()
+
+
+def test_the_stages_name_tests_that_exist(calls) -> None:
+    names = [name for call in calls for name in call.arguments if name.startswith("tests/")]
+    assert len(names) > 20
+    assert [name for name in names if not (ROOT / name).exists()] == []
+
+
+@pytest.mark.parametrize("tier", [".ci/run", ".ci/release"])
+def test_the_readme_explains_each_stage(scripts, tier: str) -> None:
+    page = (ROOT / "tests/README.md").read_text()
+    names = scripts.run(tier, "--list").stdout.split()
+    assert len(names) > 3
+    assert [name for name in names if f"| `{name}` |" not in page] == []

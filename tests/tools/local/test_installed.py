@@ -1,0 +1,207 @@
+"""The wheel in a new virtual environment: what a new user does, from an empty directory.
+
+Two ``notify up`` start at the same moment and serve all tests. One has no configuration and starts
+its own servers. The other follows ``notify init``, and uses the servers of the test session.
+"""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import sysconfig
+import venv
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+import requests
+from hatchling.builders.wheel import WheelBuilder
+
+from notify.config.settings import MetricsSettings
+from notify.local.servers.process import GuardedProcess
+from notify.testing.sandbox import read_record
+from notify.web.api.browser_scripts import SCRIPTS
+from tests.support.deployment import ROOT
+from tests.support.waiting import eventually
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.broker,
+    pytest.mark.redis,
+    pytest.mark.xdist_group("installed"),
+]
+
+INSTRUCTIONS = re.compile(r"(?s)(  curl .*)\n(  \. .*  notify find \S+)\n\nThe console: (\S+)\n")
+CREATE_KEY = "notify api-key create shop --scope read"
+
+
+@dataclass
+class Terminal:
+    """A shell in a directory of its own, with the virtual environment activated."""
+
+    directory: Path
+    environ: dict[str, str]
+    earlier_key: str = ""
+
+    def run(self, script, check=True):
+        options = {"cwd": self.directory, "env": self.environ, "timeout": 120}
+        done = subprocess.run(["sh", "-ec", script], capture_output=True, text=True, **options)
+        assert done.returncode == 0 or not check, done.stdout + done.stderr
+        return done.stdout.strip()
+
+    def variable(self, name):
+        return self.run(f'. var/up/env; echo "${name}"')
+
+    def status_with(self, key):
+        headers = {"Authorization": f"Bearer {key}"}
+        url = f"{self.variable('API')}/notifications"
+        return requests.get(url, headers=headers, timeout=30).status_code
+
+    @property
+    def log(self):
+        return self.directory.with_suffix(".log")
+
+    def instructions(self):
+        found = INSTRUCTIONS.search(self.log.read_text())
+        return found and found.groups()
+
+    def received(self):
+        return list(read_record(self.directory / "var/up/received.jsonl"))
+
+    def worker_pids(self, worker):
+        pattern = rf"^{worker} +\| .* ready .*pid=(\d+)"
+        return [int(pid) for pid in re.findall(pattern, self.log.read_text(), re.MULTILINE)]
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory):
+    """The environment variables of a user who has installed the wheel.
+
+    pip installs only the wheel. Its dependencies are those of the test environment, whose directory
+    is put on the path without its .pth files, so the checkout cannot be imported.
+    """
+    root = tmp_path_factory.mktemp("installed")
+    (wheel,) = WheelBuilder(str(ROOT)).build(directory=str(root), versions=["standard"])
+    venv.create(root / "venv", symlinks=True)
+    python = root / "venv/bin/python"
+    install = ["install", "--quiet", "--no-deps", "--no-index", "--no-compile", wheel]
+    subprocess.run([sys.executable, "-m", "pip", "--python", python, *install], check=True)
+    (packages,) = root.glob("venv/lib/python*/site-packages")
+    (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
+
+    environ = {k: v for k, v in os.environ.items() if not k.startswith(("NOTIFY_", "PYTHON"))}
+    environ["PATH"] = f"{python.parent}:{os.environ['PATH']}"
+    if server := os.environ.get("NOTIFY_RABBITMQ_SERVER"):
+        environ["NOTIFY_RABBITMQ_SERVER"] = server
+    where = Terminal(root, environ).run("python -c 'import notify; print(notify.__file__)'")
+    assert Path(where).is_relative_to(packages)
+    return environ
+
+
+@pytest.fixture(scope="module")
+def both(installed, servers, tmp_path_factory):
+    bare = Terminal(tmp_path_factory.mktemp("bare"), installed)
+    initialised = Terminal(tmp_path_factory.mktemp("init"), installed | servers.environment())
+    initialised.run("notify init")
+    initialised.earlier_key = initialised.run(CREATE_KEY)
+
+    def delete_virtual_host():
+        """``notify up`` keeps its queues for its next run; here they would only slow the broker."""
+        name = (initialised.directory / "var/up/namespace").read_text()
+        requests.delete(f"{servers.management_url}/api/vhosts/{name}", timeout=30)
+
+    with ExitStack() as stack:
+        stack.callback(delete_virtual_host)
+        running = [
+            GuardedProcess(["notify", "up"], log=each.log, cwd=each.directory, env=each.environ)
+            for each in (bare, initialised)
+        ]
+        for process in running:
+            stack.callback(process.stop, 60)
+        for process in running:
+            stack.callback(process.ask_to_stop)
+
+        def ready():
+            logs = bare.log.read_text() + initialised.log.read_text()
+            assert all(process.alive() for process in running), logs
+            return bare.instructions() and initialised.instructions()
+
+        eventually(ready, "the instructions of both", 240)
+        yield bare, initialised
+    pids = bare.worker_pids("urgent") + initialised.worker_pids("urgent")
+    assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
+
+
+@pytest.fixture
+def bare(both):
+    return both[0]
+
+
+@pytest.fixture
+def initialised(both):
+    return both[1]
+
+
+def test_a_fresh_run_has_no_warning_from_the_doctor(bare):
+    report = json.loads(bare.run(". var/up/env; notify doctor --json", check=False))
+    problems = [each for each in report["findings"] if each["severity"] in ("warning", "critical")]
+    # Free space and installed systemd units are properties of the machine.
+    assert [each for each in problems if each["check"] not in ("disk", "units")] == []
+
+
+def test_the_printed_curl_delivers_an_sms_in_each_of_two_runs(both):
+    ids = [json.loads(each.run(each.instructions()[0]))["id"] for each in both]
+    for terminal, id in zip(both, ids, strict=True):
+        _, find, console = terminal.instructions()
+
+        def called_back(terminal=terminal):
+            return any("notification.delivered" in each.body for each in terminal.received())
+
+        eventually(called_back, "its callback", 60)
+        found = terminal.run(find)
+        assert re.search(rf"receipt says\s+.*{id}.* delivered .*:\d\d +delivered", found), found
+        assert id in requests.get(f"{console}notifications/{id}", timeout=30).text
+        assert id in requests.get(f"{console}sandbox", timeout=30).text
+        for name in SCRIPTS:  # They are in the wheel.
+            assert requests.get(f"{console}sandbox/api/p/{name}", timeout=30).status_code == 200
+        assert [each.id for each in terminal.received() if each.channel == "sms"] == [id]
+    assert not (both[0].directory / "config").exists()
+
+
+def test_two_runs_share_no_port_and_no_namespace(both):
+    for name in ("API", "NOTIFY_CONSOLE_LISTEN", "NOTIFY_REDIS_PREFIX"):
+        assert both[0].variable(name) != both[1].variable(name)
+    for terminal in both:
+        metrics = MetricsSettings(first_port=int(terminal.variable("NOTIFY_METRICS_FIRST_PORT")))
+        assert requests.get(f"http://127.0.0.1:{metrics.port('api')}/metrics", timeout=30).ok
+        assert "no metrics" not in terminal.log.read_text()
+
+
+def test_a_webhook_for_another_machine_goes_to_the_sandbox(bare):
+    bare.run(". var/up/env; notify send webhook https://shop.invalid/orders --data '{\"n\": 7}'")
+
+    def bodies():
+        return [x.body for x in bare.received() if x.recipient == "/hook/shop.invalid/orders"]
+
+    assert eventually(bodies, "the webhook", 60) == ['{"n":7}']
+
+
+def test_a_key_from_before_the_start_works_until_it_is_revoked(initialised):
+    key = initialised.earlier_key
+    assert initialised.status_with(key) == 200
+    initialised.run(f"notify api-key revoke {key.split('_')[2]}")
+    eventually(lambda: initialised.status_with(key) == 401, "the revocation")
+
+
+def test_a_new_key_works_without_a_restart(bare):
+    key = bare.run(f". var/up/env; {CREATE_KEY}")
+    eventually(lambda: bare.status_with(key) == 200, "the new key")
+
+
+def test_a_process_that_exits_is_restarted(initialised):
+    (first,) = eventually(lambda: initialised.worker_pids("urgent"), "the urgent worker")
+    os.kill(first, signal.SIGKILL)
+    eventually(lambda: len(initialised.worker_pids("urgent")) == 2, "a new urgent worker", 90)

@@ -1,0 +1,124 @@
+"""Pages of a broadcast, on a real Redis. A list takes the place of RabbitMQ."""
+
+import json
+import random
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+from uuid import uuid4
+
+import pytest
+
+from notify.core.broadcasts import TOO_OLD
+from notify.core.message import Envelope, decode
+from notify.core.notification import Notification
+from notify.core.outcomes import Routed
+from notify.directory.topics import TopicStore
+from notify.intake.broadcasts import addressed_to
+from notify.ledger.admissions import Admissions
+from notify.ledger.fan_outs import FanOuts
+from notify.redis_client.connection import SharedRedis
+from notify.workflows.audiences import PeopleAudience
+from notify.workflows.fan_out import PAGE, Continuing, FanOut
+from tests.workflows.topics.conftest import run_of
+
+pytestmark = pytest.mark.redis
+
+
+class Walk:
+    def __init__(self, redis):
+        prefix, self.runs = uuid4().hex, []
+        self.topics = TopicStore(redis, prefix=prefix)
+        self.stores = SimpleNamespace(
+            ledger=SimpleNamespace(consent=SimpleNamespace(waiting=False)),
+            fan_outs=FanOuts(redis, prefix=prefix),
+            admissions=Admissions(redis, prefix=prefix),
+            publisher=self,
+        )
+
+    def publish_many(self, messages):
+        for each in messages:
+            body = json.loads(each.message.body)[1]["notification"]
+            self.runs.append(decode(each.message.headers, body).notification)
+        return ()
+
+    def subscribe(self, topic, ids, *, on=True):
+        self.topics.change(((topic, id, on) for id in ids), by="test")
+
+    def step(self, parent, now=None, rate=None):
+        audience, envelope = PeopleAudience(parent, self.topics), Envelope(notification=parent)
+        now = now or datetime.now(UTC)
+        return FanOut(self.stores).step(envelope, audience, now, retention=600, rate=rate)
+
+
+@pytest.fixture
+def walk(servers):
+    with closing(SharedRedis(servers.redis_url)) as redis:
+        yield Walk(redis)
+
+
+def broadcast(topics=(), people=(), exclude=(), **fields):
+    return Notification(id="b", template="w", **addressed_to(topics, people, exclude), **fields)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_everybody_gets_one_run_while_others_come_and_go(walk, seed):
+    rng, everybody = random.Random(seed), [f"u{n}" for n in range(1500)]
+    topics = {f"t{n}": rng.sample(everybody, size) for n, size in enumerate((900, 400, 30, 1, 0))}
+    for name, ids in topics.items():
+        walk.subscribe(name, ids)
+    listed, excluded = rng.sample(everybody, 300), rng.sample(everybody, 100)
+    outcome, left = Continuing(broadcast([*topics], listed, excluded)), set()
+    while isinstance(outcome, Continuing):
+        before, outcome = len(walk.runs), walk.step(outcome.notification)
+        assert len(walk.runs) - before <= PAGE
+        left.update(leaving := rng.sample(everybody, 20))
+        walk.subscribe("t0", leaving, on=False)
+        walk.subscribe("t0", [*leaving[:5], f"late{before}"])
+
+    reached = [each.recipient for each in walk.runs]
+    wanted = {*listed, *(id for ids in topics.values() for id in ids)} - {*excluded}
+    assert len(reached) == len({*reached}) == walk.stores.fan_outs.get("b").published
+    assert wanted - left <= {*reached} <= wanted
+    for run in walk.runs:
+        assert run.id == run_of("b", run.recipient)
+        assert bool(run.origin.topics) == (run.recipient not in listed)
+
+
+def test_a_repeat_resumes_at_the_later_cursor_and_ends_after_the_retention(walk):
+    walk.subscribe("t", map(str, range(PAGE + 50)))
+    second = walk.step(broadcast(["t"])).notification
+    walk.subscribe("t", (f"late{n}" for n in range(50)))
+    assert isinstance(walk.step(broadcast(["t"])), Routed)  # the copy of a repeated request
+    assert len({each.id for each in walk.runs}) == len(walk.runs) == PAGE + 50
+    assert walk.step(second, datetime.now(UTC) + timedelta(seconds=601)).detail == TOO_OLD
+
+
+@pytest.mark.parametrize(("size", "priority"), [(500, "urgent"), (501, "bulk")])
+def test_a_large_broadcast_is_bulk_and_stays_exempt_from_quiet_hours(walk, size, priority):
+    walk.subscribe("t", map(str, range(size)))
+    parent = broadcast(["t"], priority="urgent")
+    following = walk.step(parent).notification
+    assert (following.priority, following.digest) == (priority, parent.digest)
+    assert {(e.priority, e.is_urgent, e.created_at) for e in walk.runs} == {
+        (priority, True, parent.created_at)
+    }
+    # An earlier release refuses a field that it does not know.
+    assert all("via" in each.to_dict() for each in (following, *walk.runs))
+
+
+@pytest.mark.parametrize("topics", [0, 1, 100])
+def test_the_cheap_bound_of_a_runs_size_holds(topics):
+    names = [f"{n:x>128}" for n in range(topics)]
+    via = {"due": "2027-03-01T09:00:00.123456+00:00", "topics": names, "urgent": True}
+    run = Notification(channel="person", recipient="u", template="w", via=via)
+    assert run.size < run.size_at_most
+
+
+def test_runs_are_published_no_faster_than_the_keys_rate(walk):
+    walk.subscribe("t", map(str, range(100)))
+    outcome = Continuing(broadcast(["t"]))
+    for _ in range(3):
+        outcome = walk.step(outcome.notification, rate="shop:10/h")
+        assert (outcome.slowly, len(walk.runs)) == (True, 8)
+    assert walk.stores.admissions.take_from_key("shop:10/h", 5).granted == 2

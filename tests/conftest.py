@@ -14,6 +14,10 @@ from uuid import uuid4
 import pytest
 from hypothesis import settings
 
+# Failed assertions in helpers show their values too. This must precede the helpers' imports.
+# ruff: noqa: E402
+pytest.register_assert_rewrite("tests")
+
 from notify.local.servers import Servers
 from notify.loop.runner import EventLoop
 from notify.testing.sandbox import Sandbox

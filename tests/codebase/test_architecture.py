@@ -6,45 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
-from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
-PACKAGE = ROOT / "notify"
+from tests.support.source_code import MODULES, PACKAGE, ROOMS, imports, third_parties, tree
 
-# Each room imports from those above it.
-ROOMS = (
-    "errors",
-    "core",
-    "recipients",
-    "tables",
-    "config",
-    "loop",
-    "telemetry",
-    "broker",
-    "redis_client",
-    "directory",
-    "ledger",
-    "limits",
-    "templates",
-    "providers",
-    "archive",
-    "stores",
-    "intake",
-    "client",
-    "workflows",
-    "delivery",
-    "worker",
-    "archiver",
-    "batches",
-    "schedules",
-    "operations",
-    "web",
-    "testing",
-    "local",
-    "drills",
-    "cli",
-    "__main__",
-)
 # Programs beside the pipeline: they know its errors and nothing else of it.
 BESIDE = ("notify.local.servers", "notify.testing.sandbox")
 
@@ -89,29 +53,6 @@ OWNERS = {
 }
 # Values and decisions: the standard library, and each other.
 PURE = ("errors", "core")
-
-MODULES = {
-    ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path
-    for path in sorted(PACKAGE.rglob("*.py"))
-}
-
-
-@cache
-def tree(module: str) -> ast.Module:
-    return ast.parse(MODULES[module].read_text(encoding="utf-8"))
-
-
-@cache
-def imports(module: str) -> frozenset[str]:
-    """Full names of what a module imports, inside functions too."""
-    found: set[str] = set()
-    for node in ast.walk(tree(module)):
-        if isinstance(node, ast.Import):
-            found |= {alias.name for alias in node.names}
-        elif isinstance(node, ast.ImportFrom):
-            assert node.level == 0, f"{module}: relative import"
-            found |= {f"{node.module}.{alias.name}" for alias in node.names}
-    return frozenset(found)
 
 
 @cache
@@ -169,11 +110,6 @@ def test_the_programs_beside_the_pipeline_know_its_errors_only() -> None:
 def test_no_module_imports_itself_by_a_detour() -> None:
     order = TopologicalSorter({module: own_imports(module) - {"notify"} for module in MODULES})
     assert len(list(order.static_order())) >= len(MODULES) - 1
-
-
-def third_parties(module: str) -> set[str]:
-    known = {*sys.stdlib_module_names, "notify"}
-    return {name.split(".")[0] for name in imports(module)} - known
 
 
 def test_each_third_party_package_has_its_owners_and_no_others() -> None:

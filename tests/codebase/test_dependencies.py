@@ -12,7 +12,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from tests.codebase.test_architecture import MODULES, ROOT, imports, third_parties, tree
+from tests.support.source_code import MODULES, ROOT, imports, third_parties, tree
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 REQUIRED = [*PROJECT["dependencies"], *PROJECT["optional-dependencies"]["otel"]]

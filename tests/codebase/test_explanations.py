@@ -17,7 +17,7 @@ from notify.providers.explanations import (
     meaning,
     smtp_meaning,
 )
-from tests.codebase.test_architecture import ROOT
+from tests.support.source_code import ROOT
 
 
 def test_every_reason_has_a_meaning_and_something_to_do() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 import notify
 from notify import errors
-from tests.codebase.test_architecture import MODULES, ROOT
+from tests.support.source_code import MODULES, ROOT
 
 if TYPE_CHECKING:
     from types import ModuleType

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from tests.codebase.test_architecture import ROOMS, ROOT
+from tests.support.source_code import ROOMS, ROOT
 
 
 def first_column(page: Path, section: str) -> list[str]:

@@ -12,7 +12,7 @@ from notify.archive import SCHEMA, DeadLetterStore
 from notify.archive.copying import copy_archive
 from notify.errors import InvalidInput, StoreUnavailable
 from notify.operations.heartbeat import heartbeat
-from tests.stores.archive.test_migrations import describe
+from tests.support.archive.schema import describe
 from tests.support.release_data import DATABASES, load, notification_in
 from tests.support.waiting import eventually
 

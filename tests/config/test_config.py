@@ -18,9 +18,7 @@ from notify.core.channels import CHANNELS
 from notify.core.notification import Notification
 from notify.errors import ConfigError
 from notify.intake import prepare
-from tests.support.configs import EMAIL, SMS, WEBHOOK, load, problems
-
-SHIPPED = Path(__file__).parents[2] / "config"
+from tests.support.configs import EMAIL, SHIPPED, SMS, WEBHOOK, load, problems
 
 
 def test_the_shipped_configuration_loads_without_any_environment() -> None:

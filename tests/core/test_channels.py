@@ -17,7 +17,7 @@ from notify.core.channels import (
 )
 from notify.core.notification import PRIORITIES, Notification
 from notify.recipients import channel_of
-from tests.codebase.test_architecture import ROOT
+from tests.support.source_code import ROOT
 
 PORTS = {
     ("urgent",): 9464,

@@ -7,6 +7,8 @@ from typing import Final
 from notify.config import Settings, load_settings
 from notify.errors import ConfigError
 
+SHIPPED = Path(__file__).parents[2] / "config"
+
 SMS: Final = """
 [[providers]]
 name = "texts"

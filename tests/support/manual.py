@@ -94,3 +94,9 @@ def _blocks(text: str) -> Iterator[list[str]]:
         elif block:
             yield block
             block = []
+
+
+def fenced(page: Path, language: str) -> list[tuple[str, str]]:
+    """The blocks in that language, each with the name of the file that it is."""
+    text = page.read_text(encoding="utf-8")
+    return re.findall(rf"^```{language} ?([^\n]*)\n(.*?)^```", text, flags=re.M | re.S)

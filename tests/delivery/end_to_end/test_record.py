@@ -12,7 +12,7 @@ from notify import Notification
 from notify.archive import RecordStore
 from notify.operations.heartbeat import heartbeat
 from notify.testing.sandbox import Answer, Sandbox
-from tests.stores.archive.test_records import sent
+from tests.support.archive.records import sent
 from tests.support.deployment import Deployment
 from tests.support.waiting import eventually
 

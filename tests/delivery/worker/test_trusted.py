@@ -9,6 +9,7 @@ from notify.config import BrokerSettings, Settings
 from notify.worker.amqp_internals import UntrustedServer
 from notify.worker.app import make_app
 from notify.worker.kombu_internals import VerifiedConnection
+from tests.support.rabbitmq.tls_clients import connect
 from tests.support.rabbitmq.tls_fronts import Fronts
 from tests.support.rabbitmq.topology import Rabbit
 from tests.support.rabbitmq.vhosts import Vhost
@@ -25,11 +26,6 @@ def rabbit(vhost: Vhost) -> Rabbit:
 def front(rabbit: Rabbit, tmp_path: Path) -> Iterator[Fronts]:
     with Fronts(tmp_path, rabbit.url) as front:
         yield front
-
-
-def connect(url: str, trusted: str | None) -> None:
-    with VerifiedConnection(url, transport_options={"trusted": trusted}) as link:
-        link.transport.establish_connection().close()
 
 
 @pytest.mark.parametrize(("host", "names"), [("127.0.0.1", "IP:127.0.0.1"), ("localhost",) * 2])

@@ -15,7 +15,7 @@ from notify.directory.watch import ConsentWatch
 from notify.errors import LedgerUnavailable
 from notify.operations.directory.consent import erase_history, history, needs_restore, restore
 from notify.recipients import hash_recipient
-from tests.directory.consent.conftest import Site
+from tests.directory.consent.site import Site
 
 pytestmark = [pytest.mark.redis]
 

@@ -10,7 +10,7 @@ from notify.ledger import Claimed, ClaimTerms, Unpublished
 from notify.ledger.claims import AwaitingConsent
 from notify.operations.doctor import consent as doctor
 from notify.operations.doctor.checks import Severity
-from tests.directory.consent.conftest import Site
+from tests.directory.consent.site import Site
 from tests.support.deployment import sms
 from tests.support.release_data import load
 from tests.support.waiting import eventually

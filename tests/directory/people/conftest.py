@@ -6,13 +6,10 @@ import pytest
 
 from notify import People, load_settings
 from notify.stores import Stores
-from tests.interfaces.cli.conftest import offline, stored
+from tests.support.cli.running import offline, stored
 from tests.support.deployment import ROOT
 
 __all__ = ["offline", "stored"]
-
-EMAIL, NUMBER = "ada@example.com", "+4915112345678"
-PHONE, TABLET = "android:phone-0123456789abcdef", "android:tablet-0123456789abcdef"
 
 
 @pytest.fixture

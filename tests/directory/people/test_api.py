@@ -11,7 +11,7 @@ from notify_client.testing import FakeClient
 from notify import People
 from notify.operations.api_keys import create_key
 from notify.testing.sandbox import Sandbox
-from tests.directory.people.conftest import EMAIL, NUMBER, PHONE, TABLET
+from tests.directory.people.values import EMAIL, NUMBER, PHONE, TABLET
 from tests.support.deployment import ROOT, Deployment
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.web.api_client import Application, problem

@@ -17,7 +17,7 @@ from notify.core.person import person_key
 from notify.operations.spreadsheets import original_text, reversible_cell
 from notify.stores import Stores
 from notify.tables import spreadsheet_damage
-from tests.directory.people.conftest import EMAIL, NUMBER, PHONE, TABLET
+from tests.directory.people.values import EMAIL, NUMBER, PHONE, TABLET
 from tests.support.directory.person_ids import IDS
 
 pytestmark = pytest.mark.redis

@@ -10,8 +10,8 @@ from notify.operations.directory.consent import erase_history, restore
 from notify.recipients import hash_recipient
 from notify.redis_client.sweeps import Sweeper
 from notify.schedules.store import Schedules
-from tests.directory.people.conftest import EMAIL, NUMBER, PHONE
-from tests.directory.privacy.test_people import record
+from tests.directory.people.values import EMAIL, NUMBER, PHONE
+from tests.support.directory.erasing import record
 from tests.support.directory.unindexed_people import write_as_earlier_release
 
 pytestmark = pytest.mark.redis

@@ -8,7 +8,7 @@ from notify import InvalidNotification
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.errors import NotFound
-from tests.directory.people.conftest import EMAIL, NUMBER, PHONE, TABLET
+from tests.directory.people.values import EMAIL, NUMBER, PHONE, TABLET
 
 pytestmark = pytest.mark.redis
 

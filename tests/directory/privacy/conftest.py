@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from datetime import UTC, datetime
 from pathlib import Path
 from uuid import uuid4
 
@@ -10,14 +9,10 @@ import pytest
 
 from notify.archive import DeadLetterStore
 from notify.config import Settings
-from notify.core.message import Envelope
-from notify.ledger import Claimed, ClaimTerms, Ledger
+from notify.ledger import Ledger
 from notify.operations.directory.privacy import PersonalData
 from tests.support import provision
-from tests.support.archive.dead_letters import sms
 from tests.support.configs import load
-
-NUMBER = "+4915112345678"
 
 MAIN = """
 [broker]
@@ -63,10 +58,3 @@ def data(settings: Settings, store: DeadLetterStore) -> Iterator[PersonalData]:
 def ledger(settings: Settings) -> Iterator[Ledger]:
     with closing(provision.ledger(settings)) as opened:
         yield opened
-
-
-def claim(ledger: Ledger, id: str) -> tuple[Envelope, Claimed]:
-    envelope = Envelope(notification=sms(id), first_queued=datetime.now(UTC))
-    found = ledger.claim(envelope, "w", ClaimTerms(lease=30, retention=600))
-    assert isinstance(found, Claimed)
-    return envelope, found

@@ -15,7 +15,7 @@ from notify.core.person import person_key
 from notify.operations.directory.consent import erase_history
 from notify.recipients import hash_recipient
 from notify.schedules.store import Schedules
-from tests.directory.privacy.test_people import (
+from tests.support.directory.erasing import (
     DEVICE,
     EMAIL,
     NUMBER,

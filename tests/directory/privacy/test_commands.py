@@ -9,9 +9,9 @@ import pytest
 from notify.archive import DeadLetterFilter
 from notify.core.outcomes import Reason, Receipt
 from notify.ledger import ClaimTerms, HistoryEntry, NextStep
-from tests.directory.privacy.conftest import claim
-from tests.interfaces.cli.conftest import Ran, offline, shell
+from tests.directory.privacy.values import claim
 from tests.support.archive.dead_letters import ATTEMPT, dead, raw
+from tests.support.cli.running import Ran, offline, shell
 from tests.support.deployment import Deployment
 from tests.support.provision import suppressions
 

@@ -22,8 +22,8 @@ from notify.operations.directory.privacy import ErasureResult, PersonalData
 from notify.operations.directory.subject import parse_person
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import QUARANTINED, Schedules
-from tests.directory.privacy.conftest import NUMBER, claim
-from tests.stores.archive.conftest import on_postgresql
+from tests.directory.privacy.values import NUMBER, claim
+from tests.support.archive.databases import on_postgresql
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw, sms
 from tests.support.archive.postgres import PostgresServer
 from tests.support.waiting import eventually

@@ -5,52 +5,34 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify import Notification, People
+from notify import Notification
 from notify.core.inbox import InboxItem, NewItem
 from notify.core.person import person_key
-from notify.core.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable, NotFound
 from notify.ledger.runs import FixedStep, RunState
 from notify.operations.directory.consent import erase_history, history, restore
 from notify.operations.directory.subject import parse_person
-from notify.recipients import hash_recipient, mask
-from notify.stores import Stores
+from notify.recipients import hash_recipient
 from tests.support.archive.dead_letters import dead
+from tests.support.directory.erasing import (
+    DEVICE,
+    EMAIL,
+    NUMBER,
+    OTHER,
+    erase,
+    people,
+    record,
+    stores,
+)
 from tests.support.directory.store_contents import everything
+
+__all__ = ["people", "stores"]
+
 
 pytestmark = pytest.mark.redis
 
-NUMBER, EMAIL, DEVICE = "+4915112345678", "ada@example.com", "android:ada-0123456789abcdef"
 FORMER, INLINE = "lovelace@example.org", "countess@example.net"
-OTHER = "+4917099999999"
 SECRETS = [NUMBER, EMAIL, DEVICE, FORMER, INLINE, "ada-42", "Europe/London", "secret"]
-
-
-@pytest.fixture
-def stores(settings, store):
-    with Stores(settings) as opened:
-        yield opened
-
-
-@pytest.fixture
-def people(stores):
-    return People.on(stores, by="shop")
-
-
-def record(id, channel, recipient, labels=None):
-    now = datetime.now(UTC)
-    return NotificationRecord(
-        id=id,
-        generation=1,
-        state=State.SENT,
-        channel=channel,
-        priority="normal",
-        recipient=mask(recipient),
-        recipient_key=hash_recipient(channel, recipient),
-        labels=labels or {},
-        created_at=now,
-        changed_at=now,
-    )
 
 
 def notify_by_id(stores, id, run, email, word):
@@ -99,10 +81,6 @@ def filled(stores, people):
 
     people.put("42", sms=OTHER)
     notify_by_id(stores, "42", "order-2", "bo@example.com", "harmless")
-
-
-def erase(data, recipient):
-    return data.erase(data.find(parse_person(recipient)), actor="operator")
 
 
 def counts(data, recipient):

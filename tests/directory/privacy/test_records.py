@@ -15,7 +15,7 @@ from notify.ledger.stream import RecordStream
 from notify.operations.directory.privacy import PersonalData
 from notify.operations.directory.subject import parse_person
 from notify.stores import Stores
-from tests.directory.privacy.conftest import NUMBER
+from tests.directory.privacy.values import NUMBER
 from tests.support.archive.dead_letters import dead, record_sent, sms
 
 pytestmark = pytest.mark.redis

@@ -12,7 +12,7 @@ from notify import InvalidNotification, Notification, Schedules
 from notify.core.consent import person_subject
 from notify.core.person import person_key
 from notify.operations.directory.consent import history
-from tests.directory.tenants.conftest import EMAIL_ONLY, SMS_ONLY, cli, emails
+from tests.support.directory.tenants_site import EMAIL_ONLY, SMS_ONLY, cli, emails
 from tests.support.waiting import eventually
 from tests.support.web.api_client import NEXT_YEAR, problem
 from tests.support.workflows.people_site import Someone

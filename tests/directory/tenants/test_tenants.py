@@ -17,7 +17,7 @@ from notify.operations.doctor import consent
 from notify.operations.downgrade import generalise_opt_outs
 from notify.testing.sandbox import Answer
 from notify.workflows.router import Router
-from tests.directory.tenants.conftest import EMAIL_ONLY, SMS_ONLY, cli, emails
+from tests.support.directory.tenants_site import EMAIL_ONLY, SMS_ONLY, cli, emails
 from tests.support.waiting import eventually
 from tests.support.web.api_client import problem
 from tests.support.workflows.people_site import Someone

@@ -11,7 +11,7 @@ from notify.archive import DeadLetterFilter
 from notify.core.message import Envelope
 from notify.ledger import BATCH, REPLAY, Cancellation
 from notify.ledger.cancellations import selectors
-from tests.interfaces.cli.conftest import Ran, shell
+from tests.support.cli.running import Ran, shell
 from tests.support.deployment import Deployment, sms
 from tests.support.waiting import eventually
 

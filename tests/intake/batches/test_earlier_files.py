@@ -15,7 +15,7 @@ from notify.batches.recipient_file import FileFormat, open_recipient_file
 from notify.batches.store import BatchStore, StoredRow
 from notify.config import load_settings
 from notify.templates import Templates
-from tests.interfaces.cli.conftest import shell_of
+from tests.support.cli.running import shell_of
 from tests.support.intake.bills import configure
 from tests.support.intake.table_files import xlsx
 from tests.support.waiting import eventually

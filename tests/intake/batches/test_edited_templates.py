@@ -10,7 +10,7 @@ from notify.batches.engine import Options
 from notify.batches.store import BatchStore
 from notify.operations.batches import resume_batch
 from notify.stores import Stores
-from tests.intake.batches.test_sending_files import BULK, started, until_sent
+from tests.intake.batches.sending import BULK, started, until_sent
 from tests.support.rabbitmq.topology import Rabbit
 from tests.support.waiting import eventually
 

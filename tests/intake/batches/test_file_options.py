@@ -7,7 +7,7 @@ import pytest
 
 from notify.schedules.audience import Audience
 from notify.schedules.store import Schedules
-from tests.interfaces.cli.conftest import shell_of
+from tests.support.cli.running import shell_of
 from tests.support.intake import folders
 from tests.support.intake.bills import PHONE, TEMPLATE
 from tests.support.intake.table_files import saved, workbook

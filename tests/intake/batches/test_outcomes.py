@@ -10,7 +10,7 @@ from notify.core.outcomes import Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.stores import Stores
 from notify.testing.sandbox import Answer
-from tests.intake.batches.test_replay_timer import command as timer_command
+from tests.intake.batches.replay_unit import command as timer_command
 from tests.support.archive.replayable import dead_letter, text
 from tests.support.waiting import eventually
 

@@ -12,7 +12,7 @@ from notify.batches import Row
 from notify.batches.preview import ChannelLoad, preview
 from notify.batches.recipient_file import csv_rows
 from notify.config import ChannelSettings
-from tests.interfaces.cli.conftest import NOWHERE
+from tests.support.cli.running import NOWHERE
 from tests.support.configs import EMAIL, SMS, load, write
 from tests.support.deployment import ROOT
 

@@ -14,8 +14,8 @@ from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.errors import InvalidNotification, UsageError
 from notify.testing.sandbox import Answer
-from tests.interfaces.cli.conftest import Ran, shell
 from tests.support.archive.replayable import dead_letter, text
+from tests.support.cli.running import Ran, shell
 from tests.support.deployment import PROVIDERS, Deployment, sms
 from tests.support.provision import open_replays
 from tests.support.waiting import eventually

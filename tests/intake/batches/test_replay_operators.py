@@ -14,8 +14,8 @@ from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
 from notify.batches.store import ReplayLetter
 from notify.core.outcomes import Reason
-from tests.interfaces.cli.conftest import Ran, shell, shell_of
 from tests.support.archive.replayable import dead_letter, text
+from tests.support.cli.running import Ran, shell, shell_of
 from tests.support.deployment import Deployment, Process
 from tests.support.provision import open_replays
 from tests.support.rabbitmq.amqp_client import connect, drop

@@ -2,34 +2,23 @@
 
 import json
 import re
-import shlex
 from collections.abc import Callable
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
 from notify.config import BreakerSettings
 from notify.core.outcomes import Reason
 from notify.limits import ProviderAccount, Sample
-from tests.interfaces.cli.conftest import Ran, shell
+from tests.intake.batches.replay_unit import UNIT, command
 from tests.support import provision
 from tests.support.archive.replayable import dead_letter, text
+from tests.support.cli.running import Ran, shell
 from tests.support.deployment import Deployment
 
 __all__ = ["shell"]
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
-
-UNIT = (Path(__file__).parents[3] / "systemd/notify-replay.service").read_text(encoding="utf-8")
-
-
-def command() -> list[str]:
-    found = re.search(r"^ExecStart=((?:.*\\\n)*.*)$", UNIT, re.MULTILINE)
-    assert found
-    program, *arguments = shlex.split(found[1].replace("\\\n", " "))
-    assert program == "/opt/notify/current/bin/notify"
-    return arguments
 
 
 def succeeds(code: int) -> bool:

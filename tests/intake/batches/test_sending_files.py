@@ -9,20 +9,18 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Callable
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from notify import run_batch
-from notify.batches.batch import Batch
 from notify.batches.engine import Options
-from notify.batches.store import BatchStore
 from notify.broker.topology import work_queue
 from notify.errors import InvalidNotification, UsageError
 from notify.testing.sandbox import Answer
-from tests.support.deployment import ROOT, Deployment, Process, sms
+from tests.intake.batches.sending import BULK, sent, started, stored, until_sent
+from tests.support.deployment import ROOT, Deployment, sms
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.rabbitmq.topology import Rabbit
 from tests.support.waiting import eventually
@@ -42,40 +40,9 @@ def rows(count: int, head: str = HEAD) -> str:
     return head + "".join(f"sms,+4917{n:08},Hello {n}\n" for n in range(count))
 
 
-def stored(deployment: Deployment, name: str) -> Batch | None:
-    with closing(BatchStore(deployment.settings.archive.url)) as batches:
-        batches.create()
-        return batches.find(name)
-
-
-def sent(deployment: Deployment, name: str) -> int:
-    batch = stored(deployment, name)
-    return batch.sent if batch else 0
-
-
-def started(deployment: Deployment, *arguments: str) -> Process:
-    log = deployment.directory / f"batch-{len(deployment.processes)}.log"
-    process = Process(arguments, deployment.environ, log)
-    deployment.processes.append(process)
-    return process
-
-
-BULK = work_queue("sms", "bulk")
-
-
 def _taken(deployment: Deployment) -> list[str]:
     taken = Rabbit(deployment.vhost_url).take_all(BULK)
     return [message.properties["message_id"] for message in taken]
-
-
-def until_sent(
-    deployment: Deployment, process: Process, name: str, count: int, seconds: float = 60.0
-) -> None:
-    def there() -> bool:
-        assert process.popen.poll() is None, process.text()
-        return sent(deployment, name) >= count
-
-    eventually(there, f"{count} rows of {name}", seconds)
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ from notify.batches.recipient_file import STDIN, FileFormat, open_recipient_file
 from notify.core.notification import Notification
 from notify.errors import InvalidInput, InvalidNotification
 from notify.intake import SendRequest, build
-from tests.config.test_config import SHIPPED
+from tests.support.configs import SHIPPED
 
 PHONE = "+491701234567"
 TEMPLATES = Templates(SHIPPED / "templates")

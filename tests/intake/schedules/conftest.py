@@ -2,7 +2,7 @@
 one."""
 
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from uuid import uuid4
 
@@ -10,11 +10,9 @@ import pytest
 
 from notify.config import Settings
 from notify.schedules.store import Schedules
-from tests.interfaces.cli.conftest import Ran
-from tests.interfaces.cli.conftest import _runner as runner
+from tests.intake.schedules.commands import Shell
+from tests.support.cli.running import _runner as runner
 from tests.support.configs import EMAIL, WEBHOOK, load
-
-Shell = Callable[..., Ran]
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ from notify.schedules.schedule import read_schedule
 from notify.schedules.store import Schedules
 from notify.testing.sandbox import EVERYONE, Answer
 from tests.intake.schedules.people import table
-from tests.interfaces.cli.conftest import Ran, shell_of
+from tests.support.cli.running import Ran, shell_of
 from tests.support.deployment import Deployment, Process
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.rabbitmq.proxy import Proxy

@@ -13,9 +13,8 @@ from notify.cli.caller import Caller, FileOpener
 from notify.core.notification import Notification
 from notify.schedules import files
 from notify.schedules.store import Schedules
-from tests.intake.schedules.conftest import Shell
+from tests.intake.schedules.commands import Shell, ok, read
 from tests.intake.schedules.people import table
-from tests.interfaces.cli.conftest import Ran
 
 pytestmark = pytest.mark.redis
 
@@ -37,16 +36,6 @@ channel = "sms"
 recipient = "{PHONE}"
 body = "x"
 """
-
-
-def ok(shell: Shell, line: str, *more: str) -> Ran:
-    ran = shell(line, *more)
-    assert (ran.code, ran.err) == (0, ""), ran
-    return ran
-
-
-def read(shell: Shell, line: str) -> Any:
-    return json.loads(shell(f"{line} --json").out)
 
 
 def names(shell: Shell, options: str = "") -> list[str]:

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.intake.schedules.test_commands import ok
+from tests.intake.schedules.commands import ok
 from tests.support.intake.folders import declared, write
 
 pytestmark = pytest.mark.redis

@@ -12,7 +12,7 @@ from notify.core.record import State
 from notify.errors import InvalidInput
 from notify.operations.lookup.listing import list_notifications
 from notify.schedules.store import Schedules
-from tests.stores.archive.test_records import ADA, sent
+from tests.support.archive.records import ADA, sent
 from tests.support.deployment import new_archive
 
 pytestmark = pytest.mark.redis

@@ -6,7 +6,7 @@ import pytest
 
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates import Templates, check_templates
-from tests.config.test_config import SHIPPED
+from tests.support.configs import SHIPPED
 from tests.support.intake.folders import load, problems, write
 
 PLAIN = {"template.toml": 'description = "x"', "sms.txt": "Hello"}

@@ -13,7 +13,7 @@ from notify.batches.store import BatchStore
 from notify.config import load_settings
 from notify.config.api_keys import find_key
 from notify.operations.api_keys import create_key
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 
 CREATE = "api-key", "create", "shop"
 

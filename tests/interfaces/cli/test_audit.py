@@ -10,8 +10,8 @@ import pytest
 from notify.archive import DeadLetterStore
 from notify.archive.actions import list_actions
 from notify.cli.main import cli
-from tests.interfaces.cli.conftest import Ran
-from tests.interfaces.cli.test_environment import options
+from tests.support.cli.parsing import options
+from tests.support.cli.running import Ran
 
 
 @pytest.fixture

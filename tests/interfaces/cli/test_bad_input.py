@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from notify.config import load_settings
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 from tests.support.configs import EMAIL, SMS, write
 
 PHONE = "+491701234567"

@@ -15,7 +15,7 @@ from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.ledger import Cancellation
 from notify.testing.sandbox import Answer
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 from tests.support.deployment import PROVIDERS, Deployment, sms
 from tests.support.forking import run_python
 from tests.support.waiting import eventually

@@ -1,13 +1,10 @@
 """The table of commands agrees with the commands, and none is loaded before it is needed."""
 
-import subprocess
-import sys
-
 import click
 
 from notify.cli.main import cli
-from tests.interfaces.cli.test_environment import options
-from tests.support.deployment import ROOT
+from tests.support.cli.parsing import options
+from tests.support.loaded_modules import loaded
 
 
 def test_the_help_lists_each_command_in_a_section_and_on_one_line() -> None:
@@ -34,20 +31,6 @@ def test_every_option_has_help_and_no_summary_is_cut_off() -> None:
 def test_what_is_no_command_is_none() -> None:
     assert "lost" not in cli.commands
     assert cli.get_command(click.Context(cli), "lost") is None
-
-
-def loaded(script: str) -> set[str]:
-    """The modules that Python has after the script."""
-    script += "\nimport sys\nprint(*sys.modules, file=sys.stderr)"
-    ran = subprocess.run(
-        [sys.executable, "-c", script],
-        capture_output=True,
-        text=True,
-        cwd=ROOT,
-        timeout=60,
-        check=True,
-    )
-    return set(ran.stderr.split())
 
 
 def test_the_help_loads_no_command() -> None:

@@ -13,7 +13,7 @@ from notify.client import Client
 from notify.config import BrokerSettings
 from notify.core.message import Message
 from notify.testing.sandbox import Answer
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 from tests.support.deployment import Deployment, sms
 from tests.support.waiting import eventually
 

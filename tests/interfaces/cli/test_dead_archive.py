@@ -12,10 +12,10 @@ import pytest
 
 from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.outcomes import Reason
-from tests.interfaces.cli.conftest import Ran
-from tests.stores.archive.conftest import on_sqlite
+from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import ATTEMPT, dead, raw, replayed, sms
 from tests.support.archive.postgres import PASSWORD, QUOTED, PostgresServer
+from tests.support.cli.running import Ran
 
 PHONE = "+4915112345678"
 SECRET = "Code 271828"

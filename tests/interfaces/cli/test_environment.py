@@ -7,17 +7,8 @@ import click
 import pytest
 
 from notify.cli.main import cli
-from tests.interfaces.cli.conftest import Ran
-
-
-def options(command: click.Command, path: str = "NOTIFY") -> Iterator[tuple[str, click.Option]]:
-    """Each option with the twin that the help text promises."""
-    for option in command.params:
-        if isinstance(option, click.Option) and option.name != "version":
-            name = max(option.opts, key=len).removeprefix("--").replace("-", "_")
-            yield f"{path}_{name}".upper(), option
-    for name, child in getattr(command, "commands", {}).items():
-        yield from options(child, f"{path}_{name}".replace("-", "_"))
+from tests.support.cli.parsing import options
+from tests.support.cli.running import Ran
 
 
 def test_every_option_has_the_twin_that_the_help_promises() -> None:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 
 PHONE = "+491701234567"
 SMS = ("send", "sms", PHONE, "--preview")

@@ -18,7 +18,7 @@ import pytest
 
 from notify.cli import main
 from notify.cli.caller import Caller, FileOpener
-from tests.interfaces.cli.conftest import NOWHERE, Ran
+from tests.support.cli.running import NOWHERE, Ran
 from tests.support.configs import EMAIL, write
 from tests.support.deployment import ROOT
 

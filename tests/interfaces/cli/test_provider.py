@@ -9,7 +9,7 @@ import pytest
 from notify.config.profiles import shipped_names
 from notify.providers.push.web_push import new_key
 from notify.testing.sandbox import Answer, Sandbox
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 from tests.support.configs import SMS, WEBHOOK, write
 
 PHONE = "+491701234567"

@@ -10,7 +10,7 @@ import requests
 from amqp import Message
 
 from notify.broker.topology import work_queue
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 from tests.support.deployment import Deployment
 from tests.support.rabbitmq.amqp_client import connect, drop
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 
 
 @pytest.fixture

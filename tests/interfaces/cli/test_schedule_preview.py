@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 
 DAILY = ("schedule", "preview", "--cron", "0 9 * * *", "--from", "2027-03-01T00:00:00Z", "-n", "1")
 

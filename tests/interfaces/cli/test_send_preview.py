@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 from tests.support.configs import SMS, write
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from notify.directory.suppressions import SuppressionList
-from tests.interfaces.cli.conftest import Ran
+from tests.support.cli.running import Ran
 from tests.support.directory.suppression_values import DOWN, hook
 
 pytestmark = pytest.mark.redis

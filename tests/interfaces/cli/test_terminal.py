@@ -10,8 +10,8 @@ import pytest
 
 from notify.archive import DeadLetterStore
 from notify.telemetry.logs import legible
-from tests.interfaces.cli.conftest import Ran
 from tests.support.archive.dead_letters import ATTEMPT, dead
+from tests.support.cli.running import Ran
 
 ROOT = Path(__file__).parents[3]
 # Clears the screen, sets the title, turns the direction; the second is one character for ESC [.

@@ -1,22 +1,22 @@
 """Debian's Chromium and a site with a console: one of each for all tests of a module."""
 
-import shutil
-import signal
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from typing import Any
 from uuid import uuid4
 
 import httpx
 import pytest
-from playwright.sync_api import Browser, ConsoleMessage, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Page, expect
 
 from notify.local.servers import Servers
 from notify.testing.sandbox import Sandbox
 from tests.support.deployment import Deployment
 from tests.support.rabbitmq.vhosts import new_vhost
-from tests.support.waiting import eventually
-from tests.support.web.page_checks import DESK
+from tests.support.web.browser import browser, watched_page
+
+__all__ = ["browser"]
+
 
 expect.set_options(timeout=30_000)
 
@@ -54,52 +54,6 @@ def http(site: Deployment) -> Iterator[httpx.Client]:
     headers = {"Origin": site.console_url}
     with httpx.Client(base_url=site.console_url, headers=headers, timeout=30) as client:
         yield client
-
-
-def without_console(site: Deployment) -> str:
-    return (site.settings.directory / "notify.toml").read_text().partition("[console]")[0]
-
-
-def configure(site: Deployment, console: str, until: str = "configuration read again") -> None:
-    """Gives the running console these keys of ``[console]``."""
-    text, process = f"{without_console(site)}[console]\n{console}\n", site.processes[0]
-    (site.settings.directory / "notify.toml").write_text(text)
-    before = process.text().count(until)
-    process.popen.send_signal(signal.SIGHUP)
-    eventually(lambda: process.text().count(until) > before, until)
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    """While Playwright lives, its event loop counts as running: so it ends with the module."""
-    chromium = shutil.which("chromium")
-    assert chromium, "the console's tests need a browser: apt-get install chromium"
-    with sync_playwright() as playwright:
-        launched = playwright.chromium.launch(executable_path=chromium, args=["--disable-gpu"])
-        with closing(launched):
-            yield launched
-
-
-@contextmanager
-def watched_page(browser: Browser, url: str, **options: Any) -> Iterator[Page]:
-    """A page that must see no script error, no violation of the policy, and no other host."""
-    problems: list[object] = []
-    requested: list[str] = []
-
-    def logged(message: ConsoleMessage) -> None:
-        # A refusal is logged with its status, too.
-        refusal = "status of" in message.text and "/static/" not in message.location["url"]
-        if message.type == "error" and not refusal:
-            problems.append(message.text)
-
-    with browser.new_context(base_url=url, viewport=DESK, **options) as context:
-        page = context.new_page()
-        page.on("console", logged)
-        page.on("pageerror", lambda error: problems.append(error))
-        page.on("request", lambda request: requested.append(request.url))
-        yield page
-    assert problems == []
-    assert [each for each in requested if not each.startswith((f"{url}/", "data:"))] == []
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from notify.config.web import ROLES, ConsoleSettings
 from notify.errors import ConfigError
 from notify.redis_client.connection import SharedRedis
 from notify.web.console.app import SCREENS
-from tests.interfaces.console.conftest import configure, without_console
+from tests.interfaces.console.configuring import configure, without_console
 from tests.support.deployment import Deployment
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]

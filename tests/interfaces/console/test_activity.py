@@ -17,10 +17,9 @@ from notify.config import load_settings
 from notify.core.deadletter import DeadLetter
 from notify.core.notification import Notification
 from notify.core.record import State
-from tests.interfaces.console.conftest import configure
-from tests.interfaces.console.test_operators import actions
-from tests.interfaces.console.test_support import press, says
-from tests.stores.archive.test_records import sent
+from tests.interfaces.console.configuring import configure
+from tests.interfaces.console.operating import actions, press, says
+from tests.support.archive.records import sent
 from tests.support.deployment import ROOT
 from tests.support.waiting import eventually
 from tests.support.web.api_client import LATER, Application

@@ -4,7 +4,7 @@ import pytest
 from playwright.sync_api import expect
 
 from notify.archive import DeadLetterFilter
-from tests.interfaces.console.test_operators import actions, archive, click, get
+from tests.interfaces.console.operating import actions, archive, click, get
 from tests.support.waiting import eventually
 from tests.support.web.page_checks import HOSTILE, check_page
 

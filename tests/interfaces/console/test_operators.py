@@ -2,7 +2,6 @@
 
 import csv
 import re
-from collections.abc import Iterable
 from copy import copy
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -21,13 +20,13 @@ from notify.core.deadletter import DeadLetter
 from notify.core.notification import Notification
 from notify.local.servers.ports import choose
 from notify.schedules.store import Schedules
+from tests.interfaces.console.operating import NUMBER, actions, archive, click, get
 from tests.support.deployment import Deployment, sms
 from tests.support.waiting import eventually
 from tests.support.web.page_checks import HOSTILE, check_page
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
-NUMBER = "+491701234567"
 LATER = datetime.now(UTC) + timedelta(days=3)
 
 
@@ -37,45 +36,10 @@ def working(site: Deployment) -> None:
     site.archiver()
 
 
-def archive(site: Deployment, batch: str, rows: Iterable[int], **changes: Any) -> None:
-    """Archives texts with the ids BATCH:ROW, which died a second apart."""
-    letters = [
-        DeadLetter(
-            id=text.id,
-            channel="sms",
-            priority="normal",
-            recipient=text.recipient,
-            reason="retries_exhausted",
-            notification=text.to_dict(),
-            dead_at=datetime.now(UTC) - timedelta(seconds=3600 - row),
-        )
-        for row in rows
-        for text in [sms("A secret", NUMBER, id=f"{batch}:{row}")]
-    ]
-    site.store.add([replace(each, **changes) for each in letters])
-
-
-def click(page: Page, text: str) -> str:
-    """Follows a link or presses a button, and returns what the next page says."""
-    with page.expect_navigation():
-        page.locator("#content").locator("a, button").filter(has_text=text).first.click()
-    return page.inner_text("main")
-
-
-def get(site: Deployment, path: str) -> requests.Response:
-    return requests.get(site.console_url + path, timeout=60)
-
-
 def post(site: Deployment, path: str, form: Any = None) -> requests.Response:
     return requests.post(
         site.console_url + path, form, headers={"Origin": site.console_url}, timeout=60
     )
-
-
-def actions(site: Deployment, subject: str) -> list[tuple[str, str]]:
-    query = "SELECT action, detail FROM actions WHERE subject = ? AND actor != '' ORDER BY seq"
-    with site.store.reading() as connection:
-        return [(row.action, row.detail) for row in connection.exec_driver_sql(query, (subject,))]
 
 
 def stored(site: Deployment, name: str) -> Batch:

@@ -18,10 +18,10 @@ from notify.operations.lookup.status import look_up
 from notify.operations.lookup.status_report import explained_facts, format_status
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device
-from tests.interfaces.console.conftest import watched_page
 from tests.support.deployment import ROOT
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application
+from tests.support.web.browser import watched_page
 from tests.support.web.page_checks import check_page
 from tests.support.workflows.digests import FILES, send_item, write_digest
 from tests.support.workflows.people_site import CATEGORIES, Someone, people_site, sms_then_email

@@ -16,10 +16,10 @@ from notify.directory.people import PersonUpdate
 from notify.local.servers.ports import choose
 from notify.stores import Stores
 from notify.testing.sandbox import Sandbox
-from tests.interfaces.console.conftest import watched_page
 from tests.support.deployment import ROOT, Deployment
 from tests.support.link_settings import links_environ
 from tests.support.rabbitmq.vhosts import new_vhost
+from tests.support.web.browser import watched_page
 from tests.support.web.page_checks import HOSTILE, check_page
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]

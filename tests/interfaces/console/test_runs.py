@@ -15,10 +15,10 @@ from notify.directory.people import PersonUpdate
 from notify.operations.api_keys import create_key
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device
-from tests.interfaces.console.conftest import watched_page
 from tests.support.link_settings import LINKS_URL
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application, problem
+from tests.support.web.browser import watched_page
 from tests.support.web.page_checks import HOSTILE, check_page
 from tests.support.workflows.people_site import Someone, people_site, sms_then_email, write_workflow
 

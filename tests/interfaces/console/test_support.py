@@ -20,11 +20,13 @@ from notify.core.outcomes import Reason, TemporaryFailure
 from notify.recipients import hash_recipient
 from notify.schedules.store import Schedules
 from notify.testing.sandbox import Answer
-from tests.interfaces.console.conftest import configure, watched_page
+from tests.interfaces.console.configuring import configure
+from tests.interfaces.console.operating import press, says
 from tests.support import provision
 from tests.support.archive.dead_letters import dead
 from tests.support.deployment import PROVIDERS, ROOT, Deployment, sms
 from tests.support.waiting import eventually
+from tests.support.web.browser import watched_page
 from tests.support.web.page_checks import HOSTILE, check_page
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -79,16 +81,6 @@ def search(page: Page, text: str) -> None:
     page.goto("/")
     page.get_by_role("searchbox").fill(text)
     press(page, "Find")
-
-
-def press(page: Page, name: str) -> None:
-    with page.expect_navigation():
-        page.locator("main :is(a, button)", has_text=name).first.click()
-
-
-def says(page: Page, *texts: str) -> None:
-    shown = " ".join(page.inner_text("main").split())
-    assert [text for text in texts if text not in shown] == [], shown
 
 
 def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_number(

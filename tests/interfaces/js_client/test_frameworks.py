@@ -9,16 +9,16 @@ import pytest
 from playwright.sync_api import expect
 
 from notify import Notification
-from tests.interfaces.console.conftest import browser as browser
 from tests.interfaces.js_client.packing import compile_typescript, pack, run
-from tests.operations.manual.test_guides import fenced
 from tests.support.deployment import ROOT
+from tests.support.manual import fenced
+from tests.support.web.browser import browser as browser
 from tests.support.web.inbox_application import application as application
 from tests.support.web.inbox_application import origin as origin
 from tests.support.web.inbox_application import strict_policy, watched_context
-from tests.workflows.inbox.conftest import inbox as inbox
-from tests.workflows.inbox.conftest import person as person
-from tests.workflows.inbox.conftest import site as site
+from tests.support.workflows.inbox_site import inbox as inbox
+from tests.support.workflows.inbox_site import person as person
+from tests.support.workflows.inbox_site import site as site
 
 pytestmark = [
     pytest.mark.broker,

@@ -25,9 +25,9 @@ from tests.interfaces.js_client.packing import (
     install_into_empty_project,
     run,
 )
-from tests.operations.manual.test_guides import fenced
 from tests.support.deployment import ROOT, Deployment
 from tests.support.link_settings import links_environ
+from tests.support.manual import fenced
 from tests.support.providers.push_values import NODE
 from tests.support.rabbitmq.vhosts import new_vhost
 

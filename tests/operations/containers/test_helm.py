@@ -12,7 +12,7 @@ import pytest
 
 from notify.config import load_settings
 from tests.operations.containers.stage import ENVIRON, ROOT, only_in, run
-from tests.operations.manual.test_parsing import parse
+from tests.support.cli.parsing import parse
 from tests.support.manual import commands
 from tests.support.waiting import eventually
 

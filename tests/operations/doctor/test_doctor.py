@@ -1,6 +1,5 @@
 """``notify doctor`` with real servers, healthy and not."""
 
-import json
 import os
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -16,13 +15,12 @@ from notify.config import WORKERS
 from notify.operations.doctor.checks import ALL_CHECKS
 from notify.operations.queues import paused_queues
 from notify.redis_client.connection import open_redis
-from tests.interfaces.cli.conftest import Ran, offline, shell, shell_of
+from tests.operations.doctor.examining import Found, examined
+from tests.support.cli.running import Ran, offline, shell, shell_of
 from tests.support.deployment import ROOT, Deployment, sms
 from tests.support.waiting import eventually
 
 __all__ = ["offline", "shell"]
-
-Found = dict[str, tuple[str, list[str]]]
 
 
 @pytest.fixture(autouse=True)
@@ -32,17 +30,6 @@ def meanwhile(monkeypatch: pytest.MonkeyPatch) -> list[Callable[[], object]]:
     clock = SimpleNamespace(sleep=lambda _: actions and actions.pop()())
     monkeypatch.setattr("notify.operations.doctor.time", clock)
     return actions
-
-
-def examined(ran: Ran) -> Found:
-    """Each check's worst severity and what it says."""
-    order = ("fine", "note", "warning", "critical")
-    found: Found = {}
-    for each in json.loads(ran.out)["findings"]:
-        severity, messages = found.get(each["check"], ("fine", []))
-        worse = max(severity, each["severity"], key=order.index)
-        found[each["check"]] = (worse, [*messages, each["what"]])
-    return found
 
 
 @pytest.mark.broker

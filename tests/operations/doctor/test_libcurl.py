@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pycurl
 import pytest
 
-from tests.interfaces.cli.conftest import offline
-from tests.operations.doctor.test_doctor import examined
+from tests.operations.doctor.examining import examined
+from tests.support.cli.running import offline
 from tests.support.deployment import ROOT
 
 __all__ = ["offline"]

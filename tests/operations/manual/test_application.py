@@ -24,10 +24,9 @@ from notify.config.load import ENVIRONMENT_KEYS
 from notify.testing import FakeClient
 from notify.testing.sandbox import Sandbox
 from notify.worker.process import run_worker
-from tests.interfaces.cli.test_commands import loaded
-from tests.operations.manual.test_guides import fenced
 from tests.support.deployment import Deployment, sms
-from tests.support.manual import ROOT, RUNBOOKS
+from tests.support.loaded_modules import loaded
+from tests.support.manual import ROOT, RUNBOOKS, fenced
 from tests.support.waiting import eventually
 
 RUNBOOK = RUNBOOKS / "connect-an-application.md"

@@ -11,11 +11,20 @@ from pathlib import Path
 import pytest
 
 from notify.config import load_settings
-from tests.interfaces.cli.conftest import Ran, shell_of
 from tests.operations.manual.programs import NOTIFY_NOT_RUN
 from tests.support.archive.replayable import die
+from tests.support.cli.running import Ran, shell_of
 from tests.support.deployment import Deployment, sms
-from tests.support.manual import ALL, GUIDES, MANUAL, REFERENCE, ROOT, WITHOUT_COMMANDS, commands
+from tests.support.manual import (
+    ALL,
+    GUIDES,
+    MANUAL,
+    REFERENCE,
+    ROOT,
+    WITHOUT_COMMANDS,
+    commands,
+    fenced,
+)
 
 ANSWERS = (0, 1, 5)  # no, and in part, are answers too
 GATEWAYS = "".join(
@@ -25,12 +34,6 @@ GATEWAYS = "".join(
 )
 OTHERS = [ROOT / name for name in ("CHANGELOG.md", "notify/README.md", "tests/README.md")]
 pages = pytest.mark.parametrize("page", GUIDES, ids=lambda path: path.stem)
-
-
-def fenced(page: Path, language: str) -> list[tuple[str, str]]:
-    """The blocks in that language, each with the name of the file that it is."""
-    text = page.read_text(encoding="utf-8")
-    return re.findall(rf"^```{language} ?([^\n]*)\n(.*?)^```", text, flags=re.M | re.S)
 
 
 @pytest.fixture

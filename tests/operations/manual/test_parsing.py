@@ -9,32 +9,11 @@ from pathlib import Path
 import click
 import pytest
 
-from notify.cli.main import cli
 from tests.operations.manual.programs import NOT_RUN
+from tests.support.cli.parsing import parse
 from tests.support.manual import PAGES, ROOT, WITHOUT_COMMANDS, Command, commands, mentioned
 
 RABBITMQ = sorted(name for name in NOT_RUN if name.startswith("rabbitmq"))
-
-
-def parse(words: list[str]) -> None:
-    """Follows the words through the groups to a command, which reads its options.
-
-    Raises ``click.UsageError``.
-    """
-    command: click.Command = cli
-    context = click.Context(cli, info_name="notify")
-    while True:
-        context = command.make_context(context.info_name, words, parent=context.parent)
-        if not isinstance(command, click.Group):
-            return
-        words = [*context._protected_args, *context.args]
-        if not words:
-            return
-        found = command.get_command(context, words[0])
-        if found is None:
-            raise click.UsageError(f"no such command: {words[0]}")
-        command, words = found, words[1:]
-        context = click.Context(found, context, found.name)
 
 
 def problem(command: Command, *, whole: bool = True) -> str:

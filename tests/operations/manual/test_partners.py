@@ -1,7 +1,6 @@
 """Alert, runbook, check, reason and metric: none is without its partner."""
 
 import re
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -9,13 +8,7 @@ import pytest
 from notify.core.outcomes import Reason
 from notify.operations.doctor.checks import ALL_CHECKS, Check
 from notify.providers.explanations import EXPLANATIONS, explain
-from notify.telemetry.metrics import (
-    ArchiverMetrics,
-    BeatMetrics,
-    ExporterMetrics,
-    WebMetrics,
-    WorkerMetrics,
-)
+from tests.operations.manual.metrics import metrics
 from tests.support.manual import ALL, INDEX, RUNBOOKS, links
 from tests.support.monitoring.promtool import RULES, alerts_of
 
@@ -82,13 +75,6 @@ def test_each_runbook_has_its_parts_in_order(runbook: Path) -> None:
     at = [text.find(f"\n**{part}.**") for part in wanted]
     assert -1 not in at, f"lacks one of {wanted}"
     assert at == sorted(at)
-
-
-@cache
-def metrics() -> frozenset[str]:
-    """Every name under which Prometheus may see one."""
-    kinds = (ArchiverMetrics, BeatMetrics, ExporterMetrics, WebMetrics, WorkerMetrics)
-    return frozenset(name for kind in kinds for name in kind().registry._names_to_collectors)
 
 
 @pytest.mark.parametrize("runbook", ALL, ids=lambda path: path.stem)

@@ -12,7 +12,7 @@ from notify.cli.main import cli
 from notify.config.reference import reference
 from notify.core.outcomes import Reason
 from notify.core.record import State
-from tests.operations.manual.test_partners import metrics
+from tests.operations.manual.metrics import metrics
 from tests.support.manual import MANUAL, REFERENCE
 
 PAGES = {path.name: path.read_text(encoding="utf-8") for path in REFERENCE.glob("*.md")}

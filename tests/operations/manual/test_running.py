@@ -10,9 +10,9 @@ from unittest.mock import Mock
 import pytest
 
 from notify.core.outcomes import Reason
-from tests.interfaces.cli.conftest import Ran, shell_of
 from tests.operations.manual.programs import NOTIFY_NOT_RUN, REDIS_CHANGES
 from tests.support.archive.replayable import die, text
+from tests.support.cli.running import Ran, shell_of
 from tests.support.deployment import Deployment
 from tests.support.manual import ALL, PAGES, ROOT, Command, commands
 

@@ -23,11 +23,11 @@ from notify import Client, People, load_settings
 from notify.local.servers.process import GuardedProcess
 from notify.stores import Stores
 from notify.testing.sandbox import SandboxClient
-from tests.interfaces.console.conftest import browser as browser
 from tests.support.deployment import sms
 from tests.support.manual import MANUAL
 from tests.support.ports import first_of, is_listening
 from tests.support.waiting import eventually
+from tests.support.web.browser import browser as browser
 
 pytestmark = [
     pytest.mark.slow,

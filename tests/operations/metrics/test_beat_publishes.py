@@ -8,7 +8,7 @@ import pytest
 from notify.broker.topology import work_queue
 from notify.config import PROCESSES
 from notify.telemetry.metrics import PUBLISH_OUTCOMES
-from tests.interfaces.cli.conftest import shell_of
+from tests.support.cli.running import shell_of
 from tests.support.deployment import Deployment
 from tests.support.monitoring.scrapes import samples, until_shown, value
 from tests.support.ports import first_of, port_of

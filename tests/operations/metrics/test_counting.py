@@ -9,8 +9,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from prometheus_client import CollectorRegistry, generate_latest
-from prometheus_client.parser import text_string_to_metric_families
+from prometheus_client import CollectorRegistry
 
 from notify.archiver.letters import CountedArchive
 from notify.broker import Outgoing, Publisher, PublishResult
@@ -27,7 +26,6 @@ from notify.errors import (
     BrokerBlocked,
     BrokerUnavailable,
     LedgerUnavailable,
-    ManagementUnavailable,
     NotifyError,
     QueueFull,
     StoreUnavailable,
@@ -44,24 +42,15 @@ from notify.telemetry.metrics import (
     ArchiverMetrics,
     BeatMetrics,
     ExporterMetrics,
-    ProcessMetrics,
     WorkerMetrics,
     bounded_label,
     fingerprint,
 )
 from notify.telemetry.prometheus_client_internals import SandboxedProcessCollector
+from tests.support.monitoring.counting import Broker, shown
 from tests.support.monitoring.scrapes import Sample, value
 
 NOW = datetime(2027, 1, 1, 12, 0, tzinfo=UTC)
-
-
-def shown(metrics: ProcessMetrics) -> dict[Sample, float]:
-    text = generate_latest(metrics.registry).decode()
-    return {
-        (sample.name, frozenset(sample.labels.items())): sample.value
-        for family in text_string_to_metric_families(text)
-        for sample in family.samples
-    }
 
 
 def letter(**values: Any) -> DeadLetter:
@@ -274,22 +263,6 @@ class Redis:
 def health(**values: Any) -> LedgerHealth:
     usual = {"intact_since": NOW, "at_risk": 0, "used_bytes": 70, "limit_bytes": 100}
     return LedgerHealth(**{**usual, **values})
-
-
-class Broker:
-    """A management API with one queue that has messages."""
-
-    def __init__(self) -> None:
-        self.away = False
-
-    def queues(self) -> dict[str, Any]:
-        if self.away:
-            raise ManagementUnavailable("gone")
-        full = {"ready": 3, "unacknowledged": 2, "held_back": 1, "consumers": 0}
-        return {"notify.sms.urgent": SimpleNamespace(**full)}
-
-    def node_alarms(self) -> dict[tuple[str, str], bool]:
-        return {("rabbit@a", "disk"): True}
 
 
 Look = Callable[[], dict[Sample, float]]

@@ -1,5 +1,5 @@
 """The command line's fixtures."""
 
-from tests.interfaces.cli.conftest import offline, shell
+from tests.support.cli.running import offline, shell
 
 __all__ = ["offline", "shell"]

@@ -13,7 +13,7 @@ from notify.config.environment import key_variables
 from notify.config.reference import reference
 from notify.errors import ConfigError
 from notify.providers.http.tokens import access_tokens
-from tests.interfaces.cli.test_environment import options
+from tests.support.cli.parsing import options
 from tests.support.configs import EMAIL, SMS, load, problems, write
 
 SECRET = "s3cret,with ${NOTHING} and 24 characters"

@@ -11,9 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from notify import Attachment
-from tests.providers.email.test_dkim import signer, verified
-from tests.providers.push.test_web_push import MODULES
-from tests.support.providers.push_values import NODE
+from tests.providers.email.dkim_signing import signer, verified
+from tests.support.providers.push_values import MODULES, NODE
 from tests.support.providers.values import mail, mail_settings, written
 
 __all__ = ["signer"]

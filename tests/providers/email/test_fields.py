@@ -20,18 +20,8 @@ from notify.intake.permissions import authorize
 from notify.providers.email.message import MailComposer
 from notify.providers.redaction import excerpt, private_to
 from notify.testing import FakeClient
+from tests.providers.email.fields import EACH_FIELD, PDF
 from tests.support.providers.values import ADDRESS, mail, mail_settings, sms, written
-
-PDF = Attachment.from_bytes("7.pdf", b"%PDF\x00\xff")
-EACH_FIELD = {
-    "recipient_name": "Ada",
-    "sender": "shop@example.com",
-    "reply_to": "help@example.com",
-    "cc": ["mary@example.com"],
-    "bcc": ["mary@example.com"],
-    "headers": {"X-Order": "7"},
-    "attachments": (PDF,),
-}
 
 
 def parsed(notification):

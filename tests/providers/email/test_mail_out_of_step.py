@@ -1,7 +1,6 @@
 """A refusal costs no connection, and no reply is ever taken for that to another command."""
 
 import ssl
-from collections.abc import Callable
 from pathlib import Path
 from threading import Event
 from typing import Any
@@ -16,24 +15,10 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.providers import build_provider
+from tests.providers.email.replies import MORE, NO, OK, once
 from tests.support.providers.mail_peers import Reply, mail_server, say_nothing
 from tests.support.providers.peers import Peer
 from tests.support.providers.values import failure, kind, mail, mail_settings
-
-OK = b"250 ok\r\n"
-NO = b"550 5.1.1 no\r\n"
-MORE = b"354 go\r\n"
-
-
-def once(*replies: Reply, then: bytes) -> Callable[[Any], bytes]:
-    """These replies, and then always the same."""
-    first = iter(replies)
-
-    def answer(connection: Any) -> bytes:
-        reply = next(first, then)
-        return reply if isinstance(reply, bytes) else reply(connection)
-
-    return answer
 
 
 @pytest.mark.parametrize(

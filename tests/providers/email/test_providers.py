@@ -8,7 +8,7 @@ from notify.config.providers import ProfileProvider, PythonProvider, capable
 from notify.core.outcomes import CannotSend, Reason, TemporaryFailure
 from notify.providers import build_provider
 from notify.testing.sandbox import Answer
-from tests.providers.email.test_fields import EACH_FIELD
+from tests.providers.email.fields import EACH_FIELD
 from tests.support.providers.mail_peers import mail_server
 from tests.support.providers.peers import Peer
 from tests.support.providers.values import ADDRESS, failure, mail, mail_settings

@@ -23,8 +23,8 @@ from notify.errors import InvalidInput
 from notify.recipients import hash_recipient
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
-from tests.providers.receipts.test_bounces import complaint, fields, report
 from tests.support.deployment import PROVIDERS, ROOT, Deployment
+from tests.support.providers.bounces import complaint, fields, report
 from tests.support.providers.values import mail
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually

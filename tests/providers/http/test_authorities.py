@@ -12,13 +12,12 @@ import redis
 
 from notify.core.outcomes import Reason
 from notify.errors import NotifyError
-from tests.delivery.worker.test_trusted import connect as celery_connects
-from tests.providers.http.test_tls import MAKERS, Maker, serving
-from tests.stores.rabbitmq.test_trusted import WAYS
-from tests.stores.rabbitmq.test_trusted_api import ask
-from tests.stores.redis.test_trusted import by_sentinels, by_the_beat, by_the_client
+from tests.providers.http.tls_servers import MAKERS, Maker, serving
 from tests.support.providers.peers import Peer, issue, server_side
 from tests.support.providers.values import failure
+from tests.support.rabbitmq.tls_clients import WAYS, ask
+from tests.support.rabbitmq.tls_clients import connect as celery_connects
+from tests.support.redis.tls_clients import by_sentinels, by_the_beat, by_the_client
 
 Pair = tuple[Path, Path]
 CONSTRAINTS, USAGE = "basicConstraints=critical,CA:TRUE", "keyUsage=critical,keyCertSign,cRLSign"

@@ -13,7 +13,7 @@ from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFai
 from notify.providers import build_provider
 from notify.providers.http_provider import HttpProvider
 from notify.testing.sandbox import Answer, Sandbox
-from tests.providers.http.test_request_composer import profile
+from tests.providers.http.profiles import profile
 from tests.support.providers.contracts import described, localised, serving
 from tests.support.providers.peers import OK, Peer, read_request
 from tests.support.providers.values import (

@@ -18,23 +18,12 @@ from notify.errors import ConfigError
 from notify.providers.http.client import Request
 from notify.providers.http.placeholders import add_query, fill_url
 from notify.providers.http_provider import RequestComposer
+from tests.providers.http.profiles import URL, profile
 from tests.support.providers.contracts import composer_of, described
 from tests.support.providers.values import PHONE, hook, kind, sms
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
-URL = "https://gateway.example/"
 TEXTS = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), min_size=1)
-
-
-def profile(**changes: Any) -> Profile:
-    values: dict[str, Any] = {
-        "name": "ours",
-        "title": "Ours",
-        "source": "https://example.com/docs",
-        "channels": ["sms", "webhook"],
-        "request": {"url": URL, "json": {"text": "{text}"}},
-    }
-    return Profile.model_validate(values | changes)
 
 
 def composed(ours: Profile, notification: Notification, **changes: Any) -> Request:

@@ -12,9 +12,9 @@ from notify.config import load_settings
 from notify.config.providers import capable
 from notify.core.outcomes import CannotSend
 from notify.providers.http_provider import RequestComposer
-from tests.codebase.test_architecture import ROOT
 from tests.support.providers.contracts import composer_of, contract, localised, serving, settings_of
 from tests.support.providers.values import failure
+from tests.support.source_code import ROOT
 
 ALIASES = {
     "aliyun": {"login": {"id": "SMS_7", "variables": ["code", "minutes"]}, "hello": "SMS_8"},

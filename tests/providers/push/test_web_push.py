@@ -17,11 +17,18 @@ from notify.providers.http_provider import HttpProvider
 from notify.providers.push.web_push import public_key
 from tests.support.providers.peers import Peer
 from tests.support.providers.push_errors import PUSH_ERRORS
-from tests.support.providers.push_values import CONTENT, EC_KEY, NODE, NOW, push, web_settings
+from tests.support.providers.push_values import (
+    CONTENT,
+    EC_KEY,
+    MODULES,
+    NODE,
+    NOW,
+    push,
+    web_settings,
+)
 from tests.support.providers.values import LOOPBACK, failure
 from tests.support.providers.vendor_api import Vendor
 
-MODULES = Path(__file__).parents[3] / ".venv" / "node" / "node_modules"
 PATH = "/wpush/v2/gAAAAABk7Qx3Lm9ZrT5uVw2y"
 BROWSER, AUTH = ec.generate_private_key(ec.SECP256R1()), os.urandom(16)
 

@@ -9,48 +9,21 @@ from notify.providers.email.smtp_replies import SmtpStage, refusal
 from notify.providers.receipts.bounces import read_bounces
 from notify.providers.receipts.reading import read_receipt
 from notify.recipients import hash_recipient
-from tests.providers.email.test_smtp_refusals import REPLIES
-from tests.providers.receipts.test_receipts import NOW, provider_named, settings, written
+from tests.support.providers.bounces import (
+    ADA,
+    DAEMON,
+    EXIM,
+    bounced,
+    complaint,
+    fields,
+    original,
+    plain,
+    report,
+)
+from tests.support.providers.receipt_examples import NOW, provider_named, settings
+from tests.support.providers.smtp_refusals import REPLIES
 
-__all__ = ["settings"]
-
-ADA = "ada@example.com"
-DAEMON = "From: Mail Delivery System <MAILER-DAEMON@mx.example.com>\nSubject: Your message\n"
-
-
-@pytest.fixture(scope="module")
-def original(settings):
-    return written(settings, "dsn")
-
-
-def fields(address=ADA, action="failed", status="5.1.1", reply=""):
-    return (
-        f"Final-Recipient: RFC822; <{address}>\nAction: {action}\nStatus: {status}\n"
-        f"Diagnostic-Code: smtp;\n {reply}\n\n"
-    )
-
-
-def report(original, groups, text="It did not arrive.", kind="delivery-status"):
-    head = (
-        "From MAILER-DAEMON  Sun Mar  1 10:00:00 2026\n"
-        f"Content-Type: multipart/report; report-type={kind}; boundary=b\n\n--b\n\n{text}\n"
-        f"--b\nContent-Type: message/{kind}\n\n{groups}--b\nContent-Type: message/rfc822\n\n"
-    )
-    return head.encode() + original + b"\n--b--\n"
-
-
-def bounced(original, action="failed", status="5.1.1", reply=""):
-    about = fields("Ada@example.com", action, status, reply)
-    return report(original, f"Reporting-MTA: dns; mx.example.com\n\n{about}")
-
-
-def complaint(original, kind="abuse", more=""):
-    groups = f"Feedback-Type: {kind}\nUser-Agent: Reporter/1\nVersion: 1\n{more}\n"
-    return report(original, groups, "A user has reported this email.", "feedback-report")
-
-
-def plain(original, text, head=DAEMON):
-    return f"{head}\n{text}\n\n".encode() + original
+__all__ = ["original", "settings"]
 
 
 def read(mail, settings):
@@ -157,14 +130,6 @@ def test_other_forms_of_a_report(settings, original, old, new, is_ada):
     assert (receipt.recipient_key == hash_recipient("email", ADA)) == is_ada
 
 
-EXIM = """This message was created automatically by mail delivery software.
-
-A message that you sent could not be delivered to one or more of its
-recipients. This is a permanent error. The following address(es) failed:
-
-  {}
-
------- This is a copy of the message, including all the headers. ------"""
 QMAIL = """Hi. This is the qmail-send program at mx.example.com.
 This is a permanent error; I've given up. Sorry it didn't work out.
 

@@ -10,8 +10,8 @@ from notify.archive import RecordFilter
 from notify.config.callbacks import CallbackSettings
 from notify.core.record import State
 from notify.core.settlement import settle
-from tests.providers.receipts.test_storing import records
-from tests.stores.archive.test_records import sent
+from tests.providers.receipts.records import records
+from tests.support.archive.records import sent
 from tests.support.providers.receipt_values import receipt
 
 __all__ = ["records"]

@@ -15,8 +15,8 @@ from notify.providers.receipts.bounces import read_bounces
 from notify.providers.receipts.events import split_events
 from notify.providers.receipts.reading import IgnoredEvent, authorize, read_events, read_receipt
 from notify.providers.receipts.smtp_reports import judge_report
-from tests.providers.receipts.test_bounces import ADA, EXIM, bounced, complaint, original, plain
-from tests.providers.receipts.test_receipts import (
+from tests.support.providers.bounces import ADA, EXIM, bounced, complaint, original, plain
+from tests.support.providers.receipt_examples import (
     EXAMPLES,
     NOW,
     content_of,

@@ -22,8 +22,8 @@ from notify.errors import InvalidNotification, MessageError
 from notify.intake import prepare
 from notify.schedules.schedule import notification, read_schedule
 from notify.templates import Templates
-from tests.stores.archive.test_records import sent
 from tests.support.archive.dead_letters import NOW, sms
+from tests.support.archive.records import sent
 from tests.support.providers.receipt_values import receipt
 
 SHOP = '[shop]\nurl = "http://10.0.0.7:8000/hook"\nsecret_file = "key"\n'

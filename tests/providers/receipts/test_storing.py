@@ -1,6 +1,6 @@
 """Receipts and callbacks in SQLite and PostgreSQL: any order, several writers, servers away."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import timedelta
@@ -20,16 +20,12 @@ from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.ledger import Ledger
 from notify.redis_client.connection import SharedRedis
 from notify.telemetry.metrics import ArchiverMetrics
-from tests.stores.archive.test_records import ADA, DAY, sent
+from tests.providers.receipts.records import records
 from tests.support.archive.dead_letters import NOW
+from tests.support.archive.records import ADA, DAY, sent
 from tests.support.providers.receipt_values import receipt, unknown
 
-
-@pytest.fixture
-def records(archive_url: str) -> Iterator[RecordStore]:
-    with closing(RecordStore(archive_url)) as opened:
-        opened.create()
-        yield opened
+__all__ = ["records"]
 
 
 def without_redis(records: RecordStore, metrics: ArchiverMetrics) -> ReceiptArchive:

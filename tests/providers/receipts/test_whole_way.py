@@ -32,7 +32,7 @@ from notify.local.servers import Servers
 from notify.providers.webhooks.standard_webhooks import rejection_reason
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.testing.sandbox import Answer, Sandbox
-from tests.stores.archive.test_records import sent
+from tests.support.archive.records import sent
 from tests.support.deployment import Deployment, new_archive, sms
 from tests.support.providers.receipt_values import receipt
 from tests.support.rabbitmq.vhosts import new_vhost

@@ -18,11 +18,6 @@ def rabbit(vhost: Any) -> Rabbit:
     return declared
 
 
-# For what differs between the databases, and for what does not depend on the database at all.
-on_sqlite = pytest.mark.parametrize("archive_url", ["sqlite"], indirect=True)
-on_postgresql = pytest.mark.parametrize("archive_url", ["postgresql"], indirect=True)
-
-
 @pytest.fixture
 def empty_postgresql(archive_url: str, postgres: PostgresServer) -> Iterator[str]:
     """A database without tables beside that of the archive."""

@@ -13,24 +13,15 @@ import pika.data
 import pytest
 
 from notify.archive import DeadLetterFilter, DeadLetterStore
-from notify.core.deadletter import encode
 from notify.core.message import Message
-from tests.stores.archive.conftest import on_sqlite
 from tests.stores.archive.rabbit import Rabbit
 from tests.stores.archive.running import FaultyStore, archiving
-from tests.support.archive.dead_letters import NOW, dead, sms, work_message
+from tests.stores.archive.waiting import ALL, letters, until_archived, until_empty
+from tests.support.archive.databases import on_sqlite
+from tests.support.archive.dead_letters import dead, sms, work_message
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.broker
-ALL = DeadLetterFilter(limit=None)
-
-
-def letters(number: int, prefix: str = "n") -> list[Message]:
-    return [encode(dead(f"{prefix}-{n}"), now=NOW) for n in range(number)]
-
-
-def until_archived(store: DeadLetterStore, number: int, seconds: float = 20) -> None:
-    eventually(lambda: store.count(ALL) >= number, f"{number} archived", seconds)
 
 
 def until_steady(measure: Callable[[], int]) -> int:
@@ -46,10 +37,6 @@ def until_steady(measure: Callable[[], int]) -> int:
 
     eventually(steady, "it stays the same", 60)
     return value
-
-
-def until_empty(rabbit: Rabbit) -> None:
-    eventually(lambda: rabbit.ready() == 0, "the queue of the dead is empty")
 
 
 def test_a_letter_of_ours_is_archived_and_acknowledged(

@@ -16,7 +16,7 @@ from notify.batches import Batch
 from notify.batches.store import BatchStore, StoredRow
 from notify.core.outcomes import Reason
 from notify.errors import InvalidInput, StoreUnavailable
-from tests.stores.archive.conftest import on_postgresql, on_sqlite
+from tests.support.archive.databases import on_postgresql, on_sqlite
 from tests.support.archive.dead_letters import dead, raw, replayed
 from tests.support.archive.postgres import PostgresServer
 

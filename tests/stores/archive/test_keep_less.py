@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from notify import load_settings
 from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.deadletter import DeadLetter
-from tests.interfaces.cli.conftest import offline  # noqa: F401
+from tests.support.cli.running import offline  # noqa: F401
 from tests.support.configs import problems
 
 CONFIG = """

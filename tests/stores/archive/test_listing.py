@@ -11,8 +11,8 @@ from sqlalchemy import event
 from notify.archive import RecordFilter
 from notify.archive.records.sums import Periods, quarters
 from notify.core.record import State
-from tests.stores.archive.test_records import DAY, SECOND, sent
 from tests.support.archive.dead_letters import NOW
+from tests.support.archive.records import DAY, SECOND, sent
 
 HOUR = timedelta(hours=1)
 

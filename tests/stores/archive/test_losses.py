@@ -8,10 +8,10 @@ import pytest
 
 from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.local.servers import PrivateServers
-from tests.stores.archive.conftest import on_sqlite
 from tests.stores.archive.rabbit import Rabbit
 from tests.stores.archive.running import FaultyStore, Outage, archiving
-from tests.stores.archive.test_archiver import ALL, letters, until_archived, until_empty
+from tests.stores.archive.waiting import ALL, letters, until_archived, until_empty
+from tests.support.archive.databases import on_sqlite
 from tests.support.forking import run_python
 from tests.support.waiting import eventually
 

@@ -12,10 +12,10 @@ import pytest
 from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, Purge
 from notify.core.deadletter import DeadLetter
 from notify.errors import StoreUnavailable
-from tests.stores.archive.conftest import on_postgresql
 from tests.stores.archive.rabbit import Rabbit
 from tests.stores.archive.running import archiving
-from tests.stores.archive.test_archiver import letters, until_archived, until_empty
+from tests.stores.archive.waiting import letters, until_archived, until_empty
+from tests.support.archive.databases import on_postgresql
 from tests.support.archive.dead_letters import NOW, dead, raw
 from tests.support.archive.postgres import QUOTED, PostgresServer
 from tests.support.waiting import eventually

@@ -10,7 +10,7 @@ from notify.archive import DeadLetterFilter, DeadLetterStore, Purge
 from notify.batches import Batch
 from notify.batches.store import BatchStore, ReplayLetter
 from notify.core.outcomes import Reason
-from tests.stores.archive.conftest import on_sqlite
+from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import NOW, dead, replayed
 
 DAY = timedelta(days=1)

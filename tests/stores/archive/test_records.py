@@ -15,33 +15,11 @@ from notify.archive.copying import copy_archive
 from notify.archiver import retention
 from notify.config import ArchiveSettings
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord, State
+from notify.core.record import State
 from notify.errors import InvalidInput
-from notify.recipients import hash_recipient
-from tests.stores.archive.conftest import on_sqlite
+from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw
-
-ADA, BOB = "+4915112345678", "+4915187654321"
-SECOND, DAY = timedelta(seconds=1), timedelta(days=1)
-
-
-def sent(id: str = "n-1", to: str = ADA, day: int = 0, **changes: Any) -> NotificationRecord:
-    at = NOW + day * DAY
-    record = NotificationRecord(
-        id=id,
-        generation=1,
-        state=State.SENT,
-        channel="sms",
-        priority="normal",
-        recipient="+49***",
-        recipient_key=hash_recipient("sms", to),
-        created_at=at,
-        changed_at=at + SECOND,
-        sent_at=at + SECOND,
-        provider="acme",
-        provider_id=f"p-{id}",
-    )
-    return replace(record, **changes)
+from tests.support.archive.records import ADA, BOB, DAY, SECOND, sent
 
 
 def found(records: RecordStore, **wanted: Any) -> list[tuple[str, str]]:

@@ -13,8 +13,8 @@ from notify.archiver import retention
 from notify.archiver.mover import LARGEST_BATCH
 from notify.config import ArchiveSettings
 from notify.core.outcomes import Reason
-from tests.stores.archive.test_records import sent
 from tests.support.archive.dead_letters import dead
+from tests.support.archive.records import sent
 
 NOW = datetime.now(UTC)
 DAY = timedelta(days=1)

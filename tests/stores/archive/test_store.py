@@ -16,8 +16,8 @@ from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore
 from notify.core.deadletter import DeadLetter, read
 from notify.core.outcomes import Reason
 from notify.errors import NotFound, StoreUnavailable
-from tests.stores.archive.conftest import on_sqlite
 from tests.stores.archive.strangers import bodies, headers
+from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import NOW, dead, raw
 from tests.support.forking import Fork
 

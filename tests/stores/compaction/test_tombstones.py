@@ -15,11 +15,10 @@ from notify.ledger.admissions import Admissions, IdUse
 from notify.ledger.claims import Claimed, ClaimTerms, Conflict, Duplicate
 from notify.ledger.compaction import Archived
 from notify.redis_client.connection import SharedRedis
-from tests.stores.ledger.conftest import driver, raw  # noqa: F401
-from tests.stores.ledger.test_groups import for_id
-from tests.stores.ledger.test_key_families import admission
 from tests.support.deployment import sms
-from tests.support.redis.ledger_driver import ID, RETENTION
+from tests.support.redis.ledger_driver import ID, RETENTION, for_id
+from tests.support.redis.ledger_fixtures import driver, raw  # noqa: F401
+from tests.support.redis.ledger_values import admission
 from tests.support.redis.on_cluster import connect  # noqa: F401
 
 pytestmark = pytest.mark.redis

@@ -1,34 +1,6 @@
 """A ledger with keys of its own."""
 
-from collections.abc import Iterator
-from contextlib import closing
-from uuid import uuid4
+from tests.support.redis.ledger_fixtures import driver, raw
+from tests.support.redis.on_cluster import connect
 
-import pytest
-import redis
-
-from notify.ledger import Ledger
-from tests.support.redis.ledger_driver import LedgerDriver
-from tests.support.redis.on_cluster import ClusterView, connect  # noqa: F401
-
-# ruff: noqa: F811
-
-
-@pytest.fixture
-def raw(redis_url: str, cluster_url: str | None, connect) -> Iterator[redis.Redis]:
-    if cluster_url:
-        with closing(connect(redis_url)) as shared, closing(ClusterView(shared)) as view:
-            yield view
-        return
-    client = redis.Redis.from_url(redis_url, decode_responses=True)
-    yield client
-    client.close()
-
-
-@pytest.fixture
-def driver(redis_url: str, raw: redis.Redis, connect) -> Iterator[LedgerDriver]:
-    prefix = f"t{uuid4().hex[:8]}"
-    ledger = Ledger(connect(redis_url, 1.0), prefix=prefix)
-    ledger.mark()
-    yield LedgerDriver(ledger=ledger, raw=raw, prefix=prefix)
-    ledger.close()
+__all__ = ["connect", "driver", "raw"]

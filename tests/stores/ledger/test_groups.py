@@ -15,10 +15,10 @@ from notify.ledger.claims import Busy
 from notify.ledger.stream import RecordStream
 from notify.limits import Granted, Limits, ProviderAccount
 from notify.redis_client.connection import SharedRedis
-from tests.stores.ledger.test_key_families import cancellation
-from tests.stores.redis.test_replicas import primary, start  # noqa: F401
 from tests.support import looping
-from tests.support.redis.ledger_driver import ID, LedgerDriver
+from tests.support.redis.ledger_driver import ID, LedgerDriver, for_id
+from tests.support.redis.ledger_values import cancellation
+from tests.support.redis.replicas import primary, start  # noqa: F401
 
 pytestmark = pytest.mark.redis
 
@@ -37,10 +37,6 @@ def new_driver(shared):
     ledger = Ledger(shared, prefix=prefix, max_backlog=1000)
     ledger.mark()
     return LedgerDriver(ledger=ledger, raw=shared.client, prefix=prefix)
-
-
-def for_id(driver, id):
-    return replace(driver, notification=driver.notification.evolve(id=id))
 
 
 def in_turn(*calls):

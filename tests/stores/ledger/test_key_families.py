@@ -26,8 +26,8 @@ from notify.directory.suppressions import SuppressionList
 from notify.directory.tenants import TenantStore
 from notify.directory.topics import TopicStore
 from notify.errors import InvalidInput, NotFound
-from notify.ledger import Cancellation, Ledger
-from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger import Ledger
+from notify.ledger.admissions import Admissions, IdUse
 from notify.ledger.digests import DigestStore
 from notify.ledger.fan_outs import FanOuts
 from notify.ledger.runs import FixedStep, Runs, RunState
@@ -42,6 +42,7 @@ from notify.stores.sessions import Sessions
 from notify.stores.template_versions import TemplateVersions
 from tests.support.deployment import sms
 from tests.support.redis.ledger_driver import ID, LedgerDriver
+from tests.support.redis.ledger_values import admission, cancellation
 
 pytestmark = pytest.mark.redis
 
@@ -82,21 +83,9 @@ def stores(driver, redis_url):
         )
 
 
-def admission(id, content_hash="d1"):
-    now = datetime.now(UTC).replace(microsecond=0)
-    return Admission(
-        id=id, content_hash=content_hash, channel="sms", priority="normal", at=now, kept=600
-    )
-
-
 def endpoint(tenant):
     values = {"events": (), "profile": "slack", "url_key": "k", "sealed": "s"}
     return StoredEndpoint(tenant=tenant, id="e", created_at=datetime.now(UTC), **values)
-
-
-def cancellation(id):
-    now = datetime.now(UTC)
-    return Cancellation(kind="id", value=id, before=now, kept_until=int(now.timestamp()) + 600)
 
 
 def schedule(stores, id):

@@ -9,11 +9,17 @@ import certifi
 import pytest
 
 from notify.archiver.consumer import connect as archiver_connects
-from notify.broker import Publisher, QueueDepth, consumers, declare, reach
+from notify.broker import Publisher, QueueDepth, consumers, reach
 from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, BrokerUntrusted
 from notify.operations.doctor.rabbitmq import certificate_errors
+from tests.support.rabbitmq.tls_clients import (
+    WAYS,
+    archive,
+    settings,
+    try_it,
+)
 from tests.support.rabbitmq.tls_fronts import Fronts
 from tests.support.rabbitmq.topology import QUEUE, Rabbit, message
 from tests.support.waiting import eventually
@@ -28,39 +34,6 @@ def front(rabbit: Rabbit, tmp_path: Path) -> Iterator[Fronts]:
         yield front
 
 
-def settings(*urls: str, trusted: str | None) -> BrokerSettings:
-    return BrokerSettings.model_construct(urls=urls, connect_timeout=5.0, ca_file=trusted)
-
-
-def publish(url: str, trusted: str | None) -> None:
-    with closing(Publisher(settings(url, trusted=trusted))) as publisher:
-        # Where it fails, it would try as long.
-        publisher.publish("notify", message(), timeout=2)
-
-
-def hand_over(url: str, trusted: str | None) -> None:
-    declare(settings(url, trusted=trusted), Rabbit(url).topology)
-
-
-def look_for_consumers(url: str, trusted: str | None) -> None:
-    assert consumers(settings(url, trusted=trusted), [QUEUE]) == {QUEUE: 0}
-
-
-def try_it(url: str, trusted: str | None) -> None:
-    reach(settings(url, trusted=trusted))
-
-
-def archive(url: str, trusted: str | None) -> None:
-    archiver_connects(settings(url, trusted=trusted), DEAD, 1).close()
-
-
-WAYS = {
-    "publishing": publish,
-    "declaring": hand_over,
-    "looking": look_for_consumers,
-    "trying": try_it,
-    "archiver": archive,
-}
 EACH = pytest.mark.parametrize("way", WAYS.values(), ids=WAYS)
 
 

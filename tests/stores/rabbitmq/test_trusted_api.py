@@ -1,22 +1,14 @@
 """The management API over HTTPS: the same whom we trust, and a name that must be the right one."""
 
-from contextlib import closing
 from pathlib import Path
 
 import certifi
 import pytest
 
-from notify.broker.management import Management
-from notify.config import BrokerSettings
 from notify.config.certificates import verifying_context
 from notify.errors import ManagementUnavailable
 from tests.support.providers.peers import OK, Peer, answering, make_certificate, server_side
-
-
-def ask(url: str, trusted: str | None) -> object:
-    broker = BrokerSettings(management_url=url).model_copy(update={"ca_file": trusted})
-    with closing(Management(broker)) as api:
-        return api.ask("/nodes")
+from tests.support.rabbitmq.tls_clients import ask
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,6 @@
 """The client is tested with the ledger's steps."""
 
-from tests.stores.ledger.conftest import driver, raw
+from tests.support.redis.ledger_fixtures import driver, raw
 from tests.support.redis.on_cluster import connect
 
 __all__ = ["connect", "driver", "raw"]

@@ -21,6 +21,7 @@ import redis
 from notify.errors import LedgerUnavailable
 from notify.local.servers import PrivateServers
 from notify.redis_client.connection import Command, Script, SharedRedis, open_redis, translated
+from tests.stores.redis.interrupting import check_interrupted, run
 from tests.support.providers.peers import Peer, make_certificate, reading, server_side
 from tests.support.redis.relay import Relay
 from tests.support.waiting import eventually
@@ -45,12 +46,6 @@ def shared(redis_url: str) -> Iterator[SharedRedis]:
 def pool() -> Iterator[ThreadPoolExecutor]:
     with ThreadPoolExecutor(100) as threads:
         yield threads
-
-
-def run(shared: SharedRedis, *words: Any) -> Any:
-    command: Command[Any] = Command(*words)
-    shared.execute(command)
-    return command.reply
 
 
 def run_alone(shared: SharedRedis, *words: Any) -> Any:
@@ -93,23 +88,6 @@ def test_an_answer_that_comes_late_is_nobody_elses(redis_url: str) -> None:
             run(shared, "ECHO", "late")
         relay.answering.set()
         assert [run(shared, "ECHO", str(n)) for n in range(20)] == [str(n) for n in range(20)]
-
-
-def check_interrupted(shared: SharedRedis, key: str) -> None:
-    """The answer to what was interrupted comes when the connection is free again."""
-    main = threading.get_ident()
-
-    def interrupt() -> None:
-        eventually(lambda: shared.client.info("clients")["blocked_clients"], "a blocked client")
-        signal.pthread_kill(main, signal.SIGINT)
-
-    with ThreadPoolExecutor(1) as threads:
-        interrupting = threads.submit(interrupt)
-        with pytest.raises(KeyboardInterrupt):
-            run(shared, "BLPOP", key, 0)
-        interrupting.result(20)
-    shared.client.rpush(key, "late")
-    assert [run(shared, "ECHO", str(n)) for n in range(20)] == [str(n) for n in range(20)]
 
 
 def test_nor_is_that_to_a_command_that_was_interrupted(redis_url: str, key: str) -> None:

@@ -8,7 +8,7 @@ import redis
 from notify.errors import LedgerUnavailable
 from notify.redis_client import durability
 from notify.redis_client.connection import SharedRedis
-from tests.stores.redis.test_replicas import server
+from tests.support.redis.replicas import server
 
 pytestmark = pytest.mark.redis
 

@@ -8,8 +8,8 @@ import pytest
 
 from notify.ledger import Ledger
 from notify.redis_client.connection import SharedRedis
-from tests.stores.redis.test_replicas import Server, server
 from tests.support.deployment import Deployment, sms
+from tests.support.redis.replicas import Server, server
 
 pytestmark = pytest.mark.redis
 

@@ -8,9 +8,9 @@ import pytest
 from notify.errors import LedgerUnavailable
 from notify.loop import Flag
 from notify.redis_client.connection import Command, Replication, Script, SharedRedis
-from tests.stores.redis.test_replicas import primary, replica_of, start  # noqa: F401
 from tests.support import looping
 from tests.support.redis.relay import Relay
+from tests.support.redis.replicas import primary, replica_of, start  # noqa: F401
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.redis

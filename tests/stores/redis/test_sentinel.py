@@ -16,13 +16,13 @@ from notify.limits import Limits
 from notify.operations.doctor import redis_server
 from notify.redis_client.connection import SharedRedis
 from notify.schedules.store import Schedules
-from tests.stores.redis.test_connection import check_interrupted, run
-from tests.stores.redis.test_replicas import server
-from tests.stores.redis.test_trusted import by_the_beat
+from tests.stores.redis.interrupting import check_interrupted, run
 from tests.support.deployment import sms
 from tests.support.providers.peers import make_certificate
 from tests.support.redis.ledger_driver import RETENTION, LedgerDriver
+from tests.support.redis.replicas import server
 from tests.support.redis.sentinels import PASSWORD, Watched
+from tests.support.redis.tls_clients import by_the_beat
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.redis

@@ -2,32 +2,13 @@
 
 import socket
 from collections.abc import Callable
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 import redis
-from redbeat.schedulers import get_redis
 
-from notify.config import RedisSettings, Settings
-from notify.redis_client.connection import open_redis
-from notify.schedules.beat import beat_app
 from tests.support.providers.peers import Peer, make_certificate, server_side
-
-
-def by_the_client(url: str) -> None:
-    with closing(open_redis(url, 2.0)) as client:
-        client.ping()
-
-
-def by_sentinels(url: str) -> None:
-    """The first to be asked is a sentinel."""
-    by_the_client(url.replace("rediss:", "rediss+sentinel:").replace("/0", "/main/0"))
-
-
-def by_the_beat(url: str) -> None:
-    with closing(get_redis(beat_app(Settings(redis=RedisSettings(url=url))))) as client:
-        client.ping()
+from tests.support.redis.tls_clients import by_sentinels, by_the_beat, by_the_client
 
 
 @pytest.mark.parametrize("connect", [by_the_client, by_sentinels, by_the_beat])

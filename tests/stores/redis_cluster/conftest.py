@@ -1,8 +1,6 @@
 """A ledger with keys of its own, on a cluster and at home."""
 
-from contextlib import ExitStack, contextmanager
-from dataclasses import replace
-from itertools import count
+from contextlib import ExitStack
 from uuid import uuid4
 
 import pytest
@@ -31,28 +29,6 @@ class Site:
     def driver(self, stores=None, **options):
         stores = stores or self.stores(**options)
         return LedgerDriver(ledger=stores.ledger, raw=stores.redis.client, prefix=self.prefix)
-
-
-def for_id(driver, id):
-    return replace(driver, notification=driver.notification.evolve(id=id))
-
-
-def id_in(ledger, partition, stem="id"):
-    """Returns an id that belongs to the partition with this number."""
-    ids = (f"{stem}-{n}" for n in count())
-    return next(id for id in ids if ledger.partitions.of(id).number == partition)
-
-
-@contextmanager
-def shard_down(cluster, partition):
-    """Stops the primary that has a partition, and yields its name."""
-    node = cluster.primary_of(partition)
-    cluster.stop(node)
-    try:
-        yield node
-    finally:
-        cluster.start(node)
-        cluster.wait_until_whole()
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from notify.errors import ShardUnavailable
 from notify.operations.directory.privacy_schedules import erase_schedules
 from notify.operations.directory.subject import parse_person
 from notify.stores import Stores
-from tests.stores.redis_cluster.conftest import id_in, shard_down
+from tests.stores.redis_cluster.shards import id_in, shard_down
 from tests.support.deployment import sms
 from tests.support.waiting import eventually
 from tests.support.web.api_client import LATER, NUMBER, TEXT, Application

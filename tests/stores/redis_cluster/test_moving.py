@@ -15,9 +15,9 @@ from notify.ledger.moving import CLUSTER, HOME, MOVING, LedgerMove
 from notify.ledger.runs import FixedStep, RunState
 from notify.operations import ledger_move
 from notify.operations.ledger_move import prepare_move
-from tests.stores.ledger.test_key_families import admission
-from tests.stores.redis_cluster.conftest import for_id, id_in, shard_down
+from tests.stores.redis_cluster.shards import for_id, id_in, shard_down
 from tests.support.redis.ledger_driver import RETENTION
+from tests.support.redis.ledger_values import admission
 
 pytestmark = [pytest.mark.redis, pytest.mark.promise, pytest.mark.xdist_group("shards")]
 

@@ -26,12 +26,13 @@ from notify.operations.doctor.checks import Severity
 from notify.operations.exporter import Sampler
 from notify.redis_client.cluster import Cluster
 from notify.telemetry.metrics import ArchiverMetrics, ExporterMetrics
-from tests.operations.metrics.test_counting import Broker, shown, value
-from tests.stores.ledger.test_key_families import admission, cancellation
-from tests.stores.redis_cluster.conftest import for_id, id_in, shard_down
+from tests.stores.redis_cluster.shards import for_id, id_in, shard_down
 from tests.support import looping
+from tests.support.monitoring.counting import Broker, shown
+from tests.support.monitoring.scrapes import value
 from tests.support.providers.peers import Peer, make_certificate, server_side
 from tests.support.redis.ledger_driver import ID
+from tests.support.redis.ledger_values import admission, cancellation
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.redis, pytest.mark.xdist_group("shards")]

@@ -14,6 +14,8 @@ from notify import Notification
 from notify.config import ProfileProvider
 from notify.providers.push.web_push import new_key
 
+MODULES = Path(__file__).parents[3] / ".venv" / "node" / "node_modules"
+
 # Playwright's package contains Node, so its version is pinned with the Python packages.
 NODE = Path(playwright.__file__).parent / "driver" / "node"
 NOW = datetime(2027, 3, 1, 9, 0, tzinfo=UTC)

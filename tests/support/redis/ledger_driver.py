@@ -1,6 +1,6 @@
 """One notification's record, brought into any state."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -143,3 +143,7 @@ def attempt_record(claim: Claimed, detail: str = "") -> HistoryEntry:
         code="503",
         ms=12,
     )
+
+
+def for_id(driver, id):
+    return replace(driver, notification=driver.notification.evolve(id=id))

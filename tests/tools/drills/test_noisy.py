@@ -9,7 +9,7 @@ from notify.drills.account import Arrival
 from notify.drills.plan import DrillPlan, Fault, FaultKind
 from notify.drills.report import latencies_of_others, p99
 from notify.drills.traffic import MISBEHAVIOURS, traffic
-from tests.tools.drills.test_drills import run
+from tests.tools.drills.running import run
 
 
 def test_a_tenth_of_the_receivers_has_trouble_of_each_kind_and_all_get_both_priorities() -> None:

@@ -16,7 +16,7 @@ from notify.drills.traffic import traffic
 from notify.errors import UsageError
 from tests.support.archive.dead_letters import dead
 from tests.tools.drills.command import invoke_drill
-from tests.tools.drills.test_account import GOOD as EVIDENCE
+from tests.tools.drills.evidence import GOOD as EVIDENCE
 
 COUNT = 200
 PLAN = DrillPlan(name="outage-replay", count=15, every=1.0, rate=200.0, seed=1, run="r")

@@ -13,7 +13,7 @@ from notify.drills.plan import FaultKind
 from notify.drills.receipts import take_receipt_account
 from notify.drills.traffic import ReceiptCase
 from notify.testing.sandbox import PostedReceipt
-from tests.tools.drills.test_account import GOOD, fault
+from tests.tools.drills.evidence import GOOD, fault
 
 ALL_BUT_MAIL = [*((id, State.SENT) for id in ("text", "other", "hook")), ("gone", State.FAILED)]
 

@@ -8,7 +8,7 @@ import pytest
 from notify.drills.account import Arrival
 from notify.drills.stopping import Stop, sent_after_stop
 from notify.local.processes import notify
-from tests.tools.drills.test_drills import drill, on_own_servers, run
+from tests.tools.drills.running import drill, on_own_servers, run
 
 
 @pytest.mark.parametrize(

@@ -15,10 +15,9 @@ from notify.core.person import person_key
 from notify.stores import Stores
 from notify.testing.sandbox.push import example_device
 from notify.web.api.browser_scripts import SCRIPTS
-from tests.interfaces.console.conftest import browser as browser
-from tests.operations.manual.test_guides import fenced
-from tests.support.manual import MANUAL
+from tests.support.manual import MANUAL, fenced
 from tests.support.waiting import eventually
+from tests.support.web.browser import browser as browser
 from tests.support.web.inbox_application import application as application
 from tests.support.web.inbox_application import origin as origin
 from tests.support.web.inbox_application import strict_policy, watched_context

@@ -15,11 +15,11 @@ from notify.intake import SendRequest, build
 from notify.intake.broadcasts import addressed_to
 from notify.operations.directory.consent import restore
 from notify.templates import Templates
-from tests.directory.tenants.conftest import EMAIL_ONLY, SMS_ONLY, cli, emails
+from tests.support.directory.tenants_site import EMAIL_ONLY, SMS_ONLY, cli, emails
 from tests.support.waiting import eventually
 from tests.support.web.api_client import LATER, problem
 from tests.support.workflows.waiting_places import DIGEST, make_due, quiet_now
-from tests.workflows.topics.conftest import CODE, finished, run_of
+from tests.workflows.topics.broadcasts import CODE, finished, run_of
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("topics")]
 

@@ -20,7 +20,7 @@ from notify.ledger.fan_outs import FanOuts
 from notify.redis_client.connection import SharedRedis
 from notify.workflows.audiences import PeopleAudience
 from notify.workflows.fan_out import PAGE, Continuing, FanOut
-from tests.workflows.topics.conftest import run_of
+from tests.workflows.topics.broadcasts import run_of
 
 pytestmark = pytest.mark.redis
 

@@ -62,8 +62,12 @@ from notify.archive.schema import (
 from notify.compat.archive.tables import kept_tables
 from notify.core.broadcasts import listed_keys
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
+from notify.core.labels import (
+    PERSON_LABEL,
+    InternalLabels,
+)
 from notify.core.record import NotificationRecord
-from notify.core.runs import PERSON, PERSON_LABEL
+from notify.core.runs import PERSON
 from notify.core.times import instant, micros
 from notify.recipients import hash_recipient
 from notify.recipients.copies import stored_copies
@@ -399,12 +403,12 @@ class PrivacyStore(Database):
 
 def is_record_of(record: NotificationRecord, keys: Sequence[str], people: Sequence[str]) -> bool:
     """Whether the record is addressed to one of ``keys``, or is a message to one of ``people``."""
-    return record.recipient_key in keys or record.labels.get(PERSON_LABEL) in people
+    return record.recipient_key in keys or InternalLabels(record.labels).person in people
 
 
 def _labelled_person(labels: str) -> str | None:
     """A foreign publisher may have put anything into the label."""
-    return _if_matching(_HASH, json.loads(labels).get(PERSON_LABEL))
+    return _if_matching(_HASH, InternalLabels(json.loads(labels)).person)
 
 
 def _is_row(table: Table, key: Sequence[Any]) -> list[ColumnElement[bool]]:

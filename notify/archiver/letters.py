@@ -9,7 +9,7 @@ from notify.archiver.archiver import Archive
 from notify.broker import Publisher
 from notify.broker.topology import direct_to_queue
 from notify.core.deadletter import DeadLetter
-from notify.core.heartbeats import is_heartbeat
+from notify.core.kinds import Kind
 from notify.core.message import (
     ALONE,
     RATE_LIMITED,
@@ -64,11 +64,7 @@ class CountedArchive:
     def add(self, letters: Sequence[DeadLetter]) -> int:
         metrics = self._metrics
         # Nobody waits for a heartbeat that died on its way.
-        kept = [
-            letter
-            for letter in letters
-            if not is_heartbeat(letter.headers, letter.id, letter.channel, letter.recipient)
-        ]
+        kept = [letter for letter in letters if letter.kind is not Kind.HEARTBEAT]
         metrics.heartbeats_dropped.inc(len(letters) - len(kept))
         if not kept:
             return 0

@@ -13,11 +13,12 @@ from notify.client import Client
 from notify.compat import old_keyword
 from notify.compat.batches.knobs import options_from_knobs
 from notify.config import Settings
+from notify.core.labels import IN_BATCH
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
 from notify.intake import SendRequest, build
 from notify.intake.request import RENDERED
-from notify.ledger.cancellations import BATCH, IN_BATCH
+from notify.ledger.cancellations import BATCH
 from notify.stores import Stores
 from notify.templates import Templates
 

@@ -15,9 +15,12 @@ from notify.batches.store import ReplayLetter
 from notify.config import Settings
 from notify.config.providers import candidates
 from notify.core.broadcasts import TOO_OLD
-from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.conditions import for_any_recipient
+from notify.core.kinds import (
+    CALLBACK_PREFIX,
+    Kind,
+)
 from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
@@ -409,7 +412,7 @@ def read_letter(
             changed = changed.evolve(priority=request.priority)
     except InvalidNotification as error:
         return LetterFacts(row=row, problem=str(error))
-    if changed.broadcast:
+    if changed.kind is Kind.BROADCAST:
         retention = settings.channel(changed.channel).send.retention
         if (now - changed.origin.due).total_seconds() > retention:
             return LetterFacts(row=row, problem=TOO_OLD)
@@ -418,7 +421,7 @@ def read_letter(
     accepts = not provider or provider in names
     content_hash = archived.content_hash
     if (
-        (archived.channel == "email" or archived.broadcast)
+        (archived.channel == "email" or archived.kind is Kind.BROADCAST)
         and letter.first_queued
         and letter.digest
     ):

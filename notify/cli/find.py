@@ -9,8 +9,8 @@ import click
 from notify.archive.records import STATES
 from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, warn
 from notify.cli.tables import show_rows
+from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.record import State
-from notify.core.runs import PERSON
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.operations.lookup import find as finding
@@ -128,7 +128,9 @@ def _explain(
 ) -> dict[str, dict[str, Any]]:
     """By id, what the records of runs and of waiting notifications do not say."""
     records = found.page.records
-    ids = [each.id for each in records if each.channel == PERSON or each.state is State.WAITING]
+    ids = [
+        each.id for each in records if each.kind in WORKFLOW_KINDS or each.state is State.WAITING
+    ]
     stories = look_up_many(ids, stores, schedules)
     return {each.id: explained_facts(each) for each in stories if each.state}
 

@@ -47,10 +47,10 @@ from notify.config import ProfileProvider, SmtpProvider, candidates
 from notify.core.attachments import Attachment
 from notify.core.channels import CHANNELS
 from notify.core.email_fields import EMAIL_FIELDS
+from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import DeliveryFailure
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.core.runs import PERSON
 from notify.core.times import utc
 from notify.core.untrusted_json import read_json
 from notify.errors import (
@@ -328,7 +328,7 @@ def _show_preview(context: Context, notification: Notification, target: str) -> 
             raise UsageError("--preview: only an email can be written to a file")
         elif notification.channel == "sms":
             print_json(preview_sms(notification, context.settings))
-        elif notification.channel == PERSON:
+        elif notification.kind in WORKFLOW_KINDS:
             _show_steps(context, notification)
         else:
             _show_request(context, notification)

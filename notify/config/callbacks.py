@@ -7,8 +7,9 @@ from pydantic import AfterValidator, BeforeValidator, Field, SecretStr
 
 from notify.config.providers import CallbackProvider
 from notify.config.types import CertificateFile, HttpUrl, ProxyUrl, Strict, read_signing_secret
-from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX, callback_host
+from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
 from notify.core.channels import CHANNELS, ChannelName
+from notify.core.placeholders import callback_host
 
 CALLBACKS_FILE: Final = "callbacks.toml"
 SigningSecret = Annotated[SecretStr, BeforeValidator(read_signing_secret)]

@@ -57,13 +57,19 @@ from notify.config.types import (
     is_loopback,
     read_signing_secret,
 )
-from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.channels import NULL_RECIPIENTS
 from notify.core.devices import Device
 from notify.core.email_features import FEATURES, features_of
-from notify.core.endpoints import ENDPOINT_HOST, ENDPOINTS_PROVIDER, SIGNED, endpoint_of, new_secret
+from notify.core.endpoints import ENDPOINTS_PROVIDER, SIGNED, new_secret
+from notify.core.kinds import (
+    CALLBACK_PREFIX,
+    Kind,
+)
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend, no_provider_can_send
+from notify.core.placeholders import (
+    ENDPOINT_HOST,
+)
 
 _LOCAL_CONTACT = re.compile(
     r"(?i)(?:@|://)(?:[^./:?]*|127[0-9.]+|[^/:?]*\.(?:localhost|local|internal))(?:[/:?]|$)"
@@ -708,7 +714,7 @@ def accepts(settings: AnyProvider, notification: Notification) -> bool:
     # Or any publisher could have events of its own making signed.
     if type(settings) is CallbackProvider and not notification.id.startswith(CALLBACK_PREFIX):
         return False
-    if type(settings) is EndpointProvider and endpoint_of(notification) is None:
+    if type(settings) is EndpointProvider and notification.kind is not Kind.DELIVERY:
         return False
     matches = settings.matches
     return not matches or any(match.holds(notification.recipient) for match in matches)

@@ -17,8 +17,6 @@ from notify.core.recipient_syntax import person_id_problem, person_id_text
 from notify.core.times import read_time
 from notify.errors import InvalidNotification
 
-AUDIENCE_RECIPIENT: Final = "broadcast.notify.invalid"
-"""Stands in a broadcast's ``recipient``."""
 TOPIC: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@=+~-]{0,127}")
 MAX_TOPICS: Final = 100
 MAX_LISTED: Final = 1000
@@ -89,11 +87,6 @@ def without_people(audience: Any, keys: Iterable[str]) -> Any:
         return audience
     erased, people = set(keys), zip(audience["people"], listed, strict=True)
     return audience | {"people": [id for id, key in people if key not in erased]}
-
-
-def run_id(broadcast_id: str, key: str) -> str:
-    """The id of a broadcast's run to the person with this hash."""
-    return f"{broadcast_id}:p{key[:24]}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -7,13 +7,13 @@ from typing import Any, Final, Literal
 
 from notify.core.consent import OPTED_OUT
 from notify.core.endpoints import endpoint_of
+from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.notification import CALLBACK_NAME, Notification
+from notify.core.placeholders import callback_host
 from notify.core.record import NotificationRecord, State
 
 OptOutReason = Literal["unsubscribe", "complaint", "stop"]
 
-CALLBACK_PREFIX: Final = "status:"
-"""How the id of a callback begins. No publisher may use such an id."""
 CALLBACK_PROVIDER_PREFIX: Final = "callback-"
 """Each callback has a provider of its own, with this before its name."""
 # The order in which the states of one generation can follow each other.
@@ -43,16 +43,6 @@ class CallbackEvent:
     state: State
     at: datetime
     published_at: datetime | None
-
-
-def callback_host(name: str) -> str:
-    """The host that stands for an application in the recipient of its callbacks.
-
-    The worker puts the configured URL in its place, so a retry or a replay follows an application
-    that has moved. No host in ``.invalid`` exists (RFC 6761), so a worker that does not know the
-    name cannot post the event unsigned.
-    """
-    return f"{name}.callback.invalid"
 
 
 def is_reported(record: NotificationRecord) -> bool:

@@ -8,7 +8,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final, Self
 
-from notify.core.runs import CONDITIONS_LABEL, PERSON_LABEL
+from notify.core.labels import (
+    CONDITIONS_LABEL,
+    InternalLabels,
+    without_labels,
+)
 
 _MAX_LABEL_VALUE: Final = 256
 
@@ -43,7 +47,8 @@ class Conditions:
     @classmethod
     def of(cls, labels: Mapping[str, str]) -> Self:
         """Reads a message's labels. Ignores what only another version of Notify knows."""
-        text = labels.get(CONDITIONS_LABEL, "") if PERSON_LABEL in labels else ""
+        internal = InternalLabels(labels)
+        text = "" if internal.person is None else internal.conditions or ""
         found = {name: value for name, _, value in (p.partition("=") for p in text.split("|"))}
         return cls(
             stored=tuple(filter(None, found.get("stored", "").split(","))),
@@ -66,6 +71,6 @@ def for_any_recipient(labels: Mapping[str, str]) -> Mapping[str, str]:
 
 def without_conditions(labels: Mapping[str, str]) -> Mapping[str, str]:
     """The labels that lookups, callbacks and cancellations know."""
-    if PERSON_LABEL not in labels:
+    if not labels or InternalLabels(labels).person is None:
         return labels
-    return {name: value for name, value in labels.items() if name != CONDITIONS_LABEL}
+    return without_labels(labels, CONDITIONS_LABEL)

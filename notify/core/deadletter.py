@@ -19,6 +19,8 @@ from typing import Any, Final, NoReturn, Self
 from notify.core import message
 from notify.core.channels import CHANNELS
 from notify.core.conditions import without_conditions
+from notify.core.heartbeats import is_heartbeat
+from notify.core.kinds import Kind, kind_from_labels
 from notify.core.message import EXCHANGE, Envelope, Message, check_id, publishers_headers
 from notify.core.notification import ID_PATTERN, PRIORITIES, parse_instant
 from notify.core.outcomes import Reason
@@ -58,6 +60,12 @@ class DeadLetter:
     headers: dict[str, Any] = field(default_factory=dict)
     raw: bytes | None = None
     trace: str | None = None
+
+    @property
+    def kind(self) -> Kind:
+        if is_heartbeat(self.headers, self.id, self.channel, self.recipient):
+            return Kind.HEARTBEAT
+        return kind_from_labels(self.id or "", self.channel, self.labels)
 
     @property
     def provider(self) -> str | None:

@@ -21,14 +21,16 @@ from datetime import datetime, timedelta
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
+from notify.core.family import delivery_id
+from notify.core.kinds import Kind
+from notify.core.labels import (
+    ENDPOINT_LABEL,
+)
 from notify.core.notification import Notification
-from notify.core.runs import RUN_LABEL
+from notify.core.placeholders import address_of
 from notify.errors import InvalidNotification
 
-ENDPOINT_HOST: Final = "endpoint.notify.invalid"
 ENDPOINTS_PROVIDER: Final = "endpoints"
-ENDPOINT_LABEL: Final = "notify.endpoint"
-EVENT_TYPE_LABEL: Final = "notify.event"
 SIGNED: Final = "standard-webhooks"
 CHAT_PROFILES: Final = ("discord", "google-chat", "mattermost", "slack", "teams")
 TEST_EVENT: Final = "endpoint.test"
@@ -38,7 +40,6 @@ MAX_EVENT_BYTES: Final = 131_072
 ROTATION: Final = timedelta(days=1)
 """For how long the secret from before a rotation signs too."""
 
-_ROOT: Final = f"https://{ENDPOINT_HOST}/"
 _ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 _TYPE: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}")
 _PATTERN: Final = re.compile(rf"\*|{_TYPE.pattern}(?:(?<=\.)\*)?")
@@ -80,32 +81,10 @@ class StoredEndpoint:
         return not self.events or any(fnmatchcase(event_type, each) for each in self.events)
 
 
-def address_of(tenant: str, endpoint: str = "") -> str:
-    """The recipient of a tenant's events, or of the deliveries to one of its endpoints."""
-    return f"{_ROOT}{tenant}/{endpoint}" if endpoint else _ROOT + tenant
-
-
-def read_address(address: str) -> tuple[str, str] | None:
-    """Returns the tenant and the endpoint, if it is the address of an endpoint."""
-    tenant, _, endpoint = address.removeprefix(_ROOT).partition("/")
-    return (tenant, endpoint) if address.startswith(_ROOT) and endpoint else None
-
-
-def is_event(notification: Notification) -> bool:
-    return _own_address(notification) == notification.recipient
-
-
 def endpoint_of(notification: Notification) -> str | None:
     """The id of the endpoint, if the notification is a delivery."""
-    root, _, id = notification.recipient.rpartition("/")
-    return id if _own_address(notification) == root else None
-
-
-def _own_address(notification: Notification) -> str | None:
-    # A run's message has a tenant too, and its recipient is anybody's choice.
-    if notification.tenant is None or RUN_LABEL in notification.labels:
-        return None
-    return address_of(notification.tenant) if notification.channel == "webhook" else None
+    is_delivery = notification.kind is Kind.DELIVERY
+    return notification.recipient.rpartition("/")[2] if is_delivery else None
 
 
 def new_secret() -> str:
@@ -143,10 +122,6 @@ def check_event(content: Any) -> None:
         raise InvalidNotification("type", problem)
     if not isinstance(content["data"], Mapping):
         raise InvalidNotification("data", "must be an object")
-
-
-def delivery_id(event: str, endpoint: str) -> str:
-    return f"{event}:{endpoint}"
 
 
 def delivery_of(event: Notification, endpoint: str) -> Notification:

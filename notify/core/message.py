@@ -22,6 +22,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Self
 
 from notify.core.heartbeats import HEARTBEAT, is_heartbeat
+from notify.core.kinds import Kind
 from notify.core.notification import Notification, parse_instant
 from notify.core.traces import TRACEPARENT
 from notify.errors import InvalidNotification, MessageError
@@ -92,6 +93,10 @@ class Envelope:
     """RabbitMQ had delivered this attempt more than once before it was postponed for its shard."""
     template_files: str = field(default="", repr=False)
     """The packed files of a run's workflow, which a publisher adds to some of its runs."""
+
+    @property
+    def kind(self) -> Kind:
+        return Kind.HEARTBEAT if self.heartbeat else self.notification.kind
 
     @property
     def retrying_since(self) -> datetime:

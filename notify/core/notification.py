@@ -17,20 +17,23 @@ from operator import attrgetter
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
-from notify.core.broadcasts import (
-    AUDIENCE_RECIPIENT,
-    MAX_BROADCAST_ID,
-    BroadcastOrigin,
-    read_audience,
-)
+from notify.core.broadcasts import MAX_BROADCAST_ID, BroadcastOrigin, read_audience
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, PERSON_ID
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
+from notify.core.kinds import Kind, kind_from_fields
+from notify.core.labels import (
+    LabelRule,
+    labels_with,
+)
 from notify.core.local_time import read_local_time
 from notify.core.person import check_to
+from notify.core.placeholders import (
+    is_audience,
+)
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
 from notify.core.push import PUSH_FIELDS, PushContent, check_collapse_key, link_problem
 from notify.core.recipient_syntax import person_id_text, unsubscribe_problem
-from notify.core.runs import BROADCAST_LABEL, CONDITIONS_LABEL, MESSAGE_LABELS, PERSON, TENANT_LABEL
+from notify.core.runs import PERSON
 from notify.core.tenant import SENDER_FIELDS, read_tenant_id
 from notify.core.traces import read_traceparent
 from notify.errors import InvalidNotification
@@ -59,7 +62,7 @@ DELIVERY_FIELDS: Final = frozenset(
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 MAX_LABELS: Final = 20
-_UNCOUNTED_LABELS: Final = (*MESSAGE_LABELS, CONDITIONS_LABEL, TENANT_LABEL, BROADCAST_LABEL)
+_UNCOUNTED_LABELS: Final = labels_with(LabelRule.UNCOUNTED)
 _MAX_LABEL_VALUE: Final = 256
 # Less than ``MAX_JSON_DEPTH``, because the enclosing message adds a few levels.
 _MAX_DATA_DEPTH: Final = 300
@@ -226,7 +229,7 @@ class Notification:
             )
 
     def _read_broadcast(self) -> None:
-        if (self.channel, self.recipient) != (PERSON, AUDIENCE_RECIPIENT):
+        if self.channel != PERSON or not is_audience(self.recipient):
             raise InvalidNotification("broadcast", "cannot be combined with a recipient")
         personal = {"to": self.to.keys() - {"language"}, "recipient_name": self.recipient_name}
         for name, value in (personal | {"attachments": self.attachments}).items():
@@ -243,6 +246,12 @@ class Notification:
             if value and name not in CHANNEL_SPECS[self.channel].extras:
                 raise InvalidNotification(name, f"is not used by channel {self.channel}")
             object.__setattr__(self, name, value)
+
+    @property
+    def kind(self) -> Kind:
+        return kind_from_fields(
+            self.id, self.channel, self.labels, self.recipient, self.tenant, bool(self.broadcast)
+        )
 
     @property
     def email_fields(self) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Any
 
 from notify.core.copies import CopyRecord
+from notify.core.kinds import Kind, kind_from_labels
 
 
 class State(StrEnum):
@@ -74,3 +75,7 @@ class NotificationRecord:
     """An email's ``cc`` and ``bcc``. The record's state is that of its recipient."""
     trace: str | None = None
     """The ``traceparent`` header for its callbacks. A record without a callback has none."""
+
+    @property
+    def kind(self) -> Kind:
+        return kind_from_labels(self.id, self.channel, self.labels)

@@ -12,25 +12,6 @@ PERSON: Final = "person"
 ROUTER: Final = "router"
 """The provider's name in a run's record."""
 
-RUN_LABEL: Final = "notify.run"
-"""The id of a message's run."""
-PERSON_LABEL: Final = "notify.person"
-"""The hash of the person's id."""
-CATEGORY_LABEL: Final = "notify.category"
-UNTIL_LABEL: Final = "notify.until"
-"""What the router waits for. Only the messages of a step that has a next step have this label."""
-MESSAGE_LABELS: Final = (RUN_LABEL, PERSON_LABEL, CATEGORY_LABEL, UNTIL_LABEL)
-CONDITIONS_LABEL: Final = "notify.conditions"
-"""What a message's worker checks with its claim; see ``conditions``."""
-TENANT_LABEL: Final = "notify.tenant"
-"""The ``tenant`` of a run or a message, by which its record is listed."""
-BROADCAST_LABEL: Final = "notify.broadcast"
-"""The id of a broadcast, on itself, its runs and their messages."""
-DIGEST_LABEL: Final = "notify.digest"
-"""Marks a run that is a digest of other runs."""
-APPLICATION_LABEL: Final = "notify.application"
-"""The API key's name, on a run that may be digested. The prefix of its id would not do, because a
-Python program may begin an id with anything."""
 
 RUN_EMAIL_FIELDS: Final = ("recipient_name", "sender", "reply_to", "headers", "attachments")
 PASSED_TO_MESSAGES: Final = {"email": RUN_EMAIL_FIELDS, "push": ("collapse_key",)}
@@ -67,23 +48,6 @@ class HistoryKind(StrEnum):
     BROADCAST = "broadcast"
     """A broadcast has ended. ``code`` counts its runs, the excluded, and its audience: "9,1,10"."""
     NOTE = "note"
-
-
-def message_id(run_id: str, channel: str, recipient_key: str = "") -> str:
-    """The id of a run's message. A person has several devices, so a push needs the device's key."""
-    return f"{run_id}:push-{recipient_key[:8]}" if channel == "push" else f"{run_id}:{channel}"
-
-
-def message_channel(id: str) -> str:
-    """The channel in the id of a run's message."""
-    return id.rpartition(":")[2].partition("-")[0]
-
-
-def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
-    """The ids of the messages that a run's history names, oldest first."""
-    events = (each for each in history if each.get("outcome") == EVENT)
-    found = (str(each.get("code")) for each in events if each.get("reason") == HistoryKind.MESSAGE)
-    return list(dict.fromkeys(found))
 
 
 def without_holds(history: Iterable[dict[str, Any]], channel: str | None) -> list[dict[str, Any]]:

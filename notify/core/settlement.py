@@ -5,10 +5,12 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from notify.core.copies import CopyRecord
+from notify.core.labels import (
+    InternalLabels,
+)
 from notify.core.outcomes import PARTLY_ACCEPTED, Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import RUN_LABEL, UNTIL_LABEL
 
 
 def generation_of(
@@ -134,8 +136,8 @@ def apply_receipt(receipt: DeliveryReceipt, record: NotificationRecord) -> Appli
 def awaiting_run(record: NotificationRecord) -> str | None:
     """Returns the id of the run that waits for the final receipt that this message now has."""
     settled = record.state in (State.DELIVERED, State.UNDELIVERED)
-    awaited = settled and record.labels.get(UNTIL_LABEL) == "delivered"
-    return record.labels.get(RUN_LABEL) if awaited else None
+    awaited = settled and InternalLabels(record.labels).until == "delivered"
+    return InternalLabels(record.labels).run if awaited else None
 
 
 def whom_to_suppress(

@@ -17,6 +17,7 @@ from tenacity import RetryCallState, Retrying, retry_if_exception_type, wait_exp
 from notify.broker import Publisher
 from notify.config import ChannelSettings, EmailSettings
 from notify.config.senders import SenderList
+from notify.core.conditions import Conditions
 from notify.core.message import Envelope
 from notify.core.notification import PRIORITIES, Notification, check_size
 from notify.core.outcomes import (
@@ -24,19 +25,23 @@ from notify.core.outcomes import (
     CannotSend,
     PermanentFailure,
     Reason,
-    Skipped,
     delay_for,
 )
-from notify.core.person import Person
-from notify.core.preferences import ERASED_TEXT
-from notify.core.tenant import Tenant
 from notify.core.traces import trace_id
 from notify.delivery.caps import Capped
 from notify.delivery.outbox import Outbox
-from notify.delivery.preferences import PreferenceCheck, with_tenants_sender
+from notify.delivery.preferences import with_tenants_sender
 from notify.delivery.providers import NoProvider, Providers
+from notify.delivery.reads import ClaimReads
 from notify.delivery.receivers import ReceiverBusy, Suppressed
 from notify.delivery.reservation import Reservation
+from notify.delivery.verdict import (
+    EXPIRED,
+    PROCEED,
+    ClaimFacts,
+    Verdict,
+    judge,
+)
 from notify.directory.suppressions import Suppression, SuppressionList
 from notify.errors import (
     InvalidNotification,
@@ -58,7 +63,7 @@ from notify.ledger.claims import (
 from notify.ledger.ledger import Ledger
 from notify.loop import caller_id, in_thread
 from notify.recipients import mask
-from notify.redis_client.connection import Command
+from notify.stores import Stores
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import WorkerMetrics, reason_label
 from notify.telemetry.tracing import span_source
@@ -66,7 +71,6 @@ from notify.telemetry.tracing import span_source
 log = logging.getLogger("notify.deliver")
 
 _T = TypeVar("_T")
-EXPIRED: Final = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
 # The delay for a notification whose providers are down while the channel's other providers work.
 _NO_PROVIDER_DELAY: Final = 30.0
 # How long we keep trying to store an outcome in Redis and RabbitMQ. It must be less than RabbitMQ's
@@ -96,18 +100,12 @@ class Postponed(NamedTuple):
 
 
 class ClaimedMessage(NamedTuple):
-    """The right to process a notification. ``envelope`` has the ledger's generation and attempt.
-
-    A notification that must not be sent has a ``PermanentFailure`` in place of the reservation. It
-    is claimed and recorded like any other, with that as its outcome.
-    """
+    """The right to process a message. ``envelope`` has the ledger's generation and attempt."""
 
     envelope: Envelope
     claim: Claimed
-    reserved: Reservation | PermanentFailure
-    person: Person | None = None
-    tenant: Tenant | None = None
-    """The person and the tenant of a run's message, as they were at the claim."""
+    reservation: Reservation | None
+    facts: ClaimFacts
 
 
 class BasePipeline(ABC):
@@ -125,7 +123,7 @@ class BasePipeline(ABC):
         ledger: Ledger,
         providers: Providers,
         suppressions: SuppressionList,
-        preferences: PreferenceCheck,
+        stores: Stores,
         publisher: Publisher,
         metrics: WorkerMetrics,
         retry_delays: Sequence[int],
@@ -142,7 +140,7 @@ class BasePipeline(ABC):
         self.holding: set[int] = set()
         """The deliveries that hold a message because its next step cannot be made durable."""
         self.suppressions = suppressions
-        self._preferences = preferences
+        self.stores = stores
         self.retry_delays = retry_delays
         short_delays = [each for each in retry_delays if each <= OUTAGE_DELAY]
         self.outage_delay = max(short_delays, default=retry_delays[0])
@@ -167,17 +165,15 @@ class BasePipeline(ABC):
     def claim_message(
         self,
         envelope: Envelope,
-        lookups: Sequence[Command[Any]],
+        reads: ClaimReads,
         *,
         redelivered: bool,
         on_trial: bool,
     ) -> ClaimedMessage | str:
-        """Reserves and claims. ``lookups`` share the claim's round trip.
+        """Reserves and claims. ``reads`` share the claim's round trip.
 
         If there is nothing to attempt, this deals with the message and returns the kind of outcome.
         """
-        person = self._preferences.lookup(envelope.notification)
-        tenant = self._preferences.tenant_lookup(envelope.notification) if person else None
         redelivered |= envelope.redelivered
         try:
             if self._problem(envelope.notification):
@@ -188,7 +184,7 @@ class BasePipeline(ABC):
             reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
             if isinstance(reserved, Postponed):
                 return self.postpone(self._with_current_sender(envelope), reserved)
-            claim, reserved = self._claim(envelope, reserved, redelivered, lookups, person, tenant)
+            claimed = self._claim(envelope, reserved, reads, redelivered)
         except ShardUnavailable as error:
             # The delay grows with the outage, so that a backlog does not keep the workers busy.
             wait = Postponed(min(error.seconds / 2, self.outage_delay), "shard unavailable")
@@ -196,17 +192,27 @@ class BasePipeline(ABC):
             return self.postpone(envelope.evolve(redelivered=redelivered), wait)
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
-        if not isinstance(claim, Claimed):
-            self.release(reserved)
-            return self._without_sending(envelope, claim)
-        found = person.reply if person else None, tenant.reply if tenant else None
-        return ClaimedMessage(_as_claimed(envelope, claim), claim, reserved, *found)
+        if isinstance(claimed, ClaimedMessage):
+            return claimed
+        return self._without_sending(envelope, claimed)
+
+    def verdict_on(self, claimed: ClaimedMessage) -> Verdict:
+        """Judges the message, and gives its reservation back unless it may be sent."""
+        verdict = judge(claimed.facts)
+        if verdict is not PROCEED:
+            self.release(claimed.reservation)
+        if suppression := claimed.facts.recipient.suppression:
+            notification = claimed.envelope.notification
+            self.until_durable(partial(self.report_suppression, notification, suppression))
+        return verdict
 
     def _with_current_sender(self, envelope: Envelope) -> Envelope:
         """For an email that does not reach its claim, perhaps because of its tenant's former
         sender. Raises ``LedgerUnavailable``."""
-        tenant = self._preferences.sending_tenant(envelope.notification)
-        return with_tenants_sender(envelope, tenant) if tenant else envelope
+        message = envelope.notification
+        if message.tenant and Conditions.of(message.labels).of_tenant:
+            return with_tenants_sender(envelope, self.stores.tenants.get(message.tenant))
+        return envelope
 
     def archive(self, envelope: Envelope, reason: Reason, detail: str) -> str:
         """Publishes the message as a dead letter, without an attempt."""
@@ -288,9 +294,9 @@ class BasePipeline(ABC):
         """Returns the URL by which the limits know the receiver, if that is not the recipient."""
         return None
 
-    def release(self, reserved: Reservation | PermanentFailure) -> None:
-        if isinstance(reserved, Reservation):
-            self.providers.release(reserved)
+    def release(self, reservation: Reservation | None) -> None:
+        if reservation is not None:
+            self.providers.release(reservation)
 
     def postpone(self, envelope: Envelope, postponed: Postponed) -> str:
         """Publishes the message to a delay queue. Raises ``Requeue``."""
@@ -304,55 +310,53 @@ class BasePipeline(ABC):
         self,
         envelope: Envelope,
         reserved: Reservation | PermanentFailure,
+        reads: ClaimReads,
         redelivered: bool,
-        lookups: Sequence[Command[Any]],
-        person: Command[Person] | None,
-        tenant: Command[Tenant] | None,
-    ) -> tuple[Claim, Reservation | PermanentFailure]:
-        """Claims the right to send. A reason not to send replaces the reservation."""
+    ) -> ClaimedMessage | Claim:
+        """Claims the right to send, or returns the ledger's refusal.
+
+        What could reserve no provider is claimed too, so that its failure can be recorded.
+        """
+        reservation = reserved if isinstance(reserved, Reservation) else None
         notification, claimed_at = envelope.notification, time.monotonic()
         # The recipient may have been suppressed during a long reservation, so check with the claim.
         lookup = self.suppressions.status_command(notification.recipient, notification)
-        commands: list[Command[Any]] = [lookup, *lookups]
-        if person:
-            commands += (person, tenant) if tenant else (person,)
         try:
             claim = self.ledger.claim(
                 envelope,
                 f"{self._owners.getrandbits(64):016x}",
                 self.terms,
                 redelivered=redelivered,
-                provider=reserved.name if isinstance(reserved, Reservation) else "",
-                commands=commands,
+                provider=reservation.name if reservation else "",
+                commands=[lookup, *reads.commands],
                 may_wait=notification.priority != "urgent",
             )
         except LedgerUnavailable:
-            self.release(reserved)
+            self.release(reservation)
             raise
-        if isinstance(claim, Claimed):
-            # These come first, so that no dead letter keeps the content of an erased person.
-            if lookup.reply.erased and not (person and _is_stored(notification, person.reply)):
-                self.release(reserved)
-                reserved = Skipped(Reason.ERASED, ERASED_TEXT)
-            elif person and (
-                skipped := self._preferences.objection(
-                    notification, person.reply, tenant.reply if tenant else None
-                )
-            ):
-                self.release(reserved)
-                reserved = skipped
-            elif claim.cancelled:
-                self.release(reserved)
-                reserved = PermanentFailure(Reason.CANCELLED, claim.cancelled)
-            elif isinstance(reserved, Reservation) and (suppression := lookup.reply.suppression):
-                self.release(reserved)
-                self.until_durable(lambda: self.report_suppression(notification, suppression))
-                reserved = suppression.failure
-            self.check_lease(notification.id, claim, reserved, claimed_at)
-        return claim, reserved
+        if not isinstance(claim, Claimed):
+            self.release(reservation)
+            return claim
+        self.check_lease(notification.id, claim, reservation, claimed_at)
+        facts = ClaimFacts(
+            envelope=_as_claimed(envelope, claim),
+            now=self.now(),
+            retention=self.terms.retention,
+            recipient=lookup.reply,
+            unreserved=None if isinstance(reserved, Reservation) else reserved,
+            cancelled=claim.cancelled,
+            restoring=self.ledger.consent.waiting,
+            person=reads.person.reply if reads.person else None,
+            tenant=reads.tenant.reply if reads.tenant else None,
+            category=self.stores.categories.get(reads.category) if reads.category else None,
+            subscriptions=reads.subscriptions.reply if reads.subscriptions else None,
+            endpoint=reads.endpoint.reply if reads.endpoint else None,
+            history=reads.history.reply if reads.history else (),
+        )
+        return ClaimedMessage(facts.envelope, claim, reservation, facts)
 
     def check_lease(
-        self, id: str, claim: Claimed, reserved: Reservation | PermanentFailure, since: float
+        self, id: str, claim: Claimed, reserved: Reservation | None, since: float
     ) -> None:
         """Requeues if the lease could expire during the send, as when the process was suspended."""
         if time.monotonic() - since > self.terms.lease - self.settings.send.deadline:
@@ -466,11 +470,6 @@ class BasePipeline(ABC):
             **fields,
         )
         log.info(name, extra=extra)
-
-
-def _is_stored(message: Notification, person: Person) -> bool:
-    """Whether a run's message goes to its own person's address, which another may have had."""
-    return person.has(message.channel, message.recipient)
 
 
 def _as_claimed(envelope: Envelope, claim: Claimed | Unpublished) -> Envelope:

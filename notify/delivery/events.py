@@ -6,51 +6,37 @@ again, and the ledger drops the duplicates.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import Any, Final, NoReturn
+from typing import Any
 
 from notify.broker.grouping import GroupPublisher
 from notify.config import ChannelSettings
 from notify.core.broadcasts import FanOutProgress
-from notify.core.endpoints import StoredEndpoint, check_event, delivery_id, delivery_of
+from notify.core.endpoints import StoredEndpoint, check_event, delivery_of
+from notify.core.family import delivery_id
 from notify.core.message import Envelope, Message
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
 from notify.core.runs import ROUTER
-from notify.core.tenant import Tenant, tenant_failure
-from notify.delivery.claiming import EXPIRED, ClaimedMessage
 from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.pipeline import Attempt, history_entry
+from notify.delivery.reads import ClaimReads
 from notify.delivery.reservation import Reservation
+from notify.delivery.verdict import (
+    PROCEED,
+)
 from notify.errors import InvalidNotification
 from notify.ledger import Claimed
-from notify.stores import Stores
 from notify.workflows.fan_out import member_message, summary_event
-
-_TOO_OLD: Final = "it is older than send.retention, so an endpoint could get it twice"
-
-
-@dataclass(slots=True)
-class _Nobody:
-    """An event takes nothing of a provider's limits."""
-
-    name: str = ROUTER
-
-    def send(self, notification: Notification, *, deadline: float) -> NoReturn:
-        raise NotImplementedError("an event is fanned out by EventPipeline")
 
 
 class EventPipeline(EvaluatingPipeline):
     """Thread-safe."""
 
-    def __init__(
-        self, name: str, settings: ChannelSettings, *, stores: Stores, **parts: Any
-    ) -> None:
+    def __init__(self, name: str, settings: ChannelSettings, **parts: Any) -> None:
         super().__init__(name, settings, **parts)
-        self._stores = stores
-        self._publisher = GroupPublisher(stores.publisher)
+        self._publisher = GroupPublisher(self.stores.publisher)
 
     def _problem(self, notification: Notification) -> str | None:
         try:
@@ -60,29 +46,30 @@ class EventPipeline(EvaluatingPipeline):
         return None
 
     def _reserve(self, envelope: Envelope, on_trial: bool) -> Reservation:
-        return Reservation(provider=_Nobody())
+        """An event takes nothing of a provider's limits."""
+        return Reservation(name=ROUTER)
 
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> str:
         id = envelope.notification.tenant or ""
-        tenant = self._stores.tenants.get_command(id)
-        endpoints = self._stores.endpoints.of_tenant_command(id)
-        claimed = self.claim_message(
-            envelope, [tenant, endpoints], redelivered=redelivered, on_trial=on_trial
-        )
-        if not isinstance(claimed, ClaimedMessage):
+        endpoints = self.stores.endpoints.of_tenant_command(id)
+        reads = ClaimReads(tenant=self.stores.tenants.get_command(id), others=[endpoints])
+        claimed = self.claim_message(envelope, reads, redelivered=redelivered, on_trial=on_trial)
+        if isinstance(claimed, str):
             return claimed
-        envelope, claim, reserved, *_ = claimed
-        event, now = envelope.notification, self.now()
-        failure = reserved if isinstance(reserved, PermanentFailure) else None
-        if failure is None and self.ledger.consent.waiting:  # Redis has lost endpoints, for now
+        envelope, claim, now = claimed.envelope, claimed.claim, claimed.facts.now
+        verdict = self.verdict_on(claimed)
+        if isinstance(verdict, PermanentFailure):
+            failure = verdict
+        elif verdict is not PROCEED:
             waiting = self.next_step(envelope, Waiting(now))
             return self.record_step(envelope, claim, waiting, (), None)
-        failure = failure or self._obstacle(event, tenant.reply, now)
-        if failure is None:
-            if ids := self.until_durable(partial(self._wanted, event, endpoints.reply)):
-                return self._fan_out(envelope, claim, ids, now)
+        elif ids := self.until_durable(
+            partial(self._wanted, envelope.notification, endpoints.reply)
+        ):
+            return self._fan_out(envelope, claim, ids, now)
+        else:
             failure = Skipped(Reason.NO_ENDPOINT, "no enabled endpoint wants its type")
         failed = history_entry(claim, Attempt(failure, now, ROUTER))
         if isinstance(failure, Skipped):
@@ -103,15 +90,6 @@ class EventPipeline(EvaluatingPipeline):
         summary = summary_event(envelope, progress, f"deliveries: {len(ids)}", now)
         deliveries = [delivery_id(event.id, id) for id in ids]
         return self.close(envelope, claim, Routed(), [summary], deliveries)
-
-    def _obstacle(
-        self, event: Notification, tenant: Tenant, now: datetime
-    ) -> PermanentFailure | None:
-        if failure := tenant_failure(tenant, event.created_at):
-            return failure
-        if (now - event.created_at).total_seconds() > self.terms.retention:
-            return PermanentFailure(Reason.EXPIRED, _TOO_OLD)
-        return EXPIRED if event.expired(now) else None
 
     def _wanted(self, event: Notification, endpoints: Sequence[StoredEndpoint]) -> list[str]:
         matching = [

@@ -9,10 +9,12 @@ from datetime import UTC, datetime
 from notify.broker import Publisher
 from notify.broker.topology import INBOX
 from notify.core.inbox import InboxItem, NewItem, encode_item
+from notify.core.labels import (
+    InternalLabels,
+)
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, Receipt, TemporaryFailure, UnknownOutcome
 from notify.core.person import person_key
-from notify.core.runs import CATEGORY_LABEL, RUN_LABEL
 from notify.errors import PublishError, Unavailable, Unconfirmed
 
 
@@ -33,8 +35,8 @@ class InboxProvider:
             body=notification.body or "",
             link=notification.link,
             data=notification.data,
-            category=notification.labels.get(CATEGORY_LABEL),
-            run=notification.labels.get(RUN_LABEL),
+            category=InternalLabels(notification.labels).category,
+            run=InternalLabels(notification.labels).run,
             tenant=notification.tenant,
         )
         new = NewItem(person_key(notification.recipient), notification.created_at, item)

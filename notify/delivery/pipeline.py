@@ -1,6 +1,7 @@
 """How a notification is delivered: reserve, claim, send, decide, record. Read ``deliver`` first.
 
-The first two steps are in ``claiming``, because runs take them too.
+The first two steps are in ``claiming``, because runs take them too. ``verdict`` then says whether
+the notification may be sent.
 
 A message is acknowledged only when its next step is durable: either the ledger has recorded it as
 sent, or RabbitMQ has confirmed its retry or its dead letter. RabbitMQ therefore delivers each
@@ -15,8 +16,13 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, assert_never
 
+from notify.core.conditions import Conditions
+from notify.core.family import message_channel, parent_id
+from notify.core.labels import (
+    InternalLabels,
+)
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import (
@@ -35,26 +41,28 @@ from notify.core.outcomes import (
     delay_within,
     overall_outcome,
 )
-from notify.core.person import Person
 from notify.core.record import State
-from notify.core.runs import EVENT, UNTIL_LABEL, HistoryKind
-from notify.core.tenant import tenant_failure
+from notify.core.runs import EVENT, HistoryKind
 from notify.delivery.caps import Capped
-from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, ClaimedMessage, Requeue
+from notify.delivery.claiming import CONSENT_HOLD, BasePipeline, ClaimedMessage, Requeue
 from notify.delivery.copies import Copies
 from notify.delivery.preferences import (
-    failure_after_leaving,
-    has_left,
-    quiet_hold,
-    with_tenants_sender,
+    QuietHold,
 )
+from notify.delivery.reads import ClaimReads, message_reads
 from notify.delivery.reservation import Reservation
 from notify.delivery.tracing import begin_attempt, end_attempt
+from notify.delivery.verdict import (
+    EXPIRED,
+    LEFT_ADDRESS,
+    AwaitRestore,
+    NewSender,
+    Proceed,
+)
 from notify.errors import LedgerUnavailable
-from notify.ledger import HistoryEntry, NextStep
+from notify.ledger import HistoryEntry, Ledger, NextStep
 from notify.ledger.claims import Claimed
 from notify.redis_client.connection import Command
-from notify.workflows.audiences import TopicCheck
 
 _CONSENT_POLL: Final = 0.25
 
@@ -78,27 +86,46 @@ class Pipeline(BasePipeline):
         notification = envelope.notification
         copies = Copies(notification, self.suppressions) if notification.has_copies else None
         self._hold_for_consent(notification)
-        topics = self._preferences.topic_check(notification)
-        lookups: list[Command[Any]] = [*(copies.lookups if copies else ())]
-        lookups += [topics.command] if topics else ()
-        claimed = self.claim_message(envelope, lookups, redelivered=redelivered, on_trial=on_trial)
-        if not isinstance(
-            claimed, ClaimedMessage
-        ):  # invalid, postponed, duplicate, conflict, unpublished
+        reads = self._reads(notification)
+        if copies:
+            reads.others = copies.lookups
+        claimed = self.claim_message(envelope, reads, redelivered=redelivered, on_trial=on_trial)
+        if isinstance(claimed, str):  # invalid, postponed, duplicate, conflict, unpublished
             return claimed
-        if claimed.tenant and isinstance(claimed.reserved, Reservation | CannotSend):
-            current = with_tenants_sender(claimed.envelope, claimed.tenant)
-            if current is not claimed.envelope:  # the choice of its provider depends on the sender
-                return self._wait(claimed._replace(envelope=current), 0, ())
-        if claimed.person and isinstance(claimed.reserved, Reservation):
-            claimed = self._check_person(claimed, claimed.person, topics)
-            if not isinstance(claimed, ClaimedMessage):  # it waits for the end of quiet hours
-                return claimed
-        return self.send_turn(claimed, copies)
+        match verdict := self.verdict_on(claimed):
+            case Proceed():
+                return self._send_and_record(claimed, self._bind(claimed), copies)
+            case PermanentFailure():
+                if verdict is LEFT_ADDRESS:
+                    verdict = self.until_durable(
+                        partial(_failure_after_leaving, notification, self.ledger)
+                    )
+                return self._send_and_record(claimed, verdict, copies)
+            case QuietHold():
+                return self._wait_for_quiet_hours(claimed, verdict)
+            case NewSender():
+                return self._wait(claimed._replace(envelope=verdict.envelope), 0, ())
+            case AwaitRestore():
+                return self._wait(claimed, CONSENT_HOLD, ())
+            case _:
+                assert_never(verdict)
 
-    def send_turn(self, claimed: ClaimedMessage, copies: Copies | None) -> str:
-        """Sends, decides and records. Returns the kind of outcome."""
-        envelope, claim, reserved, *_ = claimed
+    def _reads(self, notification: Notification) -> ClaimReads:
+        return message_reads(notification, self.stores)
+
+    def _bind(self, claimed: ClaimedMessage) -> Reservation | PermanentFailure:
+        """Returns the reservation with which a message that may be sent goes out."""
+        assert claimed.reservation is not None
+        return claimed.reservation
+
+    def _send_and_record(
+        self,
+        claimed: ClaimedMessage,
+        reserved: Reservation | PermanentFailure,
+        copies: Copies | None,
+    ) -> str:
+        """Returns the kind of outcome. A failure in place of the reservation is only recorded."""
+        envelope, claim = claimed.envelope, claimed.claim
         attempts = [self._send(envelope, reserved, copies)]
         while another := self._another_provider(envelope, attempts):
             self._fail_over(envelope, claim, attempts[-1], another)  # renews the lease
@@ -120,26 +147,8 @@ class Pipeline(BasePipeline):
                 if self.pause(_CONSENT_POLL) or not self.ledger.consent.waiting:
                     return
 
-    # A run's message may have lost its address, tenant or topic, or met quiet hours, meanwhile.
-
-    def _check_person(
-        self, claimed: ClaimedMessage, person: Person, topics: TopicCheck | None
-    ) -> ClaimedMessage | str:
-        """Returns the turn with which to go on, or the kind of outcome if the message waits."""
-        message, now = claimed.envelope.notification, self.now()
-        failure: PermanentFailure | None = topics.failure(person) if topics else None
-        if claimed.tenant and not failure:
-            failure = tenant_failure(claimed.tenant, message.created_at)
-        if failure or has_left(message, person):
-            if self.ledger.consent.waiting:  # Redis may have lost what is missing, for now
-                return self._wait(claimed, CONSENT_HOLD, ())
-            self.release(claimed.reserved)
-            if failure is None:
-                failure = self.until_durable(partial(failure_after_leaving, message, self.ledger))
-            return claimed._replace(reserved=failure)
-        hold = quiet_hold(message, person, now)
-        if hold is None:
-            return claimed
+    def _wait_for_quiet_hours(self, claimed: ClaimedMessage, hold: QuietHold) -> str:
+        message, now = claimed.envelope.notification, claimed.facts.now
         code = hold.until.isoformat()
         history = self.until_durable(partial(self.ledger.attempts, message.id))
         generation = claimed.claim.generation
@@ -162,7 +171,6 @@ class Pipeline(BasePipeline):
         retries."""
         envelope = claimed.envelope
         delay = delay_within(seconds, self.retry_delays) if seconds else 0
-        self.release(claimed.reserved)
         step = NextStep(
             do="delay",
             seconds=delay,
@@ -342,12 +350,32 @@ class Pipeline(BasePipeline):
         return kind
 
 
+def _failure_after_leaving(message: Notification, ledger: Ledger) -> PermanentFailure:
+    """The outcome of a message that ``has_left``. Raises ``LedgerUnavailable``.
+
+    It needs no dead letter if its run goes on, or if another message of its step was sent.
+    """
+    run, channels = (
+        parent_id(message.id, message.labels) or "",
+        Conditions.of(message.labels).stored,
+    )
+    # The run's steps are deleted when it ends, and from then on its record names the messages.
+    state = ledger.runs.get(run)
+    if InternalLabels(message.labels).until and state.current is not None:
+        return Skipped(Reason.UNREACHABLE, LEFT_ADDRESS.detail)
+    ids = [*state.messages, *ledger.run_messages(run)]
+    siblings = ledger.records([each for each in ids if message_channel(each) in channels])
+    reached = any(each.state == "sent" for each in siblings.values())
+    return (Skipped if reached else PermanentFailure)(Reason.UNREACHABLE, LEFT_ADDRESS.detail)
+
+
 def _expires_with_its_step(envelope: Envelope, attempt: Attempt, step: NextStep) -> bool:
     """Whether a run's message has expired because its step is over, and certainly was not sent.
 
     The run's next step takes its place, so it needs no dead letter.
     """
-    watched = step.reason == Reason.EXPIRED and UNTIL_LABEL in envelope.notification.labels
+    until = InternalLabels(envelope.notification.labels).until
+    watched = step.reason == Reason.EXPIRED and until is not None
     return watched and not envelope.provider and not isinstance(attempt.outcome, UnknownOutcome)
 
 

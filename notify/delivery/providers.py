@@ -23,6 +23,7 @@ from notify.config import ChannelSettings
 from notify.config.channels import SmsSettings
 from notify.config.providers import CallbackProvider, capable
 from notify.config.receipts import ReceiptScope, ReceiptSettings
+from notify.core.kinds import Kind
 from notify.core.notification import Notification
 from notify.core.outcomes import (
     CannotSend,
@@ -114,7 +115,7 @@ class Providers:
         self._deadline = settings.send.deadline
         self._receipts = receipts
         self._lease = settings.send.lease
-        self._slots = {name: _Slots() for name in providers}
+        self._slots = {each.name: _Slots() for each in settings.providers}
         self._receivers = Receivers(limits, concurrency=concurrency, lease=self._lease)
         self._pause = pause
         self._suppression_key = suppression_key
@@ -167,7 +168,8 @@ class Providers:
         A broadcast, or a suppressed recipient, is not throttled. Raises ``LedgerUnavailable``.
         """
         settings = self._throttle
-        if not (settings.per_recipient or settings.same_content) or notification.broadcast:
+        is_set = settings.per_recipient or settings.same_content
+        if not is_set or notification.kind is Kind.BROADCAST:
             return 0.0
         return self._limits.throttle(
             notification.channel,
@@ -277,6 +279,7 @@ class Providers:
     def _send(
         self, reservation: Reservation, notification: Notification, generation: int
     ) -> Outcome:
+        assert reservation.provider is not None
         name, address = reservation.name, None
         if self._receipts and self._settings[name].receipt_spec:
             scope = ReceiptScope(notification.channel, name, notification.id, str(generation))
@@ -432,7 +435,8 @@ class Providers:
             if granted is None:
                 return None
         return Reservation(
-            provider=self._providers[name],
+            name=name,
+            provider=self._providers.get(name),
             granted=granted,
             breaker_epoch=self.health.breaker_epoch(name),
             trial=trial,

@@ -12,7 +12,10 @@ from notify.providers import Provider
 class Reservation:
     """The right to hand one notification to one provider now."""
 
-    provider: Provider
+    name: str
+    provider: Provider | None = None
+    """None for the router, which has limits and can be paused like a provider, but sends
+    nothing."""
     granted: Granted | None = None
     """What was taken of the provider's limits."""
     breaker_epoch: int = 0
@@ -22,10 +25,6 @@ class Reservation:
     """Set if the request goes to the recipient's own server."""
     counted: Counted | None = None
     """Set if the SMS was counted in the caps for its country or prefix."""
-
-    @property
-    def name(self) -> str:
-        return self.provider.name
 
     @property
     def wait(self) -> float:

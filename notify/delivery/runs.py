@@ -6,13 +6,17 @@ A run that has to wait goes to a delay queue, as a retry does, but uses up no re
 
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
 from notify.config import ChannelSettings
+from notify.core.family import message_ids
+from notify.core.kinds import Kind
 from notify.core.local_time import ALL_ZONES
 from notify.core.message import Envelope
+from notify.core.notification import Notification
 from notify.core.outcomes import (
     DeliveryFailure,
     PermanentFailure,
@@ -21,12 +25,19 @@ from notify.core.outcomes import (
     Skipped,
     Waiting,
 )
-from notify.core.preferences import ERASED_TEXT
-from notify.core.runs import ROUTER, HistoryKind, message_ids
-from notify.delivery.claiming import EXPIRED, ClaimedMessage, PauseQueue
+from notify.core.person import person_key
+from notify.core.runs import ROUTER, HistoryKind
+from notify.delivery.claiming import PauseQueue
 from notify.delivery.evaluating import EvaluatingPipeline
 from notify.delivery.pipeline import Attempt, history_entry
+from notify.delivery.reads import ClaimReads, subscriptions_read
 from notify.delivery.tracing import begin_attempt, end_attempt
+from notify.delivery.verdict import (
+    PROCEED,
+    ClaimFacts,
+    Verdict,
+    judge,
+)
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import HistoryEntry
 from notify.workflows.fan_out import Continuing
@@ -52,26 +63,30 @@ class RunPipeline(EvaluatingPipeline):
         is_new = envelope.attempt == envelope.generation == 1
         reads = self.router.reads(envelope.notification, is_new=is_new)
         claimed = self.claim_message(
-            envelope, reads.commands, redelivered=redelivered, on_trial=on_trial
+            envelope,
+            self._claim_reads(envelope.notification, reads),
+            redelivered=redelivered,
+            on_trial=on_trial,
         )
-        if not isinstance(claimed, ClaimedMessage):
+        if isinstance(claimed, str):
             return claimed
-        envelope, claim, reserved, *_ = claimed
-        self.release(reserved)
+        envelope, claim, reservation, facts = claimed
+        self.release(reservation)
         if is_new and not claim.attempt == claim.generation == 1:  # a late copy has taken over
             reads = self.until_durable(partial(self.router.read, envelope.notification))
+            facts = replace(facts, person=reads.person, tenant=reads.tenant, history=reads.history)
 
         started, begun = self.now(), time.monotonic()
         span = self.spans and begin_attempt(self.spans, "route", envelope)
         outcome: RunOutcome
         events: Sequence[HistoryEntry]
-        # This comes first, so that no dead letter keeps the content of an erased person.
-        if reads.person.erased_since(envelope.notification.created_at):
-            outcome, events = Skipped(Reason.ERASED, ERASED_TEXT), ()
-        elif isinstance(reserved, PermanentFailure) and self._ends_run(envelope, reserved):
-            outcome, events = reserved, ()
-        else:
+        verdict = self._judge(facts)
+        if verdict is PROCEED:
             outcome, events = self.until_durable(lambda: self._evaluate(envelope, reads))
+        elif isinstance(verdict, PermanentFailure):
+            outcome, events = verdict, ()
+        else:
+            outcome, events = Waiting(started), ()
         if isinstance(outcome, Waiting) and self._is_overdue(envelope, started):
             outcome = PermanentFailure(Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after")
         seconds = time.monotonic() - begun
@@ -82,7 +97,7 @@ class RunPipeline(EvaluatingPipeline):
 
         if isinstance(outcome, Continuing):
             envelope = envelope.evolve(notification=outcome.notification)
-        elif envelope.notification.broadcast and not isinstance(outcome, Waiting):
+        elif envelope.kind is Kind.BROADCAST and not isinstance(outcome, Waiting):
             summarise = partial(self.router.fan_out.last_event, envelope, outcome, started)
             events = [self.until_durable(summarise)]
         failed = None
@@ -94,6 +109,24 @@ class RunPipeline(EvaluatingPipeline):
             history = [*events, failed] if failed else events
             return self.close(envelope, claim, outcome, history, messages)
         return self.record_step(envelope, claim, self.next_step(envelope, outcome), events, failed)
+
+    def _claim_reads(self, run: Notification, reads: Reads) -> ClaimReads:
+        return ClaimReads(
+            person=reads.person_read,
+            tenant=reads.tenant_read,
+            history=reads.history_read,
+            subscriptions=subscriptions_read(run, person_key(run.recipient), self.stores),
+            others=[reads.state_read] if reads.state_read else (),
+        )
+
+    def _judge(self, facts: ClaimFacts) -> Verdict:
+        """A cancellation comes too late for an item that cannot leave its digest."""
+        verdict = judge(facts)
+        if isinstance(verdict, PermanentFailure) and verdict.reason == Reason.CANCELLED:
+            leave = partial(self.router.digests.leave, facts.envelope.notification)
+            if not self.until_durable(leave):
+                return judge(replace(facts, cancelled="", unreserved=None))
+        return verdict
 
     def _evaluate(
         self, envelope: Envelope, reads: Reads
@@ -112,13 +145,6 @@ class RunPipeline(EvaluatingPipeline):
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
         return envelope.evolve(template_files="")
-
-    def _ends_run(self, envelope: Envelope, failure: PermanentFailure) -> bool:
-        """Whether a failure that was found with the claim ends the run without an evaluation."""
-        if failure.reason == Reason.CANCELLED:  # too late for an item whose digest has closed
-            return self.until_durable(partial(self.router.digests.leave, envelope.notification))
-        # The router judges an expired run, because its current step may have reached the person.
-        return failure is not EXPIRED
 
     def _is_overdue(self, envelope: Envelope, now: datetime) -> bool:
         horizon = self.policies[envelope.notification.priority].give_up_after

@@ -19,13 +19,16 @@ from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.conditions import Conditions
 from notify.core.consent import ERASED, OPTED_OUT, Scope, is_opt_out
 from notify.core.copies import LeftOut
-from notify.core.endpoints import endpoint_of, read_address
+from notify.core.kinds import Kind
+from notify.core.labels import (
+    InternalLabels,
+)
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
+from notify.core.placeholders import read_address
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord
 from notify.core.replies import Reply
-from notify.core.runs import CATEGORY_LABEL
 from notify.core.times import instant, micros
 from notify.directory import suppression_scripts as scripts
 from notify.directory.changes import log_key, state_key
@@ -267,7 +270,7 @@ class SuppressionList:
         failure.
         """
         channel, recipient, settings = notification.channel, notification.recipient, self._endpoints
-        is_reported = settings.report_channel is not None or endpoint_of(notification) is not None
+        is_reported = settings.report_channel is not None or notification.kind is Kind.DELIVERY
         unreported = channel == _WEBHOOK and is_reported
         if failure.suppress:
             reason, source = str(failure.reason), provider[:32]
@@ -551,7 +554,9 @@ class SuppressionList:
 
     def _is_required(self, notification: Notification) -> bool:
         labels = notification.labels
-        return labels.get(CATEGORY_LABEL) in self._required and not Conditions.of(labels).optional
+        return (
+            InternalLabels(labels).category in self._required and not Conditions.of(labels).optional
+        )
 
     def _read_added(self, channel: str, recipient: str, reply: Sequence[str]) -> Suppression | None:
         """Reads the reply of a script that may suppress the recipient; None if it did not."""

@@ -20,10 +20,10 @@ from typing import Any, Final
 
 from notify.broker.management import Management
 from notify.client import Client
-from notify.core.broadcasts import MAX_LISTED, run_id
+from notify.core.broadcasts import MAX_LISTED
+from notify.core.family import message_id, run_id
 from notify.core.person import person_key
 from notify.core.record import NotificationRecord
-from notify.core.runs import message_id
 from notify.directory.people import PersonUpdate
 from notify.drills.account import RecordAccount
 from notify.drills.events import DrillEndpoints, take_event_account

@@ -28,9 +28,9 @@ from itertools import pairwise
 from math import inf
 from typing import Final
 
+from notify.core.family import message_id
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import message_id
 from notify.drills.account import LATE_LOG, OpenLetter, RecordAccount
 from notify.drills.people_traffic import STEP_SECONDS, PlannedRun, RunCase, listed_items
 from notify.drills.plan import Fault, FaultKind

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from notify.broker.management import Management
 from notify.client import Client
+from notify.core.family import message_id
 from notify.core.person import person_key
 from notify.core.record import NotificationRecord
-from notify.core.runs import message_id
 from notify.directory.people import Choices, PersonUpdate
 from notify.drills.account import Arrival, Evidence, recoveries
 from notify.drills.people_account import (

@@ -10,9 +10,13 @@ from typing import Any, Final, Protocol
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
+from notify.core.kinds import WORKFLOW_KINDS, Kind
+from notify.core.labels import (
+    APPLICATION_LABEL,
+    without_labels,
+)
 from notify.core.notification import Notification
 from notify.core.record import State
-from notify.core.runs import APPLICATION_LABEL, PERSON
 from notify.errors import (
     ConfigError,
     IdReused,
@@ -125,9 +129,9 @@ def submit(
         # The copy has no traceback, which would keep the request's variables in memory.
         return Submission(admission=admission, error=error.with_id(request.id))
 
-    if notification.channel == PERSON:
+    if notification.kind in WORKFLOW_KINDS:
         notification = mark_application(notification, templates, key.name)
-        if notification.broadcast:
+        if notification.kind is Kind.BROADCAST:
             notification = accepted_from(key, notification, now)
     notification.with_trace(trace)
     seconds = settings.channel(notification.channel).send.retention
@@ -135,7 +139,7 @@ def submit(
     admission = replace(
         admission,
         content_hash=notification.content_hash,
-        labels={k: v for k, v in notification.labels.items() if k != APPLICATION_LABEL},
+        labels=without_labels(notification.labels, APPLICATION_LABEL),
         kept=_TEST_RETENTION if key.test else seconds,
     )
     submission = Submission(admission=admission, notification=notification)

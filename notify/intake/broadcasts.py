@@ -5,8 +5,9 @@ from datetime import UTC, datetime
 from typing import Any
 
 from notify.config.api_keys import ApiKey
-from notify.core.broadcasts import AUDIENCE_RECIPIENT, BroadcastOrigin, read_audience
+from notify.core.broadcasts import BroadcastOrigin, read_audience
 from notify.core.notification import Notification
+from notify.core.placeholders import AUDIENCE_RECIPIENT
 from notify.core.runs import PERSON
 from notify.errors import InvalidNotification
 from notify.intake.request import SendRequest

@@ -10,10 +10,10 @@ from notify.config import EmailSettings, Settings
 from notify.config.channels import MAX_MESSAGE_BYTES
 from notify.config.senders import SenderList
 from notify.config.zonenames import zone
-from notify.core.endpoints import endpoint_of, is_event
+from notify.core.kinds import Kind
 from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.notification import Notification, check_size
-from notify.core.runs import PERSON, RUN_LABEL
+from notify.core.runs import PERSON
 from notify.errors import InvalidNotification
 from notify.intake.attachments import check_attached
 from notify.intake.broadcasts import broadcast_fields
@@ -136,7 +136,7 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
 
 
 def _may_have_tenant(message: Notification) -> bool:
-    return RUN_LABEL in message.labels or is_event(message) or endpoint_of(message) is not None
+    return message.kind in (Kind.MESSAGE, Kind.EVENT, Kind.DELIVERY)
 
 
 def check_sender(sender: str | None, settings: Settings) -> None:

@@ -4,9 +4,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from notify.core.broadcasts import MAX_BROADCAST_ID
-from notify.core.endpoints import EVENT_TYPE_LABEL, MAX_EVENT_BYTES, address_of, check_event
+from notify.core.endpoints import MAX_EVENT_BYTES, check_event
+from notify.core.labels import (
+    BROADCAST_LABEL,
+    EVENT_TYPE_LABEL,
+    TENANT_LABEL,
+)
 from notify.core.notification import Notification
-from notify.core.runs import BROADCAST_LABEL, MAX_RUN_LABELS, TENANT_LABEL
+from notify.core.placeholders import address_of, is_tenants_address
+from notify.core.runs import MAX_RUN_LABELS
 from notify.core.tenant import read_tenant_id
 from notify.errors import InvalidNotification
 from notify.intake.request import SendRequest
@@ -19,7 +25,9 @@ def as_event(tenant: str | int, type: str, data: Mapping[str, Any] | None) -> di
 
 
 def is_event_request(request: SendRequest) -> bool:
-    return request.channel == "webhook" and request.recipient == address_of(str(request.tenant))
+    return request.channel == "webhook" and is_tenants_address(
+        request.recipient, str(request.tenant)
+    )
 
 
 def build_event(request: SendRequest, values: Mapping[str, Any]) -> Notification:

@@ -7,32 +7,26 @@ from typing import Final
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.senders import allows_sender
-from notify.core.callbacks import callback_host
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.email_fields import COPY_FIELDS, read_mailbox
-from notify.core.endpoints import ENDPOINT_HOST
+from notify.core.labels import (
+    LabelRule,
+    labels_with,
+)
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, ID_REMEDY, MAX_ID, Notification, check_encodable
-from notify.core.runs import (
-    APPLICATION_LABEL,
-    BROADCAST_LABEL,
-    CATEGORY_LABEL,
-    MESSAGE_LABELS,
-    PERSON,
-    TENANT_LABEL,
+from notify.core.placeholders import (
+    url_reserved_for,
 )
+from notify.core.runs import PERSON
 from notify.core.tenant import Tenant, unknown_tenant_text
 from notify.errors import InvalidNotification, NotAllowed
 from notify.intake.events import is_event_request
 from notify.intake.request import SendRequest
-from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE
 from notify.recipients import canonical, read_recipient
 from notify.templates.links import break_links, mark
 
-# Operators cancel and replay by these labels, and trust that Notify has set them.
-_RESERVED_LABELS: Final = (BATCH, IN_BATCH, REPLAY, SCHEDULE, "planned", "callback")
-# These tie a message to a run and a person. Any notification may name its category.
-_RUN_LABELS: Final = tuple(name for name in MESSAGE_LABELS if name != CATEGORY_LABEL)
+_RESERVED_LABELS: Final = labels_with(LabelRule.NOT_FROM_KEYS)
 
 
 def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequest:
@@ -53,7 +47,7 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         raise NotAllowed("to: the key needs the scope people")
     if request.provider_template is not None and key.templates is not None:
         raise NotAllowed("provider_template: a key that is limited to templates may not name one")
-    for name in (*_RESERVED_LABELS, *_RUN_LABELS, APPLICATION_LABEL, TENANT_LABEL, BROADCAST_LABEL):
+    for name in _RESERVED_LABELS:
         if name in request.labels:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
     if key.templates is not None:
@@ -148,8 +142,6 @@ def checked_recipient(channel: str, text: str, settings: Settings) -> str:
     if problem := RECIPIENT_CHECKS[channel](recipient):
         raise InvalidNotification("recipient", problem)
     # Otherwise one application could get the callbacks of another suppressed.
-    if channel == "webhook" and callback_host("") in canonical(channel, recipient):
-        raise InvalidNotification("recipient", "is reserved for callbacks")
-    if channel == "webhook" and ENDPOINT_HOST in canonical(channel, recipient):
-        raise InvalidNotification("recipient", "is reserved for tenants' endpoints")
+    if channel == "webhook" and (use := url_reserved_for(canonical(channel, recipient))):
+        raise InvalidNotification("recipient", f"is reserved for {use}")
     return recipient

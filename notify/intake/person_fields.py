@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from notify.config.zonenames import zone
-from notify.core.callbacks import callback_host
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.person import check_to
+from notify.core.placeholders import is_callback_url
 from notify.core.quiet_hours import parse_quiet_hours
 from notify.core.recipient_syntax import trim
 from notify.errors import InvalidNotification
@@ -57,6 +57,6 @@ def _read_text(name: str, value: Any, region: str | None) -> Any:
         raise ValueError("is masked; give it in full")
     recipient = read_recipient(name, text, region)
     # Otherwise one application could get the callbacks of another suppressed.
-    if name == "webhook" and callback_host("") in canonical(name, recipient):
+    if name == "webhook" and is_callback_url(canonical(name, recipient)):
         raise ValueError("is reserved for callbacks")
     return recipient

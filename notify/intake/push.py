@@ -1,9 +1,9 @@
 """Checks the address of a device against the configured push providers."""
 
 from notify.config import Settings
-from notify.core.callbacks import callback_host
 from notify.core.channels import DEVICE
 from notify.core.devices import Device
+from notify.core.placeholders import is_callback_url
 from notify.errors import InvalidNotification
 from notify.recipients import canonical
 
@@ -11,7 +11,7 @@ from notify.recipients import canonical
 def check_device(address: str, settings: Settings) -> None:
     """Raises ``InvalidNotification`` if it is certain that no provider takes this valid address."""
     # Browsers and webhooks share the pauses of failing endpoints, so this would delay callbacks.
-    if callback_host("") in canonical("push", address):
+    if is_callback_url(canonical("push", address)):
         raise InvalidNotification("recipient", "is reserved for callbacks")
     channel = settings.channels.get("push")
     # An application's own configuration need not list the providers: the worker checks them too.

@@ -2,27 +2,28 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from notify.config import Settings
 from notify.core.attachments import Attachment, check_attachments
-from notify.core.local_time import PERSONS_ZONE
-from notify.core.notification import Notification
-from notify.core.runs import (
+from notify.core.labels import (
     APPLICATION_LABEL,
     BROADCAST_LABEL,
-    DIGEST_LABEL,
-    MAX_RUN_ID,
-    MAX_RUN_LABELS,
-    MESSAGE_LABELS,
     TENANT_LABEL,
+    LabelRule,
+    labels_with,
 )
+from notify.core.local_time import PERSONS_ZONE
+from notify.core.notification import Notification
+from notify.core.runs import MAX_RUN_ID, MAX_RUN_LABELS
 from notify.core.tenant import read_tenant_id
 from notify.errors import InvalidNotification
 from notify.intake.person_fields import read_to
 from notify.intake.request import SendRequest, json_form
 from notify.templates import Template, Templates
 from notify.templates.workflow import Workflow
+
+_RESERVED_LABELS: Final = frozenset(labels_with(LabelRule.NOT_ON_RUNS))
 
 
 def require_workflow(template: Template) -> Workflow:
@@ -92,8 +93,7 @@ def run_fields(
         own |= {BROADCAST_LABEL: request.id} if request.broadcast else {}
         if len(labels.keys() - {APPLICATION_LABEL, *own}) > MAX_RUN_LABELS:
             raise InvalidNotification("labels", f"must be at most {MAX_RUN_LABELS} for person")
-        reserved = {*MESSAGE_LABELS, DIGEST_LABEL, TENANT_LABEL, BROADCAST_LABEL}
-        for name in labels.keys() & reserved - own.keys():
+        for name in labels.keys() & _RESERVED_LABELS - own.keys():
             raise InvalidNotification("labels", f"{name} is set by Notify; use another name")
         fields["labels"] = {**labels, **own}
     to = read_to(request.to, settings.texts.default_region if settings else None)

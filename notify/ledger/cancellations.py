@@ -17,8 +17,13 @@ from hashlib import blake2b
 from typing import Final, Self
 
 from notify.core.conditions import without_conditions
+from notify.core.family import ancestor_ids
+from notify.core.kinds import Kind
+from notify.core.labels import (
+    InternalLabels,
+    is_own_label,
+)
 from notify.core.message import Envelope
-from notify.core.runs import BROADCAST_LABEL, RUN_LABEL
 from notify.core.stored_values import from_known_fields
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
@@ -34,8 +39,6 @@ REPLAY: Final = "replay"
 LABEL: Final = "label"
 TEMPLATE: Final = "template"
 SCHEDULE: Final = "schedule"
-IN_BATCH: Final = "notify.batch"
-"""The label that names a row's batch if the row has a label ``batch`` of its own."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -66,7 +69,7 @@ class Cancellation:
         if envelope.generation > 1:  # somebody has replayed it since
             return False
         notification, labels = envelope.notification, envelope.notification.labels
-        if RUN_LABEL in labels:  # a run's message is as old as the run
+        if notification.kind is Kind.MESSAGE:  # a run's message is as old as the run
             return notification.created_at < self.before
         if labels.get(SCHEDULE) == notification.id:  # stored by send_at
             return not self.keep_scheduled and notification.created_at < self.before
@@ -129,11 +132,11 @@ class CancellationSteps(LedgerBase):
 def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[str]:
     """Returns everything by which a notification can be cancelled, such as "label team=sales"."""
     found = [f"{ID} {id}"]
-    if RUN_LABEL in labels:  # cancelling a run cancels its messages
-        id = labels[RUN_LABEL]
-        found.append(f"{ID} {id}")
-    if labels.get(BROADCAST_LABEL, id) != id:
-        found.append(f"{ID} {labels[BROADCAST_LABEL]}")
+    if labels:
+        internal = InternalLabels(labels)
+        found += (f"{ID} {each}" for each in ancestor_ids(id, labels))
+        found += [f"{BATCH} {internal.in_batch}"] if internal.in_batch else []
+        id = internal.run or id
     application, _, own_id = id.partition(":")
     batch, _, row = id.rpartition(":")
     if batch and row.isdecimal():
@@ -144,8 +147,6 @@ def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[
         found.append(f"{LABEL} {name}={value}")
         if name in (BATCH, REPLAY, SCHEDULE):
             found.append(f"{name} {value}")
-        elif name == IN_BATCH:
-            found.append(f"{BATCH} {value}")
         elif own_id and is_own_label(name):
             found.append(f"{LABEL} {application}:{name}={value}")
     return found
@@ -162,11 +163,6 @@ def tag(selector: str) -> str:
 def tags(own: Sequence[str]) -> str:
     """Returns the tags for a notification's selectors."""
     return "".join(tag(each) for each in own if each.startswith((LABEL, TEMPLATE)))
-
-
-def is_own_label(name: str) -> bool:
-    """Whether an application can cancel by this label, because Notify does not set it."""
-    return name not in (BATCH, REPLAY, SCHEDULE, "planned", "callback") and name[:7] != "notify."
 
 
 def covering(entries: Iterable[str | None], envelope: Envelope) -> Cancellation | None:

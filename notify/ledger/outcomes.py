@@ -10,10 +10,11 @@ from typing import Any, Final
 
 from notify.core.conditions import without_conditions
 from notify.core.copies import encode_copies
+from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason, Receipt
 from notify.core.record import State
-from notify.core.runs import PERSON, ROUTER
+from notify.core.runs import ROUTER
 from notify.ledger import scripts
 from notify.ledger.base import LedgerBase, milliseconds
 from notify.ledger.claims import Claimed, ClaimTerms
@@ -103,7 +104,7 @@ class OutcomeSteps(LedgerBase):
         notification = envelope.notification
         suffixes = ",".join(each.removeprefix(f"{id}:") for each in messages)
         text = _around_time(claim, notification.content_hash, f"{scripts.CLOSED}{state}|{suffixes}")
-        provider = ROUTER if notification.channel == PERSON else ""
+        provider = ROUTER if notification.kind in WORKFLOW_KINDS else ""
         entry = self._stream_entry(envelope, state, provider, "")
         outcome = ("sent", _lines(history), "", *text, entry)
         return self._record(id, claim, outcome, retention, commands)
@@ -126,7 +127,7 @@ class OutcomeSteps(LedgerBase):
         learns of a generation's first retry, so that what is stuck can be found by its recipient.
         ``events`` are added to the history. What only waits has no failed ``attempt``.
         """
-        is_run = envelope is not None and envelope.notification.channel == PERSON
+        is_run = envelope is not None and envelope.notification.kind in WORKFLOW_KINDS
         provider = attempt.provider if attempt else ROUTER if is_run else ""
         entry = self._stream_entry(envelope, step.state, provider, "")
         history = _lines([*events, attempt] if attempt else events)

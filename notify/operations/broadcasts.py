@@ -9,8 +9,13 @@ from datetime import datetime
 
 from notify.archive.records.counting import count_labelled
 from notify.core.broadcasts import FanOutProgress
+from notify.core.kinds import Kind
+from notify.core.labels import (
+    BROADCAST_LABEL,
+    InternalLabels,
+)
 from notify.core.record import State
-from notify.core.runs import BROADCAST_LABEL, PERSON, TENANT_LABEL, HistoryKind
+from notify.core.runs import PERSON, HistoryKind
 from notify.errors import NotFound
 from notify.ledger.cancellations import ID
 from notify.operations.cancel import cancel_id, cancel_one
@@ -42,7 +47,7 @@ class BroadcastStatus:
 
 
 def is_broadcast(story: Story) -> bool:
-    return (story.details.labels or {}).get(BROADCAST_LABEL) == story.id
+    return story.kind in (Kind.BROADCAST, Kind.EVENT)
 
 
 def broadcast_status(id: str, stores: Stores, schedules: Schedules) -> BroadcastStatus:
@@ -72,7 +77,7 @@ def describe_broadcast(story: Story, stores: Stores) -> BroadcastStatus:
         state=state,
         explanation=explanation,
         template=story.details.template,
-        tenant=(story.details.labels or {}).get(TENANT_LABEL),
+        tenant=InternalLabels(story.details.labels).tenant,
         send_at=story.scheduled["at"] if story.scheduled else None,
         audience=progress.audience if progress else None,
         published=progress.published if progress else 0,
@@ -102,7 +107,7 @@ def cancel_broadcast(
     ledger = stores.ledger
     note, schedule = ledger.admission(id), schedules.read([id])[0].schedule
     labels = (note and note.labels) or (schedule and schedule.labels) or {}
-    if labels.get(BROADCAST_LABEL) != id and stores.fan_outs.get(id) is None:
+    if InternalLabels(labels).origin != id and stores.fan_outs.get(id) is None:
         broadcast_status(id, stores, schedules)
     if schedule is not None:
         cancel_one(id, ledger, schedules, by=by, dry_run=dry_run)

@@ -11,11 +11,14 @@ from notify.archive import DeadLetterFilter, RecordFilter
 from notify.batches.engine import Options
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
-from notify.core.endpoints import EVENT_TYPE_LABEL, SIGNED, TEST_EVENT, StoredEndpoint, delivery_of
+from notify.core.endpoints import SIGNED, TEST_EVENT, StoredEndpoint, delivery_of
+from notify.core.labels import (
+    InternalLabels,
+)
 from notify.core.notification import Notification
 from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import BROADCAST_LABEL, EVENT
+from notify.core.runs import EVENT
 from notify.errors import NotFound, UsageError
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event
@@ -65,8 +68,8 @@ def _delivery(record: NotificationRecord) -> Delivery:
     codes = (str(each or "") for each in (record.code, *(a.get("code") for a in attempts[::-1])))
     return Delivery(
         id=record.id,
-        event=record.labels.get(BROADCAST_LABEL),
-        type=record.labels.get(EVENT_TYPE_LABEL),
+        event=InternalLabels(record.labels).origin,
+        type=InternalLabels(record.labels).event_type,
         state=record.state,
         code=next((int(each) for each in codes if each.isdecimal()), None),
         reason=record.reason,

@@ -1,7 +1,8 @@
 """Withdraws the inbox item of a cancelled notification, of which only the id is known."""
 
+from notify.core.family import message_id, message_ids
 from notify.core.inbox import INBOX_CHANNEL
-from notify.core.runs import PERSON, message_id, message_ids
+from notify.core.runs import PERSON
 from notify.operations.directory.inbox import PersonInbox, deletion_kept
 from notify.operations.lookup.status import look_up
 from notify.schedules.store import Schedules

@@ -85,8 +85,8 @@ def main(channel: str, document: dict[str, Any]) -> int:
     set_up_logging(settings.log.level, settings.log.format)
     stopping = Flag()
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
-    pipeline = PipelineFactory(settings, stopping.wait).pipeline(channel)
     envelope = decode(document["headers"], document["notification"])
+    pipeline = PipelineFactory(settings, stopping.wait).pipelines(channel).of(envelope.kind)
     threading.Thread(target=_end_when_stuck, args=(pipeline,), daemon=True).start()
     try:
         pipeline.deliver(

@@ -4,20 +4,19 @@ import os
 import socket
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING
 
 from notify.config import Settings
 from notify.core.inbox import INBOX_CHANNEL
-from notify.core.notification import Notification
 from notify.core.runs import PERSON
 from notify.delivery.claiming import BasePipeline
-from notify.delivery.endpoints import WebhookPipeline
+from notify.delivery.dispatch import QueuePipelines
+from notify.delivery.endpoints import DeliveryPipeline
+from notify.delivery.events import EventPipeline
 from notify.delivery.health import ProviderHealth
 from notify.delivery.inbox import InboxProvider
 from notify.delivery.pipeline import Pipeline
-from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import Providers
 from notify.providers import Provider, build_provider
 from notify.stores import Stores
@@ -26,16 +25,6 @@ from notify.worker.consent import start_watching
 
 if TYPE_CHECKING:
     from notify.workflows.router import Router
-
-
-@dataclass(slots=True)
-class RouterEntry:
-    """The router's place among the providers, through which operators can pause it."""
-
-    name: str
-
-    def send(self, notification: Notification, *, deadline: float) -> NoReturn:
-        raise NotImplementedError("a run is evaluated by RunPipeline")
 
 
 class PipelineFactory:
@@ -59,6 +48,17 @@ class PipelineFactory:
         self._router: Router | None = None
         self._closed = threading.Event()
         start_watching(self._stores, self._closed)
+
+    def pipelines(self, name: str, concurrency: int = 1) -> QueuePipelines:
+        """Like ``pipeline``, with those for the other kinds that the channel carries."""
+        main = self.pipeline(name, concurrency)
+        if name != "webhook":
+            return QueuePipelines(main)
+        return QueuePipelines(
+            main,
+            events=self._build(EventPipeline, name, main.providers),
+            deliveries=self._build(DeliveryPipeline, name, main.providers),
+        )
 
     def pipeline(self, name: str, concurrency: int = 1) -> BasePipeline:
         """Makes the pipeline for one queue of a channel, for so many deliveries at once.
@@ -84,32 +84,35 @@ class PipelineFactory:
             suppression_key=self._suppression_list.key,
             receipts=settings.receipts if settings.receipts.secret_file else None,
         )
-        pipeline = self._pipeline_type(name)(
+        pipeline = self._build(self._pipeline_type(name), name, providers)
+        self._pipelines.append(pipeline)
+        return pipeline
+
+    def _build(
+        self, make: Callable[..., BasePipeline], name: str, providers: Providers
+    ) -> BasePipeline:
+        return make(
             name,
-            channel,
+            self._settings.channel(name),
             ledger=self.ledger,
             providers=providers,
             suppressions=self._suppression_list,
-            preferences=PreferenceCheck(self._stores),
+            stores=self._stores,
             publisher=self.publisher,
-            retry_delays=settings.broker.retry_delays,
+            retry_delays=self._settings.broker.retry_delays,
             pause=self._pause,
             metrics=self.metrics,
         )
-        self._pipelines.append(pipeline)
-        return pipeline
 
     def _build_providers(self, name: str) -> dict[str, Provider]:
         providers, attachments = self._settings.channel(name).providers, self._settings.attachments
         if name == PERSON:
-            return {each.name: RouterEntry(each.name) for each in providers}
+            return {}
         if name == INBOX_CHANNEL:
             return {each.name: InboxProvider(each.name, self.publisher) for each in providers}
         return {each.name: build_provider(each, attachments) for each in providers}
 
     def _pipeline_type(self, name: str) -> Callable[..., BasePipeline]:
-        if name == "webhook":
-            return partial(WebhookPipeline, stores=self._stores)
         if name != PERSON:
             return Pipeline
         # Imported late: only a worker that evaluates runs needs the templates.

@@ -85,14 +85,15 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     queues, pacing = [], BroadcastPacing(stopping.wait)
     for each, priority in wanted:
         concurrency = getattr(settings.channel(each).queues, priority).concurrency
-        pipeline = factory.pipeline(each, concurrency)
-        queues.append(WorkQueue(pipeline, priority, concurrency, stopping, pacing))
+        pipelines = factory.pipelines(each, concurrency)
+        queues.append(WorkQueue(pipelines, priority, concurrency, stopping, pacing))
 
     probe = Probe(factory.publisher, _PROBE_TIMEOUT)
     depth = QueueDepth(settings.broker.model_copy(update={"connect_timeout": _PROBE_TIMEOUT}))
     watchdog = Watchdog(queues, depth, probe, stopping)
     watchdog.start()
-    make_reloader(configured, [queue.pipeline for queue in queues], watchdog.resume).watch()
+    reloaded = [pipeline for queue in queues for pipeline in queue.pipelines.all]
+    make_reloader(configured, reloaded, watchdog.resume).watch()
     provide_files(sum(queue.concurrency for queue in queues))
     register_gauges(factory.metrics, queues)
     factory.metrics.serve(settings, *process, copy=copy)
@@ -154,7 +155,7 @@ def register_gauges(metrics: WorkerMetrics, queues: Sequence[WorkQueue]) -> None
         health = pipeline.providers.health
         metrics.begin(*labels, health.names)
         metrics.sending.labels(*labels).set_function(partial(len, pipeline.providers.sending))
-        metrics.held.labels(*labels).set_function(partial(len, pipeline.holding))
+        metrics.held.labels(*labels).set_function(queue.pipelines.held)
         metrics.paused.labels(*labels).set_function(partial(_is_paused, queue))
         for name in health.names:
             down = metrics.breaker_open.labels(queue.channel, name)

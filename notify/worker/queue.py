@@ -10,11 +10,13 @@ from typing import Any, Final, Literal
 
 from notify.broker.topology import RETURN_EXCHANGE, work_queue
 from notify.compat.worker import is_old_heartbeat, is_unverified, own_envelope
+from notify.core.kinds import Kind
 from notify.core.message import EXCHANGE, Envelope, decode, decode_published, pinned_provider
 from notify.core.runs import PERSON
 from notify.core.traces import trace_id
 from notify.core.untrusted_json import read_json
-from notify.delivery.claiming import BasePipeline, PauseQueue, Postponed, Requeue
+from notify.delivery.claiming import PauseQueue, Postponed, Requeue
+from notify.delivery.dispatch import QueuePipelines
 from notify.delivery.health import Consuming
 from notify.delivery.heartbeats import deliver_heartbeat
 from notify.errors import LedgerUnavailable, MessageError
@@ -48,16 +50,17 @@ class WorkQueue:
 
     def __init__(
         self,
-        pipeline: BasePipeline,
+        pipelines: QueuePipelines,
         priority: str,
         concurrency: int,
         stopping: Flag,
         pacing: BroadcastPacing,
     ) -> None:
-        self.channel, self.priority = pipeline.name, priority
+        self.channel, self.priority = pipelines.main.name, priority
         self.name = work_queue(self.channel, priority)
         self.concurrency = concurrency
-        self.pipeline = pipeline
+        self.pipelines = pipelines
+        self.pipeline = pipelines.main
         self.pause = QueuePause(self.name, self._consuming, stopping)
         self.handling = 0
         self.taken = 0
@@ -109,7 +112,8 @@ class WorkQueue:
             self.handling -= 1
 
     def _deliver(self, envelope: Envelope, redelivered: bool, on_trial: bool) -> str:
-        if envelope.heartbeat and envelope.notification.channel == self.channel:
+        kind = envelope.kind
+        if kind is Kind.HEARTBEAT and envelope.notification.channel == self.channel:
             result = deliver_heartbeat(
                 self.pipeline, envelope, redelivered=redelivered, on_trial=on_trial
             )
@@ -120,7 +124,7 @@ class WorkQueue:
             return self.pipeline.postpone(envelope, Postponed(_UNVERIFIED_DELAY, "not verified"))
         if envelope.alone:
             return deliver_alone(self.pipeline, envelope, redelivered, on_trial)
-        return self.pipeline.deliver(envelope, redelivered=redelivered, on_trial=on_trial)
+        return self.pipelines.of(kind).deliver(envelope, redelivered=redelivered, on_trial=on_trial)
 
     def _note_progress(self, envelope: Envelope, exchange: str, published: int | None) -> None:
         """Notes how old the messages are that leave the queue; in Redis, once a second."""

@@ -226,7 +226,7 @@ class Watchdog:
         everything = all(queue.pause.reason for queue in queues)
         return Activity(
             sending=sum(len(queue.pipeline.providers.sending) for queue in queues),
-            held=sum(len(queue.pipeline.holding) for queue in queues),
+            held=sum(queue.pipelines.held() for queue in queues),
             paused=reasons if everything else "",
             broker_error=self._broker_error,
             stopping=self._stopping.is_set(),

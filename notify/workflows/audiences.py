@@ -5,31 +5,15 @@ from datetime import datetime
 from functools import cached_property, partial
 from typing import Final
 
-from notify.core.broadcasts import LEFT_TEXT, BroadcastOrigin, run_id
+from notify.core.broadcasts import BroadcastOrigin
+from notify.core.family import run_id
 from notify.core.notification import Notification
-from notify.core.outcomes import Reason, Skipped
-from notify.core.person import Person, person_key
+from notify.core.person import person_key
 from notify.directory.topics import TopicStore
-from notify.redis_client.connection import Command
 from notify.workflows.fan_out import AudienceMember, AudiencePage
 
 # So many more of each topic are read than its share of a page, which chance makes uneven.
 _MARGIN: Final = 10
-
-
-class TopicCheck:
-    """Whether a broadcast's run or message still has a topic that leads to its person.
-
-    ``command`` must be executed first, in the round trip of the claim.
-    """
-
-    def __init__(self, notification: Notification, key: str, topics: TopicStore) -> None:
-        self._via = notification.origin
-        self.command: Command[dict[str, datetime]] = topics.times_command(key, self._via.topics)
-
-    def failure(self, person: Person) -> Skipped | None:
-        is_wanted = self._via.still_leads_to(person, self.command.reply)
-        return None if is_wanted else Skipped(Reason.LEFT_TOPIC, LEFT_TEXT)
 
 
 class PeopleAudience:

@@ -23,6 +23,12 @@ from typing import Any, Final
 
 from notify.config import cron
 from notify.core.broadcasts import BroadcastOrigin
+from notify.core.kinds import Kind
+from notify.core.labels import (
+    DIGEST_LABEL,
+    TENANT_LABEL,
+    InternalLabels,
+)
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
@@ -30,15 +36,7 @@ from notify.core.person import person_key
 from notify.core.preferences import ERASED_TEXT
 from notify.core.quiet_hours import quiet_period
 from notify.core.record import State
-from notify.core.runs import (
-    APPLICATION_LABEL,
-    DIGEST_LABEL,
-    PASSED_FIELDS,
-    PERSON,
-    TENANT_LABEL,
-    HistoryKind,
-    joined_a_digest,
-)
+from notify.core.runs import PASSED_FIELDS, PERSON, HistoryKind, joined_a_digest
 from notify.core.tenant import Tenant
 from notify.errors import LedgerUnavailable
 from notify.intake.runs import check_digest_item, digest_obstacle, require_workflow
@@ -76,7 +74,7 @@ class Digests:
         The workflow may have been edited, so what a run has done counts before what that says now.
         """
         run, rule = evaluation.run, evaluation.workflow.digest
-        if is_digest(run):
+        if run.kind is Kind.DIGEST:
             return self._close(evaluation, retention)
         if run.is_urgent or evaluation.state.current:
             return None
@@ -275,10 +273,6 @@ class Digests:
         return others
 
 
-def is_digest(run: Notification) -> bool:
-    return DIGEST_LABEL in run.labels
-
-
 def due_time(rule: DigestRule, now: datetime, zone: tzinfo) -> datetime:
     """When a digest that opens now is due, for a person in this time zone."""
     if rule.cron is not None:
@@ -293,7 +287,7 @@ def _until_settled(written_at: datetime, digest: Digest, now: datetime) -> Waiti
 
 def _application(item: Notification) -> str:
     """The name of the API key with which an item was sent, or "" if it came another way."""
-    name = item.labels.get(APPLICATION_LABEL, "")
+    name = InternalLabels(item.labels).application or ""
     return name if item.id.startswith(f"{name}:") else ""
 
 

@@ -10,18 +10,19 @@ from notify.config import Settings
 from notify.config.zonenames import zone
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.conditions import Conditions
-from notify.core.notification import Notification
-from notify.core.person import person_key
-from notify.core.runs import (
+from notify.core.labels import (
     APPLICATION_LABEL,
     CATEGORY_LABEL,
     CONDITIONS_LABEL,
-    PASSED_TO_MESSAGES,
     PERSON_LABEL,
     RUN_LABEL,
     TENANT_LABEL,
     UNTIL_LABEL,
+    without_labels,
 )
+from notify.core.notification import Notification
+from notify.core.person import person_key
+from notify.core.runs import PASSED_TO_MESSAGES
 from notify.core.tenant import SENDER_FIELDS
 from notify.errors import InvalidNotification
 from notify.intake import prepare
@@ -142,14 +143,12 @@ class MessageBuilder:
     def _labels(self, channel: str) -> dict[str, str]:
         run = self._evaluation.run
         labels = {
-            **run.labels,
+            **without_labels(run.labels, UNTIL_LABEL, APPLICATION_LABEL),
             RUN_LABEL: run.id,
             PERSON_LABEL: self._person,
             CATEGORY_LABEL: self._evaluation.workflow.category,
             CONDITIONS_LABEL: self._conditions(channel).to_label(),
         }
-        labels.pop(UNTIL_LABEL, None)
-        labels.pop(APPLICATION_LABEL, None)
         if run.tenant:
             labels[TENANT_LABEL] = run.tenant
         if self._step.until:

@@ -16,15 +16,17 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
+from notify.core.family import message_id
+from notify.core.kinds import Kind
 from notify.core.local_time import PLANNED_TEXT, instant_in
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
-from notify.core.person import Person, person_key
+from notify.core.person import Person
 from notify.core.record import State
-from notify.core.runs import PERSON, HistoryKind, joined_a_digest, message_id
+from notify.core.runs import PERSON, HistoryKind, joined_a_digest
 from notify.core.status import StatusEvidence, derive_state
-from notify.core.tenant import Tenant, tenant_failure, unknown_tenant_text
+from notify.core.tenant import Tenant, unknown_tenant_text
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
@@ -33,8 +35,8 @@ from notify.ledger.runs import ALWAYS, FixedStep, RunState
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import Command
 from notify.stores import Stores
-from notify.workflows.audiences import PeopleAudience, TopicCheck
-from notify.workflows.digests import Digests, is_digest
+from notify.workflows.audiences import PeopleAudience
+from notify.workflows.digests import Digests
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.fan_out import Continuing, FanOut
 from notify.workflows.reach import reach_on
@@ -67,41 +69,31 @@ class Reads:
     """
 
     def __init__(self, run: Notification, stores: Stores, *, is_new: bool) -> None:
-        self._person = stores.people.get_command(run.recipient)
-        self._tenant = stores.tenants.get_command(run.tenant) if run.tenant else None
-        self._state = None if is_new else stores.runs.get_command(run.id)
-        self._history = None if is_new else stores.ledger.attempts_command(run.id)
-        self.commands: list[Command[Any]] = [
-            each for each in (self._person, self._tenant, self._state, self._history) if each
-        ]
-        self._topics = None
-        if "topics" in run.via:
-            self._topics = TopicCheck(run, person_key(run.recipient), stores.topics)
-            self.commands.append(self._topics.command)
+        self.person_read = stores.people.get_command(run.recipient)
+        self.tenant_read = stores.tenants.get_command(run.tenant) if run.tenant else None
+        self.state_read = None if is_new else stores.runs.get_command(run.id)
+        self.history_read = None if is_new else stores.ledger.attempts_command(run.id)
 
-    def obstacle(self, run: Notification) -> PermanentFailure | None:
-        """Why the run ends here: its tenant is missing, or its person has left its topics."""
-        if self.tenant and (failure := tenant_failure(self.tenant, run.created_at)):
-            return failure
-        if self._topics and not joined_a_digest(self.history):  # a digest checks its own items
-            return self._topics.failure(self.person)
-        return None
+    @property
+    def commands(self) -> list[Command[Any]]:
+        reads = self.person_read, self.tenant_read, self.state_read, self.history_read
+        return [each for each in reads if each]
 
     @property
     def person(self) -> Person:
-        return self._person.reply
+        return self.person_read.reply
 
     @property
     def tenant(self) -> Tenant | None:
-        return self._tenant.reply if self._tenant else None
+        return self.tenant_read.reply if self.tenant_read else None
 
     @property
     def state(self) -> RunState:
-        return self._state.reply if self._state else _NOT_STARTED
+        return self.state_read.reply if self.state_read else _NOT_STARTED
 
     @property
     def history(self) -> tuple[dict[str, Any], ...]:
-        return self._history.reply if self._history else ()
+        return self.history_read.reply if self.history_read else ()
 
 
 class Plan(NamedTuple):
@@ -171,17 +163,15 @@ class Router:
         Raises ``Unavailable`` and ``PublishError``, after which the call may be repeated.
         """
         events: list[HistoryEntry] = []
-        if failure := reads.obstacle(envelope.notification):
-            return (Waiting(self._now()) if self._ledger.consent.waiting else failure), ()
         try:
             if self._lacks_its_version(envelope):
                 return Waiting(self._now() + _WAIT_FOR_FILES), ()
-            if envelope.notification.broadcast:
+            if envelope.kind is Kind.BROADCAST:
                 return self._fan_out(envelope), ()
             evaluation = self._begin(envelope, reads, events)
             if waiting := _until_local_time(evaluation):
                 return waiting, events
-            if not is_digest(evaluation.run):  # its items have sent these
+            if evaluation.run.kind is not Kind.DIGEST:  # its items have sent these
                 self._send_always(evaluation)
             outcome: RunOutcome | None = self.digests.evaluate(evaluation, self._retention)
             outcome = outcome or self._take_steps(evaluation)
@@ -222,7 +212,12 @@ class Router:
         """Whether a new run cannot be rendered now, and may be once its own version is stored."""
         run = envelope.notification
         name, version = run.template, run.template_version
-        if not name or not version or envelope.attempt > _WAITS_FOR_FILES or is_digest(run):
+        if (
+            not name
+            or not version
+            or envelope.attempt > _WAITS_FOR_FILES
+            or run.kind is Kind.DIGEST
+        ):
             return False
         try:
             versions = self.workflows.versions(name, [version])
@@ -258,7 +253,7 @@ class Router:
             history=reads.history,
             events=events,
         )
-        if not is_digest(run):
+        if run.kind is not Kind.DIGEST:
             self._keep_steps_with_content(evaluation)
         self._read_suppressions(evaluation)
         return evaluation

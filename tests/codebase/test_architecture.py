@@ -1,12 +1,17 @@
 """Who may import whom, and who owns which third-party package."""
 
 import ast
+import re
 import sys
 from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
 
+import pytest
+
+from notify.core import labels
+from notify.core.placeholders import AUDIENCE_RECIPIENT, ENDPOINT_HOST, callback_host
 from tests.support.source_code import MODULES, PACKAGE, ROOMS, imports, third_parties, tree
 
 # Programs beside the pipeline: they know its errors and nothing else of it.
@@ -178,3 +183,75 @@ def test_one_module_makes_contexts_for_tls() -> None:
         and (node.attr if isinstance(node, ast.Attribute) else node.id) in makers
     }
     assert found == {"notify.config.certificates"}
+
+
+# Only these may look at an internal label or a placeholder to find out what a notification is.
+MODEL = {f"notify.core.{name}" for name in ("kinds", "labels", "placeholders")}
+PREFIXED = {name for name in labels.INTERNAL_LABELS if labels.has_internal_prefix(name)}
+MARKS = {
+    *(name for name, value in vars(labels).items() if isinstance(value, str) and value in PREFIXED),
+    *("AUDIENCE_RECIPIENT", "ENDPOINT_HOST", "address_of", "callback_host"),
+}
+MARK_TEXTS = re.compile(
+    rf"({'|'.join(map(re.escape, PREFIXED))})(?![\w.])"
+    f"|{'|'.join(map(re.escape, (AUDIENCE_RECIPIENT, ENDPOINT_HOST, callback_host(''))))}"
+)
+
+
+def is_mark(node):
+    match node:
+        case ast.Name(id=name) | ast.Attribute(attr=name) | ast.Call(func=ast.Name(id=name)):
+            return name in MARKS
+        case ast.Tuple(elts=items) | ast.List(elts=items) | ast.Set(elts=items):
+            return any(map(is_mark, items))
+    return False
+
+
+def comparisons_with_marks(code):
+    """Yields their lines. Writing a label, and searching the archive by one, are no comparisons."""
+    written = {node.value for node in ast.walk(code) if isinstance(node, ast.Expr)}
+    written |= {key for node in ast.walk(code) if isinstance(node, ast.Dict) for key in node.keys}
+    for node in ast.walk(code):
+        match node:
+            case ast.Compare(left=ast.Attribute(value=ast.Attribute(attr="c"))):  # an SQL column
+                found = False
+            case ast.Compare():
+                found = any(map(is_mark, (node.left, *node.comparators)))
+            case ast.Call(func=ast.Attribute(attr="get" | "pop" | "startswith" | "endswith")):
+                found = any(map(is_mark, node.args[:1]))
+            case ast.Subscript(ctx=ast.Load()):
+                found = is_mark(node.slice)
+            case ast.Constant(value=str(text)):
+                found = node not in written and MARK_TEXTS.search(text)
+            case _:
+                found = False
+        if found:
+            yield node.lineno
+
+
+def test_only_the_model_compares_with_internal_labels_and_placeholders():
+    found = [
+        f"{module}:{line}"
+        for module in MODULES.keys() - MODEL
+        for line in comparisons_with_marks(tree(module))
+    ]
+    pages = PACKAGE.rglob("*.html")
+    found += [page.name for page in pages if MARK_TEXTS.search(page.read_text(encoding="utf-8"))]
+    assert found == []
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "RUN_LABEL in it.labels",
+        "it.labels.get(BROADCAST_LABEL)",
+        "it.labels[labels.DIGEST_LABEL]",
+        "'notify.digest' in it.labels",
+        "name in (RUN_LABEL, 'a')",
+        "it.recipient == AUDIENCE_RECIPIENT",
+        "it.recipient == address_of(tenant)",
+        "url.startswith('https://endpoint.notify.invalid/')",
+    ],
+)
+def test_such_a_comparison_is_recognised(code):
+    assert [*comparisons_with_marks(ast.parse(code))] == [1]

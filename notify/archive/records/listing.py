@@ -27,8 +27,8 @@ from sqlalchemy import (
 )
 
 from notify.archive.schema import NOTIFICATION_LABELS, NOTIFICATIONS
-from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.heartbeats import HEARTBEAT_ID
+from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.status import SENT_STATES
 
 Position = tuple[int, int]

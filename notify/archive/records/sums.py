@@ -13,9 +13,13 @@ from sqlalchemy import Connection, Table, TextClause, delete, func, select, text
 from notify.archive.columns import clean
 from notify.archive.records.rows import MAX_TEXT, QUARTER_HOUR
 from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, PROVIDER_ERRORS
-from notify.core.callbacks import CALLBACK_PREFIX
+from notify.core.kinds import (
+    CALLBACK_PREFIX,
+)
+from notify.core.labels import (
+    InternalLabels,
+)
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import RUN_LABEL
 from notify.core.times import instant, micros, read_time
 
 _APPLICATION: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
@@ -84,7 +88,9 @@ def count_changes(connection: Connection, records: Iterable[NotificationRecord])
         total[1] += max(0.0, (record.changed_at - record.created_at).total_seconds())
         prefix, colon, _ = record.id.partition(":")
         # The prefix of a message such as "order-7:sms" is the id of its run, and no application.
-        is_own = record.id.startswith(CALLBACK_PREFIX) or record.labels.get(RUN_LABEL) == prefix
+        is_own = (
+            record.id.startswith(CALLBACK_PREFIX) or InternalLabels(record.labels).run == prefix
+        )
         if colon and not is_own:
             by_prefix[at, prefix, state] += 1
     _add(connection, ACTIVITY, totals)

@@ -7,7 +7,7 @@ current wording, which the JSON has in ``timeline`` and ``advice``.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from notify.core.runs import PERSON, RUN_LABEL
+from notify.core.kinds import WORKFLOW_KINDS, Kind, kind_from_labels
 
 
 def attempt_json(attempt: Mapping[str, Any]) -> dict[str, Any]:
@@ -20,7 +20,8 @@ def letter_json(letter: Mapping[str, Any]) -> dict[str, Any]:
     """Returns a result of ``letter_history`` with the released wording, and with ``todo``."""
     id, state, advice = letter["id"], letter["state"], letter["advice"]["text"]
     means, todo = _SENTENCES.get(letter["reason"], (letter["means"], advice))
-    of_a_run = letter["channel"] == PERSON or RUN_LABEL in letter["labels"]
+    kind = kind_from_labels(letter["id"] or "", letter["channel"], letter["labels"])
+    of_a_run = kind in WORKFLOW_KINDS or kind is Kind.MESSAGE
     if of_a_run and letter["reason"] in (
         "invalid",
         "expired",

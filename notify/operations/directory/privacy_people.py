@@ -6,8 +6,11 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from notify.core.inbox import InboxItem
+from notify.core.labels import (
+    InternalLabels,
+)
 from notify.core.person import Person
-from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
+from notify.core.runs import PERSON
 from notify.directory.people import PersonUpdate
 from notify.directory.topics import Subscription
 from notify.ledger.digests import Digest
@@ -121,7 +124,7 @@ class PeopleData:
             if _has_address(person, address):
                 owners.append(person)
         whole = owners.copy() if len(owners) == 1 else []
-        keys = {each[PERSON_LABEL] for each in labels if PERSON_LABEL in each}
+        keys = {key for each in labels if (key := InternalLabels(each).person)}
         whole += [each for each in map(store.get_by_key, sorted(keys)) if not each.stored]
         whole = [] if address.channel == _SHARED_CHANNEL else whole + named
         sharing = tuple(each.key for each in owners if each not in whole)
@@ -199,11 +202,11 @@ class PeopleData:
 
 def own_runs(subject: DataSubject, labels: Iterable[Labels]) -> list[str]:
     """The runs that the people's messages name. One that still waits has no record of its own."""
-    return _run_ids(each for each in labels if each.get(PERSON_LABEL) in subject.people)
+    return _run_ids(each for each in labels if InternalLabels(each).person in subject.people)
 
 
 def _run_ids(labels: Iterable[Labels]) -> list[str]:
-    return sorted({each[RUN_LABEL] for each in labels if RUN_LABEL in each})
+    return sorted({run for each in labels if (run := InternalLabels(each).run)})
 
 
 def _without_address(person: Person, subject: DataSubject) -> PersonUpdate:

@@ -8,9 +8,10 @@ from typing import Final
 from notify.archive import ArchivedLetter
 from notify.archive.letters import DELIVERED, DISMISSED, ERASED, REPLAYED
 from notify.core.deadletter import DeadLetter
+from notify.core.kinds import WORKFLOW_KINDS, Kind
 from notify.core.outcomes import Reason
 from notify.core.record import State
-from notify.core.runs import PERSON, RUN_LABEL, joined_a_digest
+from notify.core.runs import PERSON, joined_a_digest
 from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES
 from notify.operations.lookup.run_outcome import failures, unbuilt, unconfirmed
 from notify.operations.lookup.story import Story
@@ -80,7 +81,7 @@ def _advise_failures(run: Story, now: datetime) -> Advice | None:
     text += f": {advice.text.removeprefix('nothing: ')}"
     others = [each for source in (run, *run.digests) for each in source.messages]
     went_out = [each for each in others if each.state in (State.SENT, State.DELIVERED)]
-    if went_out and run.details.channel == PERSON:  # an event's endpoints do not replace each other
+    if went_out and run.kind in WORKFLOW_KINDS:  # an event's endpoints do not replace each other
         text += f". That may be unnecessary, since {_name(went_out[-1])} was {went_out[-1].state}"
     return Advice(text, advice.command or f"notify status {failed.id}", advice.runbook)
 
@@ -155,7 +156,7 @@ def _advise_pending(story: Story, now: datetime) -> Advice:
     if due and due < now:
         late = "its retry" if reason is WaitReason.RETRY else "it"
         return Advice(f"{late} is late: check what holds up the queues", "notify queues")
-    if due and story.details.channel == PERSON:
+    if due and story.kind in WORKFLOW_KINDS:
         return Advice("nothing: the run continues automatically")
     if reason is WaitReason.QUIET_HOURS:
         return Advice("nothing: Notify sends it when the quiet hours end, unless it has expired")
@@ -184,7 +185,7 @@ def advise_letter(
     hopeless = letter.reason in _NOT_REPLAYABLE and explained not in _FIXABLE
     if letter.reason == Reason.CANCELLED and joined_a_digest(letter.attempts):
         text, hopeless = _SEND_ANEW, True  # Its digest does not take it back.
-    elif letter.reason == Reason.INVALID and hopeless and RUN_LABEL in letter.labels:
+    elif letter.reason == Reason.INVALID and hopeless and letter.kind is Kind.MESSAGE:
         text = (
             "the last attempt says what is invalid. Fix that in the workflow's template or in the"
             " person's address, then have the application send the run again with a new id"

@@ -8,8 +8,9 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from notify.archive import RecordFilter
+from notify.core.kinds import Kind
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import DIGEST_LABEL, PERSON, HistoryKind
+from notify.core.runs import PERSON, HistoryKind
 from notify.operations.lookup.story import Reader, RunEvent, Story
 from notify.stores import Stores
 
@@ -46,7 +47,7 @@ def named_part(entry: Mapping[str, Any], digest_id: str) -> str | None:
 def digest_items(digest: Story, stores: Stores) -> list[RunEvent]:
     """Lists the newest runs that have joined this one, if it is a digest. Oldest first."""
     record = digest.record
-    if record is None or DIGEST_LABEL not in record.labels:
+    if record is None or record.kind is not Kind.DIGEST:
         return []
     wanted = RecordFilter(
         recipient_key=record.recipient_key,

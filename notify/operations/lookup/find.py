@@ -12,11 +12,15 @@ from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS, recipient_kind
 from notify.core.conditions import without_conditions
+from notify.core.labels import (
+    PERSON_LABEL,
+    InternalLabels,
+)
 from notify.core.notification import ID_PATTERN
 from notify.core.person import Person, person_key
 from notify.core.recipient_syntax import person_id_problem
 from notify.core.record import NotificationRecord
-from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL, without_holds
+from notify.core.runs import PERSON, without_holds
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
@@ -207,7 +211,7 @@ def runs_of(key: str, records: RecordStore, base: RecordFilter) -> RecordPage:
     wanted = RecordFilter(labels={PERSON_LABEL: key}, since=since, limit=_MAX_MESSAGES)
     messages = defaultdict(list)
     for each in reversed(records.find(wanted).records):
-        messages[each.labels.get(RUN_LABEL)].append(each)
+        messages[InternalLabels(each.labels).run].append(each)
     return replace(page, records=[x for run in page.records for x in (run, *messages[run.id])])
 
 
@@ -236,7 +240,7 @@ def how_long_kept(settings: Settings) -> str:
 def record_facts(record: NotificationRecord) -> dict[str, Any]:
     """A record for JSON, without the hash, from which a phone number could be worked out."""
     facts = asdict(record) | {
-        "run": record.labels.get(RUN_LABEL),
+        "run": InternalLabels(record.labels).run,
         "labels": dict(without_conditions(record.labels)),
         "attempts": without_holds(record.attempts, record.channel),
     }

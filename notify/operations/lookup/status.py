@@ -9,16 +9,11 @@ from typing import Any, Final
 from notify.archive import ArchivedLetter
 from notify.config import Settings
 from notify.core.conditions import without_conditions
+from notify.core.family import message_channel, message_ids
+from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import (
-    EVENT,
-    PERSON,
-    HistoryKind,
-    left_its_digest,
-    message_channel,
-    message_ids,
-)
+from notify.core.runs import EVENT, PERSON, HistoryKind, left_its_digest
 from notify.core.status import (
     DEAD_STATES,
     PENDING_STATES,
@@ -87,7 +82,7 @@ def look_up_many(ids: Iterable[str], stores: Stores, schedules: Schedules) -> li
 
 def _complete(story: Story, read: Reader, stores: Stores, *, is_digest: bool = False) -> Story:
     """Adds to a run what became of its messages and its digest."""
-    if story.details.channel != PERSON and story.state is not State.ROUTED:
+    if story.kind not in WORKFLOW_KINDS and story.state is not State.ROUTED:
         return story
     if story.state is State.ROUTED and not message_ids(story.history):
         story = replace(story, history=(*story.history, *_unrecorded_messages(story, stores)))
@@ -106,7 +101,7 @@ def _complete(story: Story, read: Reader, stores: Stores, *, is_digest: bool = F
 def _unrecorded_messages(run: Story, stores: Stores) -> list[dict[str, Any]]:
     """The events of a run's messages, from the ledger. The archive may not keep its record."""
     # The deliveries of a tenant's event have its own channel.
-    own = None if run.details.channel == PERSON else run.details.channel
+    own = None if run.kind in WORKFLOW_KINDS else run.details.channel
     kind = {"outcome": EVENT, "reason": HistoryKind.MESSAGE}
     return [
         kind | {"detail": own or message_channel(id), "code": id}

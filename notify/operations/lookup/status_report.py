@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.compat.operations.wording import attempt_json, letter_json
+from notify.core.labels import PERSON_LABEL, RUN_LABEL, UNTIL_LABEL, without_labels
 from notify.core.receipts import AppliedReceipt
-from notify.core.runs import PERSON_LABEL, RUN_LABEL, UNTIL_LABEL
 from notify.errors import Unavailable
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import record_facts
@@ -126,7 +126,7 @@ def format_status(story: Story, queues: Queues, others: Sequence[Story]) -> str:
 
 def _describe(details: Details) -> str:
     to = f" to {details.recipient}" if details.recipient else ""
-    labels = {k: v for k, v in (details.labels or {}).items() if k not in _SHOWN_ELSEWHERE}
+    labels = without_labels(details.labels or {}, *_SHOWN_ELSEWHERE)
     parts = [
         details.channel and f"{details.channel}{to}",
         details.priority and f"priority {details.priority}",

@@ -7,10 +7,14 @@ from typing import Any
 
 from notify.core.callbacks import CallbackEvent
 from notify.core.copies import CopyRecord
+from notify.core.kinds import WORKFLOW_KINDS, Kind, kind_from_labels
+from notify.core.labels import (
+    InternalLabels,
+)
 from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL, HistoryKind
+from notify.core.runs import HistoryKind
 from notify.core.settlement import settle_copy
 from notify.core.status import DEAD_STATES, PENDING_STATES
 from notify.ledger import Cancellation, Record
@@ -114,6 +118,10 @@ class Story:
     cancellation: Cancellation | None = None
     """One that will keep it from being sent."""
 
+    @property
+    def kind(self) -> Kind:
+        return kind_from_labels(self.id, self.details.channel, self.details.labels or {})
+
     def held_until(self, now: datetime) -> datetime | None:
         """Returns the end of the hold, if its recipient's throttle holds it now."""
         pending = self.state in PENDING_STATES
@@ -194,14 +202,14 @@ class Story:
     @property
     def run_id(self) -> str | None:
         """The id of the run that has produced this message."""
-        return (self.details.labels or {}).get(RUN_LABEL)
+        return InternalLabels(self.details.labels).run
 
     @property
     def person_key(self) -> str | None:
         """The hash of the id of the person whom this run or message is for, if it is known."""
-        if self.record and self.record.channel == PERSON:
+        if self.record and self.record.kind in WORKFLOW_KINDS:
             return self.record.recipient_key
-        return (self.details.labels or {}).get(PERSON_LABEL)
+        return InternalLabels(self.details.labels).person
 
     @property
     def copies(self) -> list[CopyStatus]:

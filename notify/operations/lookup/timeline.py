@@ -9,10 +9,11 @@ from datetime import datetime, timedelta
 from heapq import merge
 from typing import Any, Final, Literal
 
+from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.outcomes import Reason
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
-from notify.core.runs import EVENT, PERSON, HistoryKind, left_its_digest
+from notify.core.runs import EVENT, HistoryKind, left_its_digest
 from notify.core.status import DEAD_STATES
 from notify.core.times import read_time, utc
 from notify.operations.lookup.story import RunEvent, Story
@@ -347,7 +348,7 @@ def _present(story: Story) -> Iterator[Event]:
         scope = f"{cancellation}, for everything accepted before this time"
         details = () if cancellation.value == story.id else (scope,)
         yield Event(at=cancellation.before, title=title, details=details, tone="warn")
-    elif story.details.channel == PERSON and (due := next_attempt_at(story)):
+    elif story.kind in WORKFLOW_KINDS and (due := next_attempt_at(story)):
         yield Event(at=due, title="the run is evaluated again")
     elif ledger and story.state is State.SENDING:
         via = f" through {ledger.provider}" if ledger.provider else ""

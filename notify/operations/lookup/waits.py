@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from notify.core.channels import channel_title
+from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.local_time import PLANNED_TEXT
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import EVENT, PERSON, HistoryKind
@@ -52,7 +53,7 @@ def waits_of(records: Iterable[NotificationRecord], stores: Stores) -> dict[str,
         return _read_waits([*stores.ledger.records(waiting).values()], stores)
     except LedgerUnavailable:
         return {
-            id: describe_wait(each.attempts, datetime.now(UTC), is_run=each.channel == PERSON)
+            id: describe_wait(each.attempts, datetime.now(UTC), is_run=each.kind in WORKFLOW_KINDS)
             for id, each in waiting.items()
         }
 

@@ -10,11 +10,13 @@ from notify.core.attachments import MAX_ATTACHMENTS
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
 from notify.core.consent import Scope as SuppressionScope
 from notify.core.email_fields import MAX_COPIES, MAX_HEADERS
+from notify.core.labels import (
+    InternalLabels,
+)
 from notify.core.notification import MAX_LABELS
 from notify.core.provider_templates import MAX_PROVIDER_VARIABLES
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
-from notify.core.runs import TENANT_LABEL
 from notify.web.api.inputs import (
     IsoTime,
     RecipientText,
@@ -291,7 +293,7 @@ class NotificationSummary(_Answer):
 
     @model_validator(mode="after")
     def _take_from_labels(self) -> Self:
-        self.tenant = (self.labels or {}).get(TENANT_LABEL)
+        self.tenant = InternalLabels(self.labels).tenant
         return self
 
 

@@ -10,9 +10,8 @@ from fastapi import APIRouter, Path, Query, Response
 
 from notify.archive.actions import note_action
 from notify.config.api_keys import ApiKey
-from notify.core.callbacks import callback_host
 from notify.core.channels import CHANNELS
-from notify.core.endpoints import ENDPOINT_HOST
+from notify.core.placeholders import url_reserved_for
 from notify.core.times import micros
 from notify.directory.suppressions import Suppression, check_scope
 from notify.errors import LedgerUnavailable
@@ -153,8 +152,7 @@ def _require_restored(services: Services) -> None:
 
 def _is_internal(suppression: Suppression) -> bool:
     """A disabled callback is left to operators, and a disabled endpoint to its own routes."""
-    hosts = callback_host(""), ENDPOINT_HOST
-    return suppression.channel == "webhook" and any(e in suppression.recipient for e in hosts)
+    return suppression.channel == "webhook" and bool(url_reserved_for(suppression.recipient))
 
 
 def _entry(suppression: Suppression) -> SuppressionEntry:

@@ -9,14 +9,14 @@ from starlette.convertors import PathConvertor, register_url_convertor
 
 from notify.archive.records import RecordFilter
 from notify.config.api_keys import ApiKey
+from notify.core.labels import TENANT_LABEL, is_own_label
 from notify.core.notification import MAX_LABELS
 from notify.core.outcomes import Reason
 from notify.core.record import State
-from notify.core.runs import TENANT_LABEL
 from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
-from notify.ledger.cancellations import LABEL, is_own_label
+from notify.ledger.cancellations import LABEL
 from notify.operations.broadcasts import cancel_broadcast
 from notify.operations.cancel import CancelRequest, cancel, cancel_one
 from notify.operations.lookup import listing

@@ -9,9 +9,9 @@ from pydantic import BaseModel, Field, model_validator
 
 from notify.archive import RecordFilter
 from notify.core.channels import CHANNELS, channel_title
+from notify.core.labels import TENANT_LABEL
 from notify.core.notification import MAX_LABELS
 from notify.core.record import State
-from notify.core.runs import TENANT_LABEL
 from notify.errors import InvalidInput, StoreUnavailable
 from notify.operations.lookup.listing import UNLISTED_STATES, list_notifications
 from notify.operations.lookup.waits import waits_of

@@ -9,7 +9,7 @@ from fastapi import APIRouter, Request, Response
 
 from notify.archive import RecordFilter
 from notify.config.api_keys import ApiKey
-from notify.core.callbacks import CALLBACK_PREFIX
+from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.web.console.access import Viewer

@@ -11,6 +11,12 @@ from pydantic import Field
 
 from notify.archive.actions import note_action
 from notify.core.channels import channel_title
+from notify.core.labels import (
+    BROADCAST_LABEL,
+    InternalLabels,
+    has_internal_prefix,
+    is_personal_label,
+)
 from notify.core.times import micros
 from notify.providers.explanations import explain
 from notify.recipients import mask
@@ -110,7 +116,16 @@ _TEMPLATES: Final = Environment(
     lstrip_blocks=True,
     auto_reload=False,
 )
-_TEMPLATES.globals.update(explain=explain, person_link=person_link, url=url, with_query=with_query)
+_TEMPLATES.globals.update(
+    BROADCAST_LABEL=BROADCAST_LABEL,
+    internal=InternalLabels,
+    has_internal_prefix=has_internal_prefix,
+    is_personal_label=is_personal_label,
+    explain=explain,
+    person_link=person_link,
+    url=url,
+    with_query=with_query,
+)
 _TEMPLATES.filters.update(
     addressed=wording.addressed,
     ago=times.ago,

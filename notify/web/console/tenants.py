@@ -5,7 +5,7 @@ from typing import Final
 
 from fastapi import APIRouter, Request, Response
 
-from notify.core.endpoints import ENDPOINT_LABEL
+from notify.core.labels import ENDPOINT_LABEL
 from notify.errors import ConfigError, StoreUnavailable
 from notify.operations.deliveries import list_deliveries
 from notify.operations.directory.endpoints import Endpoints

@@ -3,8 +3,8 @@
 import re
 from typing import Final
 
-from notify.core.callbacks import callback_host
 from notify.core.outcomes import Reason
+from notify.core.placeholders import callback_host
 from notify.web.console.times import duration
 
 # Any other reason is shown with spaces for its underscores.

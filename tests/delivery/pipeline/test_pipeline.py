@@ -19,12 +19,12 @@ from notify.core.outcomes import (
     TemporaryFailure,
 )
 from notify.core.outcomes import UnknownOutcome as Unknown
-from notify.delivery.claiming import EXPIRED, Requeue
+from notify.delivery.claiming import Requeue
 from notify.delivery.health import ProviderHealth
 from notify.delivery.pipeline import Pipeline
-from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import Providers
 from notify.delivery.reservation import Reservation
+from notify.delivery.verdict import EXPIRED
 from notify.directory.suppressions import RecipientStatus, Suppression
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claim, Claimed, Duplicate, NextStep, Unpublished
@@ -89,11 +89,11 @@ class Dependencies:
     claimed: Claim | None = None
 
     def reserve(self, *_: Any, **__: Any) -> Reservation:
-        return Reservation(provider=self.providers[0])
+        return Reservation(name=self.providers[0].name, provider=self.providers[0])
 
     def reserve_another(self, notification: Any, tried: Any, **_: Any) -> Any:
         left = [each for each in self.providers if each.name not in tried]
-        return Reservation(provider=left[0]) if left else None
+        return Reservation(name=left[0].name, provider=left[0]) if left else None
 
     def claim(
         self,
@@ -182,7 +182,7 @@ class Dependencies:
             "sms",
             settings,
             **dependencies,
-            preferences=PreferenceCheck(unused),
+            stores=unused,
             metrics=WorkerMetrics(),
             retry_delays=DEFAULT_RETRY_DELAYS,
         )

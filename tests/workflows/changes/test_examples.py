@@ -10,7 +10,7 @@ import pytest
 import requests
 
 from notify import Inbox, run_batch
-from notify.core.runs import message_ids
+from notify.core.family import message_ids
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device
 from tests.support.deployment import PROVIDERS, ROOT

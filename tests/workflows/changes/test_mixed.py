@@ -16,9 +16,9 @@ import pytest
 
 from notify import Client, Schedules
 from notify.broker.topology import DEAD
+from notify.core.family import message_ids
 from notify.core.message import decode
 from notify.core.quiet_hours import quiet_period
-from notify.core.runs import message_ids
 from notify.delivery.health import ProviderHealth
 from notify.loop import on_loop
 from notify.operations.cancel import cancel_one

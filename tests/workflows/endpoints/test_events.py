@@ -8,7 +8,8 @@ import pytest
 import requests
 
 from notify import Notification
-from notify.core.endpoints import MAX_EVENT_BYTES, address_of
+from notify.core.endpoints import MAX_EVENT_BYTES
+from notify.core.placeholders import address_of
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event
 from notify.testing.sandbox import Answer

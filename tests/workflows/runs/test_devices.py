@@ -3,7 +3,7 @@
 import pytest
 
 from notify import Inbox
-from notify.core.runs import message_ids
+from notify.core.family import message_ids
 from notify.testing.sandbox.push import example_device
 from tests.support.deployment import ROOT
 from tests.support.waiting import eventually

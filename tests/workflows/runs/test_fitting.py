@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from notify.core.conditions import Conditions
-from notify.core.runs import CONDITIONS_LABEL, PERSON_LABEL
+from notify.core.labels import CONDITIONS_LABEL, PERSON_LABEL
 from notify.errors import InvalidNotification
 from notify.workflows.fitting import largest_fitting, shortened
 

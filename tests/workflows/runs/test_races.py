@@ -7,9 +7,9 @@ from unittest.mock import patch
 
 import pytest
 
+from notify.core.family import message_ids
 from notify.core.message import Envelope
 from notify.core.outcomes import Routed, Waiting
-from notify.core.runs import message_ids
 from notify.delivery.health import ProviderHealth
 from notify.ledger.claims import ClaimTerms
 from notify.testing.sandbox import Answer

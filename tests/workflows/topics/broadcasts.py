@@ -1,6 +1,6 @@
 """Finds a broadcast's runs, and waits for them to end."""
 
-from notify.core.broadcasts import run_id
+from notify.core.family import run_id
 from notify.core.person import person_key
 from tests.support.waiting import eventually
 

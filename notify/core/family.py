@@ -1,0 +1,52 @@
+"""Parents and children. One request becomes a family of notifications:
+
+    broadcast ─► run ─► message          event ─► delivery
+                  └─► digest ─► message
+
+A child's id derives from its parent's, and its labels name its parent. A digest has no single
+parent: it is shared by the runs that are its items, whose histories name it.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from notify.core.labels import InternalLabels
+from notify.core.runs import EVENT, HistoryKind
+
+
+def ancestor_ids(id: str, labels: Mapping[str, str] | None) -> list[str]:
+    """The ids of the parent and the grandparent, as far as it has any."""
+    if not labels:
+        return []
+    internal = InternalLabels(labels)
+    return [each for each in (internal.run, internal.origin) if each is not None and each != id]
+
+
+def parent_id(id: str, labels: Mapping[str, str] | None) -> str | None:
+    return next(iter(ancestor_ids(id, labels)), None)
+
+
+def run_id(broadcast_id: str, key: str) -> str:
+    """The id of a broadcast's run to the person with this hash."""
+    return f"{broadcast_id}:p{key[:24]}"
+
+
+def delivery_id(event: str, endpoint: str) -> str:
+    return f"{event}:{endpoint}"
+
+
+def message_id(run_id: str, channel: str, recipient_key: str = "") -> str:
+    """The id of a run's message. A person has several devices, so a push needs the device's key."""
+    return f"{run_id}:push-{recipient_key[:8]}" if channel == "push" else f"{run_id}:{channel}"
+
+
+def message_channel(id: str) -> str:
+    """The channel in the id of a run's message."""
+    return id.rpartition(":")[2].partition("-")[0]
+
+
+def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
+    """The ids of the messages that a run's history names, oldest first."""
+    events = (each for each in history if each.get("outcome") == EVENT)
+    found = (str(each.get("code")) for each in events if each.get("reason") == HistoryKind.MESSAGE)
+    return list(dict.fromkeys(found))

@@ -1,0 +1,90 @@
+"""``Kind``: what a notification is. It is derived here, and never stored.
+
+Notifications, envelopes, records and dead letters have it as their ``kind``. Dispatch on it with a
+``match`` that ends in ``assert_never``, so that mypy finds a forgotten case.
+"""
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Final
+
+from notify.core.labels import (
+    BROADCAST_LABEL,
+    DIGEST_LABEL,
+    ENDPOINT_LABEL,
+    PERSON_LABEL,
+    RUN_LABEL,
+)
+from notify.core.placeholders import is_tenants_address
+from notify.core.runs import PERSON
+
+CALLBACK_PREFIX: Final = "status:"
+"""How the id of a callback begins. No publisher may use such an id."""
+
+
+class Kind(StrEnum):
+    """``family`` says how the kinds relate."""
+
+    PLAIN = "plain"
+    """Content for one address."""
+    RUN = "run"
+    """One workflow for one person."""
+    MESSAGE = "message"
+    """What a run or a digest sends on one channel."""
+    DIGEST = "digest"
+    """Several runs for one person, which go through their workflow as one."""
+    BROADCAST = "broadcast"
+    """One workflow for many people."""
+    EVENT = "event"
+    """What a tenant's endpoints are told."""
+    DELIVERY = "delivery"
+    """An event on its way to one endpoint."""
+    CALLBACK = "callback"
+    """Tells an application what became of one of its notifications."""
+    HEARTBEAT = "heartbeat"
+    """The exporter's test message, which reaches no provider."""
+
+
+WORKFLOW_KINDS: Final = frozenset({Kind.RUN, Kind.DIGEST, Kind.BROADCAST})
+"""Those that name a workflow, and that the router evaluates."""
+
+
+def kind_from_fields(
+    id: str,
+    channel: str,
+    labels: Mapping[str, str],
+    recipient: str,
+    tenant: str | None,
+    has_audience: bool,
+) -> Kind:
+    """For a whole notification. A publisher cannot make it fan out by setting a label."""
+    if channel == "webhook" and tenant is not None:
+        is_event = is_tenants_address(recipient, tenant)
+        is_delivery = is_tenants_address(recipient.rpartition("/")[0], tenant)
+        return _kind(id, channel, labels, fans_out=is_event, to_endpoint=is_delivery)
+    return _kind(id, channel, labels, fans_out=has_audience, to_endpoint=False)
+
+
+def kind_from_labels(id: str, channel: str | None, labels: Mapping[str, str]) -> Kind:
+    """For what is kept of a notification, which may lack its content and its recipient."""
+    origin = labels.get(BROADCAST_LABEL)
+    to_endpoint = origin is not None and ENDPOINT_LABEL in labels
+    return _kind(id, channel, labels, fans_out=origin == id, to_endpoint=to_endpoint)
+
+
+def _kind(
+    id: str, channel: str | None, labels: Mapping[str, str], *, fans_out: bool, to_endpoint: bool
+) -> Kind:
+    if channel == PERSON:
+        if fans_out:
+            return Kind.BROADCAST
+        return Kind.DIGEST if DIGEST_LABEL in labels else Kind.RUN
+    if RUN_LABEL in labels or PERSON_LABEL in labels:
+        return Kind.MESSAGE
+    if channel != "webhook":
+        return Kind.PLAIN
+    if fans_out:
+        return Kind.EVENT
+    if to_endpoint:
+        return Kind.DELIVERY
+    return Kind.CALLBACK if id.startswith(CALLBACK_PREFIX) else Kind.PLAIN

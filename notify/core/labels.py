@@ -1,0 +1,144 @@
+"""The labels that Notify sets itself. Their texts are stored, and never change.
+
+Other modules write them, and search by them. They read them only through ``InternalLabels``.
+"""
+
+from collections.abc import Mapping
+from enum import Flag, auto
+from typing import Final
+
+RUN_LABEL: Final = "notify.run"
+"""The id of a message's run."""
+PERSON_LABEL: Final = "notify.person"
+"""The hash of the person's id."""
+CATEGORY_LABEL: Final = "notify.category"
+UNTIL_LABEL: Final = "notify.until"
+"""What the router waits for. Only the messages of a step that has a next step have this label."""
+CONDITIONS_LABEL: Final = "notify.conditions"
+"""What a message's worker checks with its claim; see ``conditions``."""
+TENANT_LABEL: Final = "notify.tenant"
+"""The ``tenant`` of a run or a message, by which its record is listed."""
+BROADCAST_LABEL: Final = "notify.broadcast"
+"""The id of a broadcast or an event, on itself and on its descendants outside digests."""
+DIGEST_LABEL: Final = "notify.digest"
+"""Marks a digest and its messages."""
+APPLICATION_LABEL: Final = "notify.application"
+"""The API key's name, on a run that may be digested. The prefix of its id would not do, because a
+Python program may begin an id with anything."""
+ENDPOINT_LABEL: Final = "notify.endpoint"
+EVENT_TYPE_LABEL: Final = "notify.event"
+IN_BATCH: Final = "notify.batch"
+"""The label that names a row's batch if the row has a label ``batch`` of its own."""
+
+
+class LabelRule(Flag):
+    NONE = 0
+    NOT_FROM_KEYS = auto()
+    """A request with an API key must not have it, because operators and workers trust it."""
+    NOT_ON_RUNS = auto()
+    """No request for a run may have it."""
+    UNCOUNTED = auto()
+    """It does not count towards a notification's limit of labels."""
+    RESERVED = NOT_FROM_KEYS | NOT_ON_RUNS | UNCOUNTED
+
+
+INTERNAL_LABELS: Final = {
+    "batch": LabelRule.NOT_FROM_KEYS,
+    IN_BATCH: LabelRule.NOT_FROM_KEYS,
+    "replay": LabelRule.NOT_FROM_KEYS,
+    "schedule": LabelRule.NOT_FROM_KEYS,
+    "planned": LabelRule.NOT_FROM_KEYS,
+    "callback": LabelRule.NOT_FROM_KEYS,
+    RUN_LABEL: LabelRule.RESERVED,
+    PERSON_LABEL: LabelRule.RESERVED,
+    UNTIL_LABEL: LabelRule.RESERVED,
+    APPLICATION_LABEL: LabelRule.NOT_FROM_KEYS,
+    TENANT_LABEL: LabelRule.RESERVED,
+    BROADCAST_LABEL: LabelRule.RESERVED,
+    CATEGORY_LABEL: LabelRule.NOT_ON_RUNS | LabelRule.UNCOUNTED,
+    CONDITIONS_LABEL: LabelRule.UNCOUNTED,
+    DIGEST_LABEL: LabelRule.NOT_ON_RUNS,
+    ENDPOINT_LABEL: LabelRule.NONE,
+    EVENT_TYPE_LABEL: LabelRule.NONE,
+}
+
+
+class InternalLabels:
+    """Reads the internal labels of a notification, a record or a dead letter."""
+
+    __slots__ = ("_labels",)
+
+    def __init__(self, labels: Mapping[str, str] | None) -> None:
+        self._labels = labels or {}
+
+    @property
+    def run(self) -> str | None:
+        return self._labels.get(RUN_LABEL)
+
+    @property
+    def person(self) -> str | None:
+        return self._labels.get(PERSON_LABEL)
+
+    @property
+    def category(self) -> str | None:
+        return self._labels.get(CATEGORY_LABEL)
+
+    @property
+    def until(self) -> str | None:
+        return self._labels.get(UNTIL_LABEL)
+
+    @property
+    def conditions(self) -> str | None:
+        return self._labels.get(CONDITIONS_LABEL)
+
+    @property
+    def tenant(self) -> str | None:
+        return self._labels.get(TENANT_LABEL)
+
+    @property
+    def application(self) -> str | None:
+        return self._labels.get(APPLICATION_LABEL)
+
+    @property
+    def endpoint(self) -> str | None:
+        return self._labels.get(ENDPOINT_LABEL)
+
+    @property
+    def event_type(self) -> str | None:
+        return self._labels.get(EVENT_TYPE_LABEL)
+
+    @property
+    def origin(self) -> str | None:
+        """The id of the broadcast or the event."""
+        return self._labels.get(BROADCAST_LABEL)
+
+    @property
+    def in_batch(self) -> str | None:
+        return self._labels.get(IN_BATCH)
+
+    @property
+    def of_digest(self) -> bool:
+        return DIGEST_LABEL in self._labels
+
+
+def labels_with(rule: LabelRule) -> tuple[str, ...]:
+    """The names of the internal labels to which a rule applies."""
+    return tuple(name for name, rules in INTERNAL_LABELS.items() if rule in rules)
+
+
+def has_internal_prefix(name: str) -> bool:
+    return name.startswith("notify.")
+
+
+def is_own_label(name: str) -> bool:
+    """Whether an application can cancel by this label, because Notify does not set it."""
+    return name not in INTERNAL_LABELS and not has_internal_prefix(name)
+
+
+def is_personal_label(name: str) -> bool:
+    """Whether its value identifies a person, and must therefore stay out of URLs."""
+    return name == PERSON_LABEL
+
+
+def without_labels(labels: Mapping[str, str], *names: str) -> dict[str, str]:
+    return {name: value for name, value in labels.items() if name not in names}

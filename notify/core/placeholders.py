@@ -1,0 +1,51 @@
+"""Recipients that stand for something else: an audience, a tenant's endpoints, or a callback.
+
+They are stored, and never change. RFC 2606 reserves the name "invalid", so none is a real address.
+"""
+
+from typing import Final
+
+AUDIENCE_RECIPIENT: Final = "broadcast.notify.invalid"
+"""Stands in a broadcast's ``recipient``."""
+ENDPOINT_HOST: Final = "endpoint.notify.invalid"
+_ROOT: Final = f"https://{ENDPOINT_HOST}/"
+
+
+def address_of(tenant: str, endpoint: str = "") -> str:
+    """The recipient of a tenant's events, or of the deliveries to one of its endpoints."""
+    return f"{_ROOT}{tenant}/{endpoint}" if endpoint else _ROOT + tenant
+
+
+def read_address(address: str) -> tuple[str, str] | None:
+    """Returns the tenant and the endpoint, if it is the address of an endpoint."""
+    tenant, _, endpoint = address.removeprefix(_ROOT).partition("/")
+    return (tenant, endpoint) if address.startswith(_ROOT) and endpoint else None
+
+
+def callback_host(name: str) -> str:
+    """The host that stands for an application in the recipient of its callbacks.
+
+    The worker puts the configured URL in its place, so a retry or a replay follows an application
+    that has moved. No host in ``.invalid`` exists (RFC 6761), so a worker that does not know the
+    name cannot post the event unsigned.
+    """
+    return f"{name}.callback.invalid"
+
+
+def is_audience(recipient: str) -> bool:
+    return recipient == AUDIENCE_RECIPIENT
+
+
+def is_tenants_address(recipient: str, tenant: str) -> bool:
+    return recipient == address_of(tenant)
+
+
+def is_callback_url(url: str) -> bool:
+    return callback_host("") in url
+
+
+def url_reserved_for(url: str) -> str | None:
+    """What a canonical URL stands for, if it is a placeholder."""
+    if is_callback_url(url):
+        return "callbacks"
+    return "tenants' endpoints" if ENDPOINT_HOST in url else None

@@ -1,0 +1,59 @@
+"""``ClaimReads``: what a claim reads in its round trip, so that ``verdict`` can judge it."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from notify.core.labels import (
+    InternalLabels,
+)
+from notify.core.notification import Notification
+from notify.core.person import Person
+from notify.core.tenant import Tenant
+from notify.directory.endpoints import EndpointTarget
+from notify.redis_client.connection import Command
+from notify.stores import Stores
+
+
+@dataclass(kw_only=True, slots=True)
+class ClaimReads:
+    """Each field gives the one of the same name in ``ClaimFacts``."""
+
+    person: Command[Person] | None = None
+    tenant: Command[Tenant] | None = None
+    subscriptions: Command[dict[str, datetime]] | None = None
+    endpoint: Command[EndpointTarget | None] | None = None
+    history: Command[tuple[dict[str, Any], ...]] | None = None
+    category: str | None = None
+    """Its name."""
+    others: Sequence[Command[Any]] = ()
+    """What only the attempt needs."""
+
+    @property
+    def commands(self) -> list[Command[Any]]:
+        own = self.person, self.tenant, self.subscriptions, self.endpoint, self.history
+        return [*(each for each in own if each), *self.others]
+
+
+def message_reads(message: Notification, stores: Stores) -> ClaimReads:
+    """Reads nothing unless a run has made the notification."""
+    labels = InternalLabels(message.labels)
+    if not (key := labels.person):
+        return ClaimReads()
+    stores.categories.refresh(labels.category)
+    return ClaimReads(
+        person=stores.people.get_by_key_command(key),
+        tenant=stores.tenants.get_command(message.tenant) if message.tenant else None,
+        subscriptions=subscriptions_read(message, key, stores),
+        category=labels.category,
+    )
+
+
+def subscriptions_read(
+    notification: Notification, person: str, stores: Stores
+) -> Command[dict[str, datetime]] | None:
+    """For what a broadcast has sent through topics. ``person`` is the hash of the id."""
+    if "topics" not in notification.via:
+        return None
+    return stores.topics.times_command(person, notification.origin.topics)

@@ -1,0 +1,184 @@
+"""Decides whether a claimed notification may be sent now. Pure.
+
+``judge`` has every check of every kind, in their order. Erasure comes before any other reason to
+end, so that no dead letter keeps the content of an erased person.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Final, NamedTuple, assert_never
+
+from notify.config.categories import Category
+from notify.core.broadcasts import LEFT_TEXT
+from notify.core.kinds import Kind
+from notify.core.message import Envelope
+from notify.core.outcomes import CannotSend, PermanentFailure, Reason, Skipped
+from notify.core.person import Person
+from notify.core.preferences import ERASED_TEXT
+from notify.core.runs import joined_a_digest
+from notify.core.tenant import Tenant, tenant_failure
+from notify.delivery.preferences import (
+    QuietHold,
+    has_left,
+    objection,
+    quiet_hold,
+    with_tenants_sender,
+)
+from notify.directory.endpoints import EndpointTarget
+from notify.directory.suppressions import ENDPOINT_FAILING, RecipientStatus
+
+EXPIRED: Final = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
+LEFT_ADDRESS: Final = PermanentFailure(
+    Reason.UNREACHABLE, "the address no longer belongs to the person"
+)
+_ERASED: Final = Skipped(Reason.ERASED, ERASED_TEXT)
+_TOO_OLD: Final = "it is older than send.retention, so an endpoint could get it twice"
+# A URL gets these by failing for somebody else, which says nothing about this endpoint.
+_AUTOMATIC: Final = (Reason.ENDPOINT_GONE, ENDPOINT_FAILING)
+
+
+@dataclass(kw_only=True, slots=True)
+class ClaimFacts:
+    """What is known once a claim is granted. What does not apply to its kind is None or empty."""
+
+    envelope: Envelope
+    now: datetime
+    retention: float
+    recipient: RecipientStatus
+    unreserved: PermanentFailure | None = None
+    """Why no provider was reserved."""
+    cancelled: str = ""
+    """The text of a cancellation that covers it."""
+    restoring: bool = False
+    """Whether Redis has lost a part of the directory, so that what is missing may come back."""
+    person: Person | None = None
+    tenant: Tenant | None = None
+    category: Category | None = None
+    subscriptions: Mapping[str, datetime] | None = None
+    """Since when the person has followed the topics that led a broadcast to them."""
+    endpoint: EndpointTarget | None = None
+    history: Sequence[Mapping[str, Any]] = ()
+
+
+class Proceed:
+    """Send it, or publish its children."""
+
+
+class AwaitRestore:
+    """Wait until the directory is restored."""
+
+
+class NewSender(NamedTuple):
+    """Queue it again as ``envelope``, because the choice of a provider depends on the sender."""
+
+    envelope: Envelope
+
+
+Verdict = Proceed | AwaitRestore | NewSender | QuietHold | PermanentFailure
+"""Send, one of three ways to wait, or end."""
+PROCEED: Final = Proceed()
+AWAIT_RESTORE: Final = AwaitRestore()
+
+
+def judge(facts: ClaimFacts) -> Verdict:
+    match kind := facts.envelope.kind:
+        case Kind.PLAIN | Kind.CALLBACK | Kind.HEARTBEAT:
+            return _erased(facts) or _stopped(facts) or PROCEED
+        case Kind.MESSAGE:
+            return _judge_message(facts)
+        case Kind.RUN | Kind.DIGEST | Kind.BROADCAST:
+            return _judge_run(facts)
+        case Kind.EVENT:
+            return _judge_event(facts)
+        case Kind.DELIVERY:
+            return _judge_delivery(facts)
+        case _:
+            assert_never(kind)
+
+
+def _judge_message(facts: ClaimFacts) -> Verdict:
+    message, person, tenant = facts.envelope.notification, facts.person, facts.tenant
+    if person is None:  # another publisher has labelled it
+        return _erased(facts) or _stopped(facts) or PROCEED
+    # An erased address may belong to this person now.
+    is_erased = facts.recipient.erased and not person.has(message.channel, message.recipient)
+    if is_erased or person.erased_since(message.created_at):
+        return _ERASED
+    failure = objection(message, person, tenant, facts.category) or _stopped(facts)
+    if tenant and isinstance(failure, CannotSend | None):
+        current = with_tenants_sender(facts.envelope, tenant)
+        if current is not facts.envelope:
+            return NewSender(current)
+    if failure:
+        return failure
+    missing = _left_topics(facts) or _lost_tenant(facts)
+    if missing or has_left(message, person):
+        return AWAIT_RESTORE if facts.restoring else missing or LEFT_ADDRESS
+    return quiet_hold(message, person, facts.now) or PROCEED
+
+
+def _judge_run(facts: ClaimFacts) -> Verdict:
+    failure = _erased(facts) or _stopped(facts)
+    # The router judges an expired run, because its current step may have reached the person.
+    if failure and failure is not EXPIRED:
+        return failure
+    missing = _lost_tenant(facts)
+    if not missing and not joined_a_digest(facts.history):  # a digest checks its own items
+        missing = _left_topics(facts)
+    if missing:
+        return AWAIT_RESTORE if facts.restoring else missing
+    return PROCEED
+
+
+def _judge_event(facts: ClaimFacts) -> Verdict:
+    event = facts.envelope.notification
+    if failure := _erased(facts) or _stopped(facts):
+        return failure
+    if facts.restoring:
+        return AWAIT_RESTORE
+    if failure := _lost_tenant(facts):
+        return failure
+    if (facts.now - event.created_at).total_seconds() > facts.retention:
+        return PermanentFailure(Reason.EXPIRED, _TOO_OLD)
+    return EXPIRED if event.expired(facts.now) else PROCEED
+
+
+def _judge_delivery(facts: ClaimFacts) -> Verdict:
+    target = facts.endpoint
+    if facts.restoring:  # even if it is urgent: Redis may have a former URL or secret, or none
+        return AWAIT_RESTORE
+    # A later endpoint may have the id of a deleted one.
+    if target is None or target.endpoint.created_at > facts.envelope.notification.created_at:
+        return Skipped(Reason.ENDPOINT_DELETED, "its endpoint or its tenant was deleted")
+    if failure := _erased(facts) or _stopped(facts):
+        return failure
+    if target.url_suppressed and target.url_suppressed not in _AUTOMATIC:
+        return PermanentFailure(Reason.ENDPOINT_DISABLED, "its URL is suppressed")
+    return PROCEED
+
+
+def _erased(facts: ClaimFacts) -> Skipped | None:
+    person, created_at = facts.person, facts.envelope.notification.created_at
+    is_erased = facts.recipient.erased or (person and person.erased_since(created_at))
+    return _ERASED if is_erased else None
+
+
+def _stopped(facts: ClaimFacts) -> PermanentFailure | None:
+    """A cancellation, what has kept it from a provider, or a suppression."""
+    if facts.cancelled:
+        return PermanentFailure(Reason.CANCELLED, facts.cancelled)
+    suppression = facts.recipient.suppression
+    return facts.unreserved or (suppression.failure if suppression else None)
+
+
+def _lost_tenant(facts: ClaimFacts) -> PermanentFailure | None:
+    created_at = facts.envelope.notification.created_at
+    return tenant_failure(facts.tenant, created_at) if facts.tenant else None
+
+
+def _left_topics(facts: ClaimFacts) -> Skipped | None:
+    if facts.person is None or facts.subscriptions is None:
+        return None
+    follows = facts.envelope.notification.origin.still_leads_to(facts.person, facts.subscriptions)
+    return None if follows else Skipped(Reason.LEFT_TOPIC, LEFT_TEXT)

@@ -82,9 +82,9 @@ class Suppression:
     scope: Scope = "all"
     opted_out_at: datetime | None = None
 
-    def stops(self, priority: str, *, required: bool = False) -> bool:
+    def stops(self, *, urgent: bool, required: bool) -> bool:
         """Whether it stops a notification. ``required`` says that its category is required."""
-        return self.scope == "all" or not (required or priority == "urgent")
+        return self.scope == "all" or not (required or urgent)
 
     @property
     def protected(self) -> bool:
@@ -234,7 +234,8 @@ class SuppressionList:
 
     def stops(self, suppression: Suppression, notification: Notification) -> bool:
         """Whether the notification is within the suppression's scope."""
-        return suppression.stops(notification.priority, required=self._is_required(notification))
+        required = self._is_required(notification)
+        return suppression.stops(urgent=notification.is_urgent, required=required)
 
     def key(self, notification: Notification) -> str:
         """Returns a Redis key that exists only while a suppression stops the notification.
@@ -242,7 +243,7 @@ class SuppressionList:
         If that depends on the suppression's scope, the key never exists, and the claim decides.
         """
         channel = notification.channel
-        essential = notification.priority == "urgent" or self._is_required(notification)
+        essential = notification.is_urgent or self._is_required(notification)
         if channel == _EMAIL and essential and self._unsubscribe_scope != "all":
             return f"{self._suppressions}:{channel}:"
         return f"{self._suppressions}:{channel}:{hash_recipient(channel, notification.recipient)}"

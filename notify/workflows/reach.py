@@ -18,7 +18,7 @@ def reach_on(
     *,
     tenant: Tenant | None,
     optional: bool,
-    priority: str,
+    urgent: bool,
     suppressions: Mapping[tuple[str, str], Suppression | None],
     invalid: Mapping[tuple[str, str], str],
 ) -> Reach:
@@ -38,7 +38,7 @@ def reach_on(
     required = category is not None and category.required and not optional
     for recipient in recipients:
         suppression = suppressions.get((channel, recipient))
-        if suppression and suppression.stops(priority, required=required):
+        if suppression and suppression.stops(urgent=urgent, required=required):
             if suppression.protected or suppression.scope != "all":
                 blocked = Reach((), Obstacle.OPTED_OUT, f"opted out of {channel}")
             else:

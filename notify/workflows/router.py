@@ -355,7 +355,7 @@ class Router:
                 evaluation.category,
                 tenant=evaluation.tenant,
                 optional=evaluation.is_demoted,
-                priority=evaluation.run.priority,
+                urgent=evaluation.run.is_urgent,
                 suppressions=evaluation.suppressions,
                 invalid=evaluation.invalid,
             )

@@ -1,7 +1,8 @@
 """Decides whether a claimed notification may be sent now. Pure.
 
 ``judge`` has every check of every kind, in their order. Erasure comes before any other reason to
-end, so that no dead letter keeps the content of an erased person.
+end, so that no dead letter keeps the content of an erased person. A placeholder recipient is
+nobody, and cannot be erased.
 """
 
 from collections.abc import Mapping, Sequence
@@ -83,11 +84,15 @@ AWAIT_RESTORE: Final = AwaitRestore()
 
 def judge(facts: ClaimFacts) -> Verdict:
     match kind := facts.envelope.kind:
-        case Kind.PLAIN | Kind.CALLBACK | Kind.HEARTBEAT:
+        case Kind.PLAIN:
             return _erased(facts) or _stopped(facts) or PROCEED
+        case Kind.CALLBACK | Kind.HEARTBEAT:
+            return _stopped(facts) or PROCEED
         case Kind.MESSAGE:
             return _judge_message(facts)
-        case Kind.RUN | Kind.DIGEST | Kind.BROADCAST:
+        case Kind.RUN | Kind.DIGEST:
+            return _erased(facts) or _judge_run(facts)
+        case Kind.BROADCAST:
             return _judge_run(facts)
         case Kind.EVENT:
             return _judge_event(facts)
@@ -119,7 +124,7 @@ def _judge_message(facts: ClaimFacts) -> Verdict:
 
 
 def _judge_run(facts: ClaimFacts) -> Verdict:
-    failure = _erased(facts) or _stopped(facts)
+    failure = _stopped(facts)
     # The router judges an expired run, because its current step may have reached the person.
     if failure and failure is not EXPIRED:
         return failure
@@ -133,7 +138,7 @@ def _judge_run(facts: ClaimFacts) -> Verdict:
 
 def _judge_event(facts: ClaimFacts) -> Verdict:
     event = facts.envelope.notification
-    if failure := _erased(facts) or _stopped(facts):
+    if failure := _stopped(facts):
         return failure
     if facts.restoring:
         return AWAIT_RESTORE
@@ -151,7 +156,7 @@ def _judge_delivery(facts: ClaimFacts) -> Verdict:
     # A later endpoint may have the id of a deleted one.
     if target is None or target.endpoint.created_at > facts.envelope.notification.created_at:
         return Skipped(Reason.ENDPOINT_DELETED, "its endpoint or its tenant was deleted")
-    if failure := _erased(facts) or _stopped(facts):
+    if failure := _stopped(facts):
         return failure
     if target.url_suppressed and target.url_suppressed not in _AUTOMATIC:
         return PermanentFailure(Reason.ENDPOINT_DISABLED, "its URL is suppressed")

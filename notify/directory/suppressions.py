@@ -234,6 +234,8 @@ class SuppressionList:
 
     def stops(self, suppression: Suppression, notification: Notification) -> bool:
         """Whether the notification is within the suppression's scope."""
+        if notification.kind is Kind.BROADCAST:  # a person may have its placeholder as their id
+            return False
         required = self._is_required(notification)
         return suppression.stops(urgent=notification.is_urgent, required=required)
 
@@ -244,7 +246,8 @@ class SuppressionList:
         """
         channel = notification.channel
         essential = notification.is_urgent or self._is_required(notification)
-        if channel == _EMAIL and essential and self._unsubscribe_scope != "all":
+        may_be_spared = channel == _EMAIL and essential and self._unsubscribe_scope != "all"
+        if may_be_spared or notification.kind is Kind.BROADCAST:
             return f"{self._suppressions}:{channel}:"
         return f"{self._suppressions}:{channel}:{hash_recipient(channel, notification.recipient)}"
 

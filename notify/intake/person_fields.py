@@ -6,7 +6,7 @@ from typing import Any
 from notify.config.zonenames import zone
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.person import check_to
-from notify.core.placeholders import is_callback_url
+from notify.core.placeholders import url_reserved_for
 from notify.core.quiet_hours import parse_quiet_hours
 from notify.core.recipient_syntax import trim
 from notify.errors import InvalidNotification
@@ -57,6 +57,6 @@ def _read_text(name: str, value: Any, region: str | None) -> Any:
         raise ValueError("is masked; give it in full")
     recipient = read_recipient(name, text, region)
     # Otherwise one application could get the callbacks of another suppressed.
-    if name == "webhook" and is_callback_url(canonical(name, recipient)):
-        raise ValueError("is reserved for callbacks")
+    if name == "webhook" and (use := url_reserved_for(canonical(name, recipient))):
+        raise ValueError(f"is reserved for {use}")
     return recipient

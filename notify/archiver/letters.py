@@ -12,6 +12,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.kinds import Kind
 from notify.core.message import (
     ALONE,
+    HELD,
     RATE_LIMITED,
     REFUSALS,
     Envelope,
@@ -142,4 +143,5 @@ def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
         provider=pinned_provider(letter.headers),
         uncounted_attempts=header_count(letter.headers, RATE_LIMITED),
         refusals=header_count(letter.headers, REFUSALS),
+        held=header_count(letter.headers, HELD),
     )

@@ -322,7 +322,7 @@ class Router:
             if planned.wait is not None:
                 ends_at = step.started_at + planned.wait
                 step = replace(step, until=planned.until, ends_at=ends_at, expires=action.expires)
-            if built := self._try_to_build(evaluation, step):
+            if (built := self._try_to_build(evaluation, step)) is not None:
                 self._fix(evaluation, step=step)
                 if evaluation.state.current == step:
                     self._publish_step(evaluation, step, built)
@@ -394,6 +394,8 @@ class Router:
         events = [
             HistoryNote(HistoryKind.MESSAGE, each[0], id) for id, each in step.messages.items()
         ]
+        if not events:  # the step only waits
+            evaluation.note_all(step.events)
         if all(evaluation.has_noted(*each) for each in events):
             return
         self._publish(built or self._build(evaluation, step))

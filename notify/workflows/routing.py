@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from notify.core.inbox import INBOX_CHANNEL
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
 from notify.core.quiet_hours import held_text, quiet_period
 from notify.core.record import State
@@ -88,7 +89,7 @@ def route(situation: Situation) -> Decision:
         return _next_step(situation, [])
     if step.until is None or step.ends_at is None:
         return Decision(Routed())
-    ids = ",".join(step.messages)
+    ids = ",".join(step.messages or _inbox_ids(situation.state))
     states = [_message_state(situation, id) for id in step.messages]
     if _has_reached(step.until, states, situation.state):
         return Decision(Routed(), [HistoryNote(HistoryKind.REACHED, step.until, ids)])
@@ -154,15 +155,23 @@ def _has_reached(until: str, states: Sequence[State], run: RunState) -> bool:
 
 
 def _next_step(situation: Situation, events: list[HistoryNote]) -> Decision:
-    """Chooses the first step that has a usable channel which the run has not tried."""
+    """Chooses the first step that has a usable channel which the run has not tried.
+
+    A step that waits for the inbox item to be read is taken even without one, and then only waits.
+    """
     steps, reach, now = situation.workflow.steps, situation.reach, situation.now
+    is_expired = situation.expires_at is not None and now >= situation.expires_at
     left = [untried(step.send, situation.state) for step in steps]
     usable = [n for n, channels in enumerate(left) if any(reach[c].recipients for c in channels)]
-    for step, channels in zip(steps[: usable[0] + 1 if usable else None], left, strict=False):
+    for number, step in enumerate(steps[: usable[0] + 1 if usable else None]):
+        channels = left[number]
         if channels and step.until == "read" and situation.state.read:
             return Decision(Routed(), [*events, HistoryNote(HistoryKind.REACHED, "read")])
         events += passed_over(channels, reach)
-    if situation.expires_at is not None and now >= situation.expires_at:
+        is_passed = bool(channels and usable) and number < usable[0]
+        if is_passed and step.until == "read" and _inbox_ids(situation.state) and not is_expired:
+            return Decision(Send(number=number, expires=True), events)
+    if is_expired:
         if _is_accounted_for(situation):
             return Decision(
                 Routed(), [*events, HistoryNote(HistoryKind.NOTE, "expired before next step")]
@@ -177,6 +186,10 @@ def _next_step(situation: Situation, events: list[HistoryNote]) -> Decision:
     return Decision(Send(number=usable[0], expires=len(usable) > 1), events)
 
 
+def _inbox_ids(state: RunState) -> list[str]:
+    return [id for id, (channel, _) in state.messages.items() if channel == INBOX_CHANNEL]
+
+
 def _is_accounted_for(situation: Situation) -> bool:
     """Whether a message of the run has gone out, or will have a dead letter of its own.
 
@@ -185,6 +198,8 @@ def _is_accounted_for(situation: Situation) -> bool:
     step = situation.state.current
     if step is None:
         return not situation.workflow.steps and situation.state.always is not None
+    if not step.messages:  # it has waited for the inbox item, which has gone out
+        return True
     silent = (State.SKIPPED, *_PENDING) if step.expires else (State.SKIPPED,)
     return any(_message_state(situation, id) not in silent for id in step.messages)
 

@@ -10,7 +10,6 @@ So no URL and no secret is ever queued or archived, and holds, streaks of failur
 concern one endpoint, whoever else has its URL. An earlier release refuses the field ``tenant``.
 """
 
-import hashlib
 import json
 import re
 import secrets
@@ -21,7 +20,7 @@ from datetime import datetime, timedelta
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
-from notify.core.family import delivery_id
+from notify.core.family import child_request_hash, delivery_id
 from notify.core.kinds import Kind
 from notify.core.labels import (
     ENDPOINT_LABEL,
@@ -134,10 +133,7 @@ def delivery_of(event: Notification, endpoint: str) -> Notification:
         data={"type": content["type"], "timestamp": at, "data": content["data"]},
         labels={**event.labels, ENDPOINT_LABEL: endpoint},
     )
-    # A second copy of the event has a later time, and must still lead to a duplicate.
-    return delivery.for_request(
-        hashlib.sha256(f"{event.content_hash} {id}".encode()).hexdigest()[:16]
-    )
+    return delivery.for_request(child_request_hash(event.content_hash, id))
 
 
 def chat_text(content: Mapping[str, Any]) -> str:

@@ -3,10 +3,12 @@
     broadcast ─► run ─► message          event ─► delivery
                   └─► digest ─► message
 
-A child's id derives from its parent's, and its labels name its parent. A digest has no single
+A child's id derives from its parent's, and its labels name its parent. An unrelated notification
+may have taken that id, so only what names the parent counts as its child. A digest has no single
 parent: it is shared by the runs that are its items, whose histories name it.
 """
 
+import hashlib
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -24,6 +26,14 @@ def ancestor_ids(id: str, labels: Mapping[str, str] | None) -> list[str]:
 
 def parent_id(id: str, labels: Mapping[str, str] | None) -> str | None:
     return next(iter(ancestor_ids(id, labels)), None)
+
+
+def child_request_hash(parent_hash: str, id: str) -> str:
+    """The request hash of a message or a delivery, from its parent's content hash.
+
+    With it, a copy that is made later, or from an edited template, is a duplicate and no conflict.
+    """
+    return hashlib.sha256(f"{parent_hash} {id}".encode()).hexdigest()[:16]
 
 
 def run_id(broadcast_id: str, key: str) -> str:

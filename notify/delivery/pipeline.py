@@ -364,7 +364,9 @@ def _failure_after_leaving(message: Notification, ledger: Ledger) -> PermanentFa
     if InternalLabels(message.labels).until and state.current is not None:
         return Skipped(Reason.UNREACHABLE, LEFT_ADDRESS.detail)
     ids = [*state.messages, *ledger.run_messages(run)]
-    siblings = ledger.records([each for each in ids if message_channel(each) in channels])
+    ids = [each for each in ids if message_channel(each) in channels]
+    record = ledger.record(run)
+    siblings = ledger.children(run, record.content_hash if record else "", ids).own
     reached = any(each.state == "sent" for each in siblings.values())
     return (Skipped if reached else PermanentFailure)(Reason.UNREACHABLE, LEFT_ADDRESS.detail)
 

@@ -2,19 +2,22 @@
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
+from notify.core.family import child_request_hash
+from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
 from notify.core.record import State
 from notify.core.status import Progress
 from notify.errors import ShardUnavailable
 from notify.ledger import scripts
 from notify.ledger.admissions import Admission, admission_keys, read_admission
 from notify.ledger.base import LedgerBase
-from notify.ledger.cancellations import tag
+from notify.ledger.cancellations import LABEL, tag
 from notify.ledger.records import (
     Record,
     RecordSummary,
     SummaryReads,
+    read_identity,
     read_record,
     read_run_messages,
     read_summary,
@@ -24,6 +27,16 @@ from notify.redis_client.connection import (
 )
 
 _T = TypeVar("_T")
+
+
+class ChildRecords(NamedTuple):
+    """The records of a parent's children, and the ids that unrelated notifications have ``taken``.
+
+    An id that is in neither has not been claimed yet.
+    """
+
+    own: dict[str, Record]
+    taken: list[str]
 
 
 class RecordReads(LedgerBase):
@@ -43,6 +56,27 @@ class RecordReads(LedgerBase):
         if reads:
             self.partitions.execute(*reads.values())
         return {id: read.reply for id, read in reads.items() if read.reply}
+
+    def children(self, parent: str, content_hash: str, ids: Collection[str]) -> ChildRecords:
+        """Like ``records``, for the messages of a run or a digest, or the deliveries of an event.
+
+        ``content_hash`` is the parent's. A tombstone has no tags, and is recognised only by that.
+        """
+        reads = {id: self._read_command(id, list[str]) for id in ids}
+        if reads:
+            self.partitions.execute(*reads.values())
+        wanted = [tag(f"{LABEL} {name}={parent}") for name in (RUN_LABEL, BROADCAST_LABEL)]
+        found = ChildRecords({}, [])
+        for id, read in reads.items():
+            if record := read_record(id, read.reply):
+                hashes, tags = read_identity(read.reply)
+                if child_request_hash(content_hash, id) in hashes or any(
+                    each in tags for each in wanted
+                ):
+                    found.own[id] = record
+                else:
+                    found.taken.append(id)
+        return found
 
     def progress_of(self, summaries: Mapping[str, RecordSummary]) -> dict[str, Progress]:
         """Completes summaries for a status. Only the records that are not sent have to be read."""

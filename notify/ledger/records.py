@@ -141,6 +141,16 @@ def read_run_messages(id: str, reply: Sequence[str]) -> list[str]:
     return [f"{id}:{suffix}" for suffix in parts[6].split(",") if suffix]
 
 
+def read_identity(reply: Sequence[str]) -> tuple[str, str]:
+    """Reads a record's other hashes and its tags from the reply of the script ``READ``."""
+    form, *values = reply
+    if form == "string":
+        hashes, tags, *_ = *values[0].split("|")[7:], "", ""
+        return hashes, tags
+    stored = dict(zip(values[::2], values[1::2], strict=True))
+    return stored.get(RecordField.EARLIER_HASHES, ""), stored.get(RecordField.TAGS, "")
+
+
 def read_record(id: str, reply: Sequence[str]) -> Record | None:
     """Reads the reply of the script ``READ``."""
     form, *values = reply

@@ -1,6 +1,5 @@
 """Renders the messages of a run. The same run and step always give the same ids and recipients."""
 
-import hashlib
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -10,6 +9,7 @@ from notify.config import Settings
 from notify.config.zonenames import zone
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.conditions import Conditions
+from notify.core.family import child_request_hash
 from notify.core.labels import (
     APPLICATION_LABEL,
     CATEGORY_LABEL,
@@ -102,8 +102,7 @@ class MessageBuilder:
         message = prepare(message, self._settings, datetime.fromtimestamp(step.started_at, UTC))
         if run.callback:  # this worker need not know the name, which was checked with the run
             message = message.evolve(callback=run.callback)
-        # With this hash, a copy that is rendered after the template was edited is no conflict.
-        request_hash = hashlib.sha256(f"{run.content_hash} {id}".encode()).hexdigest()[:16]
+        request_hash = child_request_hash(run.content_hash, id)
         return Rendered(message.for_request(request_hash).with_trace(run.trace), content)
 
     def _content(self, channel: str, template: Template, items: int) -> RenderedContent:

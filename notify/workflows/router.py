@@ -338,8 +338,10 @@ class Router:
             self._publish_step(evaluation, each)
         if step is None or step.until is None:
             return {}
-        states = {}
-        for id, record in self._ledger.records(step.messages).items():
+        run = evaluation.run
+        own, taken = self._ledger.children(run.id, run.content_hash, step.messages)
+        states = dict.fromkeys(taken, State.FAILED)
+        for id, record in own.items():
             state = derive_state(StatusEvidence(ledger=record.progress))
             abandoned = record.lease_until is not None and record.lease_until < evaluation.now
             states[id] = State.WAITING if abandoned or state is None else state

@@ -10,10 +10,13 @@ parent: it is shared by the runs that are its items, whose histories name it.
 
 import hashlib
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Final
 
 from notify.core.labels import InternalLabels
 from notify.core.runs import EVENT, HistoryKind
+
+EMPTIED_TEXT: Final = "each item of the digest was cancelled, or the person has left its topic"
+_LEFT_OUT: Final = "continues without the items that were cancelled, or whose topic was left"
 
 
 def ancestor_ids(id: str, labels: Mapping[str, str] | None) -> list[str]:
@@ -53,6 +56,16 @@ def message_id(run_id: str, channel: str, recipient_key: str = "") -> str:
 def message_channel(id: str) -> str:
     """The channel in the id of a run's message."""
     return id.rpartition(":")[2].partition("-")[0]
+
+
+def left_out_note(item_ids: Iterable[str]) -> tuple[str, str, str]:
+    """The kind, detail and code of the event with which a digest that has begun drops items."""
+    return HistoryKind.NOTE, _LEFT_OUT, ",".join(sorted(item_ids))
+
+
+def left_out_items(kind: str, detail: str, code: str) -> list[str]:
+    """The items that are in none of the messages after this event of a digest's history."""
+    return code.split(",") if (kind, detail) == (HistoryKind.NOTE, _LEFT_OUT) else []
 
 
 def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:

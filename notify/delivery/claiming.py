@@ -67,6 +67,7 @@ from notify.stores import Stores
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import WorkerMetrics, reason_label
 from notify.telemetry.tracing import span_source
+from notify.workflows.digest_items import why_emptied
 
 log = logging.getLogger("notify.deliver")
 
@@ -337,7 +338,6 @@ class BasePipeline(ABC):
         if not isinstance(claim, Claimed):
             self.release(reservation)
             return claim
-        self.check_lease(notification.id, claim, reservation, claimed_at)
         facts = ClaimFacts(
             envelope=_as_claimed(envelope, claim),
             now=self.now(),
@@ -353,6 +353,17 @@ class BasePipeline(ABC):
             endpoint=reads.endpoint.reply if reads.endpoint else None,
             history=reads.history.reply if reads.history else (),
         )
+        if reads.digest and facts.person:
+            replayed_at = envelope.first_queued if claim.generation > 1 else None
+            read = partial(
+                why_emptied, reads.digest, facts.person, self.stores, replayed_at=replayed_at
+            )
+            try:
+                facts.emptied = self.until_durable(read)
+            except Requeue:
+                self.release(reservation)
+                raise
+        self.check_lease(notification.id, claim, reservation, claimed_at)
         return ClaimedMessage(facts.envelope, claim, reservation, facts)
 
     def check_lease(

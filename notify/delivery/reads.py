@@ -27,6 +27,8 @@ class ClaimReads:
     history: Command[tuple[dict[str, Any], ...]] | None = None
     category: str | None = None
     """Its name."""
+    digest: str | None = None
+    """The id of a message's digest, whose items are read in further round trips."""
     others: Sequence[Command[Any]] = ()
     """What only the attempt needs."""
 
@@ -47,6 +49,7 @@ def message_reads(message: Notification, stores: Stores) -> ClaimReads:
         tenant=stores.tenants.get_command(message.tenant) if message.tenant else None,
         subscriptions=subscriptions_read(message, key, stores),
         category=labels.category,
+        digest=labels.run if labels.of_digest else None,
     )
 
 

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, assert_never
 
 from notify.config.categories import Category
 from notify.core.broadcasts import LEFT_TEXT
+from notify.core.family import EMPTIED_TEXT
 from notify.core.kinds import Kind
 from notify.core.message import Envelope
 from notify.core.outcomes import CannotSend, PermanentFailure, Reason, Skipped
@@ -60,6 +61,8 @@ class ClaimFacts:
     """Since when the person has followed the topics that led a broadcast to them."""
     endpoint: EndpointTarget | None = None
     history: Sequence[Mapping[str, Any]] = ()
+    emptied: Reason | None = None
+    """Why no item of a message's digest remains."""
 
 
 class Proceed:
@@ -117,7 +120,7 @@ def _judge_message(facts: ClaimFacts) -> Verdict:
             return NewSender(current)
     if failure:
         return failure
-    missing = _left_topics(facts) or _lost_tenant(facts)
+    missing = _left_topics(facts) or _lost_tenant(facts) or _emptied(facts)
     if missing or has_left(message, person):
         return AWAIT_RESTORE if facts.restoring else missing or LEFT_ADDRESS
     return quiet_hold(message, person, facts.now) or PROCEED
@@ -175,6 +178,10 @@ def _stopped(facts: ClaimFacts) -> PermanentFailure | None:
         return PermanentFailure(Reason.CANCELLED, facts.cancelled)
     suppression = facts.recipient.suppression
     return facts.unreserved or (suppression.failure if suppression else None)
+
+
+def _emptied(facts: ClaimFacts) -> Skipped | None:
+    return Skipped(facts.emptied, EMPTIED_TEXT) if facts.emptied else None
 
 
 def _lost_tenant(facts: ClaimFacts) -> PermanentFailure | None:

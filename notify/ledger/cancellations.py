@@ -14,11 +14,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from hashlib import blake2b
-from typing import Final, Self
+from typing import Final, NamedTuple, Self
 
 from notify.core.conditions import without_conditions
 from notify.core.family import ancestor_ids
-from notify.core.kinds import Kind
 from notify.core.labels import (
     InternalLabels,
     is_own_label,
@@ -39,6 +38,16 @@ REPLAY: Final = "replay"
 LABEL: Final = "label"
 TEMPLATE: Final = "template"
 SCHEDULE: Final = "schedule"
+
+
+class AcceptedAs(NamedTuple):
+    """When and how a notification was accepted, which decides whether a cancellation covers it."""
+
+    id: str
+    labels: Mapping[str, str]
+    created_at: datetime
+    first_queued: datetime
+    generation: int
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -63,16 +72,25 @@ class Cancellation:
         return f"{self.kind} {self.value}"
 
     def covers(self, envelope: Envelope) -> bool:
-        """Returns whether a message that has the selector is old enough to be cancelled."""
-        if envelope.first_queued < self.before:
+        """Like ``covers_accepted``, for a message."""
+        own = envelope.notification
+        return self.covers_accepted(
+            AcceptedAs(
+                own.id, own.labels, own.created_at, envelope.first_queued, envelope.generation
+            )
+        )
+
+    def covers_accepted(self, accepted: AcceptedAs) -> bool:
+        """Returns whether a notification that has the selector is old enough to be cancelled."""
+        if accepted.first_queued < self.before:
             return True
-        if envelope.generation > 1:  # somebody has replayed it since
+        if accepted.generation > 1:  # somebody has replayed it since
             return False
-        notification, labels = envelope.notification, envelope.notification.labels
-        if notification.kind is Kind.MESSAGE:  # a run's message is as old as the run
-            return notification.created_at < self.before
-        if labels.get(SCHEDULE) == notification.id:  # stored by send_at
-            return not self.keep_scheduled and notification.created_at < self.before
+        labels = accepted.labels
+        if InternalLabels(labels).run is not None:  # a run's message is as old as the run
+            return accepted.created_at < self.before
+        if labels.get(SCHEDULE) == accepted.id:  # stored by send_at
+            return not self.keep_scheduled and accepted.created_at < self.before
         # A firing that had begun goes on publishing for a moment. Its label is in UTC, too.
         before = self.before.astimezone(UTC).isoformat()
         return self.kind == SCHEDULE and labels.get("planned", before) < before

@@ -6,7 +6,7 @@ the next one. Both report how old their write is, because Redis may still lose a
 """
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from typing import Any, Final, NamedTuple, Self
@@ -136,15 +136,22 @@ class DigestStore:
         """Returns the variables of a digest's items, oldest first."""
         return [each.variables for each in self.contents(id)]
 
+    def shown_ids(self, id: str) -> list[str]:
+        """Like ``items``, for their ids."""
+        return [*self._entries(f"{self._prefix}:digest-items:{id}")]
+
     def spare_items(self, id: str) -> list[dict[str, Any]]:
         """Like ``items``, for the older ones that are kept to replace withdrawn items."""
         return [
             json.loads(each) for each in self._entries(f"{self._prefix}:digest-spare:{id}").values()
         ]
 
-    def contents(self, id: str) -> list[DigestItem]:
-        """Like ``items``, with their ids and versions."""
+    def contents(self, id: str, without: Collection[str] = ()) -> list[DigestItem]:
+        """Like ``items``, with their ids and versions. Spare items replace those ``without``."""
         items = self._entries(f"{self._prefix}:digest-items:{id}")
+        if any(each in without for each in items):
+            kept = self._entries(f"{self._prefix}:digest-spare:{id}") | items
+            items = dict([each for each in kept.items() if each[0] not in without][-len(items) :])
         members = self._members(id, [*items])
         return [
             DigestItem(item, json.loads(variables), member.version if member else None)
@@ -163,6 +170,13 @@ class DigestStore:
             self._redis.execute(page)
             cursor, found = page.reply
             yield {item: Member.from_json(text) for item, text in found.items()}
+
+    def withdrawn(self, id: str) -> set[str]:
+        """Returns the ids of the items that were taken out. They are still among its members."""
+        key = f"{self._prefix}:digest-withdrawn:{id}"
+        ids: Command[set[str]] = Command("SMEMBERS", key, parse=set, read_only=True)
+        self._redis.execute(ids)
+        return ids.reply
 
     def of_person(self, person: str) -> list[Digest]:
         """Returns a person's open and closed digests, oldest first."""

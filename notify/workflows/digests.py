@@ -8,28 +8,29 @@ Until then only Redis has the items, and a crash can take the last two seconds o
 nothing depends on a join or a close before an evaluation has found it to be ``SETTLED`` old, by
 Redis's clock. An evaluation that finds the write missing makes it again.
 
-Before its first step, a digest drops the items that were cancelled, or whose topics the person has
-left. If no version of the template can render all the others, it splits off a second digest, which
+Before each step, a digest drops the items that are no longer wanted. Before the first one they are
+withdrawn, and become cancelled. Later they stay routed, because an earlier message has them.
+
+If no version of the template can render all its items, it splits off a second digest, which
 settles like a close.
 """
 
 import hashlib
 import json
 import secrets
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta, tzinfo
-from itertools import chain
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime, timedelta, tzinfo
 from typing import Any, Final
 
 from notify.config import cron
 from notify.core.broadcasts import BroadcastOrigin
+from notify.core.family import left_out_items
 from notify.core.kinds import Kind
 from notify.core.labels import (
     DIGEST_LABEL,
     TENANT_LABEL,
     InternalLabels,
 )
-from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
 from notify.core.person import person_key
@@ -38,13 +39,13 @@ from notify.core.quiet_hours import quiet_period
 from notify.core.record import State
 from notify.core.runs import PASSED_FIELDS, PERSON, HistoryKind, joined_a_digest
 from notify.core.tenant import Tenant
-from notify.errors import LedgerUnavailable
 from notify.intake.runs import check_digest_item, digest_obstacle, require_workflow
 from notify.ledger.cancellations import selectors
 from notify.ledger.digests import Digest, DigestItem, Member, Membership
 from notify.stores import Stores
 from notify.templates import Template
 from notify.templates.workflow import DigestContent, DigestRule
+from notify.workflows.digest_items import unwanted_items
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.rendering import Renderer
 from notify.workflows.routing import held
@@ -192,13 +193,22 @@ class Digests:
         """Puts the items of a closed digest into the evaluation."""
         for part in filter(None, map(self._store.get, digest.parts)):
             self._publish_once(part, evaluation.run)
+            moved = ",".join(sorted({id for page in self._store.members(part.id) for id in page}))
             detail = "some items need another version of the template, and have their own digest"
-            evaluation.note(HistoryKind.NOTE, f"{detail}: {part.id}")
-        has_begun, items = evaluation.state.current is not None, self._store.contents(digest.id)
-        if not has_begun and self._drop_cancelled(evaluation, digest, items):
-            digest, items = self._store.get(digest.id) or digest, self._store.contents(digest.id)
+            evaluation.note(HistoryKind.NOTE, f"{detail}: {part.id}", moved)
+        unwanted = unwanted_items(digest, evaluation.person, self._stores)
+        if Reason.LEFT_TOPIC in unwanted.values() and self._ledger.consent.waiting:
+            return Waiting(evaluation.now)  # Redis has lost subscriptions, for now
+        has_begun, left_out = evaluation.state.current is not None, set[str]()
+        if has_begun:
+            left_out = _leave_out(evaluation, digest, unwanted)
+        elif unwanted:
+            for id in unwanted:
+                self._ledger.withdraw(id, digest, even_if_closed=True)
+            digest = self._store.get(digest.id) or digest
         if digest.count == 0:
             return Skipped(Reason.CANCELLED, "all its items were cancelled")
+        items = self._store.contents(digest.id, without=left_out)
         if not items:
             return _LOST
         evaluation.accepted = {*evaluation.accepted, *(each.version for each in items)}
@@ -209,54 +219,8 @@ class Digests:
         evaluation.note(HistoryKind.NOTE, f"closed with {digest.count} item{plural}")
         shown = [each.variables for each in items]
         evaluation.variables = shown[-1]
-        evaluation.digest = DigestContent(items=shown, count=digest.count)
+        evaluation.digest = DigestContent(items=shown, count=digest.count - len(left_out))
         return None
-
-    def _drop_cancelled(
-        self, evaluation: Evaluation, digest: Digest, items: Sequence[DigestItem]
-    ) -> bool:
-        """Withdraws the items that are no longer wanted, and returns whether there were any."""
-        # An earlier release has kept nothing of its items that could tell more.
-        opened = digest.opened_at.timestamp()
-        unknown = {each.id: Member(created_at=opened, first_queued=opened) for each in items}
-        cancelled = set[str]()
-        for page in self._store.members(digest.id):
-            unknown = {id: each for id, each in unknown.items() if id not in page}
-            cancelled.update(self._cancelled(evaluation.run, page), self._left(evaluation, page))
-        cancelled.update(self._cancelled(evaluation.run, unknown))
-        for id in cancelled:
-            self._ledger.withdraw(id, digest, even_if_closed=True)
-        return bool(cancelled)
-
-    def _left(self, evaluation: Evaluation, members: Mapping[str, Member]) -> list[str]:
-        """The items that came only through topics which the person has left."""
-        origins = {
-            id: BroadcastOrigin.from_dict(each.via) for id, each in members.items() if each.via
-        }
-        topics, person = {t for via in origins.values() for t in via.topics}, evaluation.person
-        if not topics:
-            return []
-        times = self._stores.topics.times_command(person.key, [*topics])
-        self._stores.redis.execute(times)
-        left = [id for id, via in origins.items() if not via.still_leads_to(person, times.reply)]
-        if left and self._ledger.consent.waiting:
-            raise LedgerUnavailable("Redis has lost subscriptions, and is not restored yet")
-        return left
-
-    def _cancelled(self, run: Notification, members: Mapping[str, Member]) -> Iterator[str]:
-        own = {id: selectors(id, run.template, each.labels) for id, each in members.items()}
-        wanted = set(chain.from_iterable(own.values()))
-        in_force = self._ledger.cancellations(*wanted) if wanted else {}
-        for id, member in members.items():
-            if found := [in_force[each] for each in own[id] if each in in_force]:
-                created_at = datetime.fromtimestamp(member.created_at, UTC)
-                item = Envelope(
-                    notification=run.evolve(id=id, labels=member.labels, created_at=created_at),
-                    generation=member.generation,
-                    first_queued=datetime.fromtimestamp(member.first_queued, UTC),
-                )
-                if any(each.covers(item) for each in found):
-                    yield id
 
     def _needing_another_version(
         self, evaluation: Evaluation, items: Sequence[DigestItem]
@@ -271,6 +235,22 @@ class Digests:
             if any(fits) and not others:
                 others = [each.id for each, fit in zip(items, fits, strict=True) if not fit]
         return others
+
+
+def _leave_out(evaluation: Evaluation, digest: Digest, unwanted: Iterable[str]) -> set[str]:
+    """Returns the items that a digest which has begun no longer shows, and prepares its next step.
+
+    If none remains, it takes no further step. It may still have to publish its current one, so it
+    keeps its items for that; the workers of those messages drop them.
+    """
+    events = (event for step in evaluation.state.steps for event in step.events)
+    earlier = {id for event in events for id in left_out_items(*event)}
+    new = set(unwanted) - earlier
+    evaluation.is_emptied = len(earlier | new) >= digest.count
+    if evaluation.is_emptied:
+        return earlier
+    evaluation.left_out = new
+    return earlier | new
 
 
 def due_time(rule: DigestRule, now: datetime, zone: tzinfo) -> datetime:

@@ -40,6 +40,10 @@ class Evaluation:
     now: datetime
     variables: Mapping[str, Any] = field(repr=False)
     digest: DigestContent | None = field(default=None, repr=False)
+    left_out: Collection[str] = ()
+    """The items that the digest's next step is the first to lack."""
+    is_emptied: bool = False
+    """Whether none of the digest's items is wanted any longer."""
     history: Sequence[Mapping[str, Any]] = ()
     events: list[HistoryEntry] = field(default_factory=list)
     suppressions: Mapping[tuple[str, str], Suppression | None] = field(

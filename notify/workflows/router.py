@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
-from notify.core.family import message_id
+from notify.core.family import EMPTIED_TEXT, left_out_note, message_id
 from notify.core.kinds import Kind
 from notify.core.local_time import PLANNED_TEXT, instant_in
 from notify.core.message import Envelope, encode
@@ -300,6 +300,9 @@ class Router:
         if evaluation.digest and self._keep_steps_with_content(evaluation):
             self._read_suppressions(evaluation)
         states, reach = self._resume(evaluation), self._reach(evaluation)
+        if evaluation.is_emptied:
+            evaluation.note(HistoryKind.NOTE, f"no further step: {EMPTIED_TEXT}")
+            return Routed()
         while True:
             action, events = route(
                 Situation(
@@ -316,6 +319,8 @@ class Router:
             if not isinstance(action, Send):
                 evaluation.note_all(events)
                 return action
+            if evaluation.left_out:
+                events = [*events, HistoryNote(*left_out_note(evaluation.left_out))]
             planned = evaluation.workflow.steps[action.number]
             channels = untried(planned.send, evaluation.state)
             step = _new_step(evaluation, action.number, channels, reach, events)

@@ -1,0 +1,84 @@
+"""Which of a digest's items are no longer wanted: cancelled, or from topics that the person left.
+
+The router asks before each step, and a worker before it sends one of the digest's messages.
+Functions raise ``LedgerUnavailable``.
+"""
+
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+from itertools import chain
+
+from notify.core.broadcasts import BroadcastOrigin
+from notify.core.outcomes import Reason
+from notify.core.person import Person
+from notify.ledger.cancellations import AcceptedAs, selectors
+from notify.ledger.digests import Digest, Member
+from notify.stores import Stores
+
+
+def unwanted_items(
+    digest: Digest, person: Person, stores: Stores, *, replayed_at: datetime | None = None
+) -> dict[str, Reason]:
+    """Returns ``CANCELLED`` or ``LEFT_TOPIC`` for each such item that ``digest.count`` includes.
+
+    Whoever has replayed a message has overruled the cancellations before ``replayed_at``.
+    """
+    found: dict[str, Reason] = {}
+    for page in _members(digest, stores):
+        found |= dict.fromkeys(_left(page, person, stores), Reason.LEFT_TOPIC)
+        found |= dict.fromkeys(_cancelled(page, digest, stores, replayed_at), Reason.CANCELLED)
+    withdrawn = stores.digests.withdrawn(digest.id) if found else ()
+    return {id: reason for id, reason in found.items() if id not in withdrawn}
+
+
+def why_emptied(
+    id: str, person: Person, stores: Stores, *, replayed_at: datetime | None = None
+) -> Reason | None:
+    """Returns why no item of a digest remains; None if one does, or Redis has forgotten them."""
+    if (digest := stores.digests.get(id)) is None:
+        return None
+    unwanted = unwanted_items(digest, person, stores, replayed_at=replayed_at)
+    if len(unwanted) < digest.count:
+        return None
+    return Reason.LEFT_TOPIC if Reason.LEFT_TOPIC in unwanted.values() else Reason.CANCELLED
+
+
+def _members(digest: Digest, stores: Stores) -> Iterator[Mapping[str, Member]]:
+    known = set[str]()
+    for page in stores.digests.members(digest.id):
+        known.update(page)
+        yield page
+    # An earlier release has kept nothing of its items that could tell more.
+    opened = digest.opened_at.timestamp()
+    unknown = (each for each in stores.digests.shown_ids(digest.id) if each not in known)
+    yield dict.fromkeys(unknown, Member(created_at=opened, first_queued=opened))
+
+
+def _left(members: Mapping[str, Member], person: Person, stores: Stores) -> list[str]:
+    origins = {id: BroadcastOrigin.from_dict(each.via) for id, each in members.items() if each.via}
+    if not (topics := {topic for via in origins.values() for topic in via.topics}):
+        return []
+    times = stores.topics.times_command(person.key, [*topics])
+    stores.redis.execute(times)
+    return [id for id, via in origins.items() if not via.still_leads_to(person, times.reply)]
+
+
+def _cancelled(
+    members: Mapping[str, Member], digest: Digest, stores: Stores, replayed_at: datetime | None
+) -> Iterator[str]:
+    own = {id: selectors(id, digest.workflow, each.labels) for id, each in members.items()}
+    wanted = set(chain.from_iterable(own.values()))
+    in_force = stores.ledger.cancellations(*wanted) if wanted else {}
+    if replayed_at is not None:
+        in_force = {name: each for name, each in in_force.items() if replayed_at < each.before}
+    for id, member in members.items():
+        if found := [in_force[each] for each in own[id] if each in in_force]:
+            accepted = AcceptedAs(
+                id,
+                member.labels,
+                datetime.fromtimestamp(member.created_at, UTC),
+                datetime.fromtimestamp(member.first_queued, UTC),
+                member.generation,
+            )
+            if any(each.covers_accepted(accepted) for each in found):
+                yield id

@@ -28,7 +28,8 @@ from notify.cli.tables import show_fields
 from notify.core.notification import PRIORITIES
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
-from notify.operations.broadcasts import broadcast_status, cancel_broadcast
+from notify.operations.broadcasts import broadcast_status
+from notify.operations.cancel_family import cancel_broadcast
 from notify.schedules.store import Schedules
 
 

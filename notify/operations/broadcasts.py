@@ -1,4 +1,4 @@
-"""The status of a broadcast, and cancelling it, for the API, the command line and the console.
+"""The status of a broadcast, for the API, the command line and the console.
 
 Functions raise ``NotFound`` for an id that is no broadcast's, and ``Unavailable``.
 """
@@ -18,7 +18,6 @@ from notify.core.record import State
 from notify.core.runs import PERSON, HistoryKind
 from notify.errors import NotFound
 from notify.ledger.cancellations import ID
-from notify.operations.cancel import cancel_id, cancel_one
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
 from notify.schedules.store import Schedules
@@ -95,21 +94,3 @@ def _recorded_progress(story: Story) -> FanOutProgress | None:
                 published, excluded, audience = map(int, str(entry.get("code")).split(","))
                 return FanOutProgress(published=published, excluded=excluded, audience=audience)
     return None
-
-
-def cancel_broadcast(
-    id: str, stores: Stores, schedules: Schedules, *, by: str, dry_run: bool = False
-) -> None:
-    """Stops a broadcast, and those of its runs and messages that have not been sent.
-
-    It needs the archive only for an id of which Redis has no progress, note or schedule.
-    """
-    ledger = stores.ledger
-    note, schedule = ledger.admission(id), schedules.read([id])[0].schedule
-    labels = (note and note.labels) or (schedule and schedule.labels) or {}
-    if InternalLabels(labels).origin != id and stores.fan_outs.get(id) is None:
-        broadcast_status(id, stores, schedules)
-    if schedule is not None:
-        cancel_one(id, ledger, schedules, by=by, dry_run=dry_run)
-    elif not dry_run:  # also if it has failed, because its earlier runs may still wait
-        cancel_id(id, ledger, stores.settings, by=by)

@@ -10,7 +10,8 @@ from notify.errors import NotFound
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.intake.permissions import id_from_text
-from notify.operations.broadcasts import broadcast_status, cancel_broadcast
+from notify.operations.broadcasts import broadcast_status
+from notify.operations.cancel_family import cancel_broadcast
 from notify.schedules.once import read_timing
 from notify.web.api.accepting import accept_all, single_answer, submit_request
 from notify.web.api.access import KeyedRoute, key_with

@@ -17,8 +17,8 @@ from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
 from notify.ledger.cancellations import LABEL
-from notify.operations.broadcasts import cancel_broadcast
 from notify.operations.cancel import CancelRequest, cancel, cancel_one
+from notify.operations.cancel_family import cancel_broadcast
 from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.status import look_up

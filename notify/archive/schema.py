@@ -9,6 +9,7 @@ from typing import Final
 from sqlalchemy import (
     BigInteger,
     Boolean,
+    ClauseElement,
     Column,
     ColumnElement,
     Double,
@@ -23,6 +24,7 @@ from sqlalchemy import (
     and_,
     column,
     false,
+    text,
 )
 
 METADATA: Final = MetaData()
@@ -123,6 +125,16 @@ def _list_index(*first: str) -> Index:
     return Index(f"notifications_{names[0]}", *names, sqlite_where=listed, postgresql_where=listed)
 
 
+def _partial_index(name: str, where: ClauseElement, *columns: str) -> Index:
+    return Index(name, *columns, sqlite_where=where, postgresql_where=where)
+
+
+UNLINKED: Final = text(
+    "channel = 'person' AND latest AND digest IS NULL"
+    """ AND replace(replace(attempts, '"digest"', ''), '"withdrawn"', '') != attempts"""
+)
+"""Holds for a digest's item that an earlier release has written."""
+
 # The record. It holds neither content nor a recipient in the clear.
 _HAS_PROVIDER_ID: Final = column("provider_id").is_not(None)
 _HAS_APPLICATION: Final = column("application").is_not(None)
@@ -159,6 +171,20 @@ NOTIFICATIONS: Final = Table(
     Column("copies", Text),
     # The traceparent header for its callbacks.
     Column("trace", Text),
+    # Only a digest's item has these; see ``records.digest_items``. They are the digest's id, the
+    # hashes of the labels of the digest's messages and of the item's broadcast, and the channels of
+    # the messages that were rendered without the item.
+    Column("digest", Text),
+    Column("digest_label", BigInteger),
+    Column("digest_broadcast", BigInteger),
+    Column("digest_missed", Text),
+    _partial_index("notifications_digest", column("digest").is_not(None), "digest", "created_at"),
+    _partial_index(
+        "notifications_digest_broadcast",
+        column("digest_broadcast").is_not(None),
+        *("digest_broadcast", "digest", "digest_label", "digest_missed", "state"),
+    ),
+    _partial_index("notifications_unlinked", UNLINKED, "changed_at"),
     Index("notifications_id", "id", "generation", unique=True),
     Index("notifications_recipient_key", "recipient_key", "created_at"),
     Index(

@@ -12,6 +12,7 @@ from math import ceil
 from typing import Final
 
 from notify.archive.database import Connection, Database
+from notify.archive.records import RecordStore
 from notify.archive.records.turns import write_in_turns
 from notify.archive.records.writing import lock_records, save_records
 from notify.archiver.jobs import Job, repeating
@@ -31,6 +32,7 @@ LARGEST_BATCH: Final = _BATCHES * BATCH_SIZE
 # SQLite has no queue of writers: the others try for the lock ten times a second, and must find it
 # free even while records have a backlog.
 _BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
+_LINK_INTERVAL: Final = 2.0
 
 _Saved = dict[Partition, Entries]
 
@@ -121,3 +123,12 @@ def moving(
         return moved >= LARGEST_BATCH and not stop.wait(_BACKLOG_PAUSE[archive.dialect])
 
     return repeating(step, _INTERVAL, stop)
+
+
+def linking(records: RecordStore, stop: threading.Event) -> Job:
+    """Return the job that links to their digests the items which an earlier release has moved."""
+
+    def step() -> bool:
+        return records.link_digest_items() and not stop.wait(_INTERVAL)
+
+    return repeating(step, _LINK_INTERVAL, stop)

@@ -20,7 +20,7 @@ from notify.archiver.erasures import LateLetters
 from notify.archiver.inbox import inbox_jobs
 from notify.archiver.jobs import Job, Jobs, repeating
 from notify.archiver.letters import CountedArchive, Redriver
-from notify.archiver.mover import moving
+from notify.archiver.mover import linking, moving
 from notify.archiver.retention import purging
 from notify.archiver.settling import ReceiptArchive
 from notify.broker.queues import count_queues
@@ -82,6 +82,7 @@ def run_archiver(settings: Settings) -> None:
             "index of addresses": indexing(stores.people.index, stop),
             "late letters": repeating(LateLetters(stores).step, _ERASURE_SECONDS, stop),
             "records": moving(stores.stream, store, stop, metrics.records_moved.inc, writers),
+            "digests' items": linking(stores.records, stop),
             "receipts": lambda on_alive: Archiver(
                 settings.broker,
                 receipts,

@@ -9,7 +9,7 @@ parent: it is shared by the runs that are its items, whose histories name it.
 """
 
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from notify.core.labels import InternalLabels
@@ -73,3 +73,46 @@ def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
     events = (each for each in history if each.get("outcome") == EVENT)
     found = (str(each.get("code")) for each in events if each.get("reason") == HistoryKind.MESSAGE)
     return list(dict.fromkeys(found))
+
+
+def joined_digest(item_id: str, history: Iterable[Mapping[str, Any]]) -> str | None:
+    """The digest that a run has joined, or was taken out of. It may have been split since."""
+    kinds = HistoryKind.DIGEST, HistoryKind.WITHDRAWN
+    named = [code for kind, _, code in map(_texts, history) if kind in kinds]
+    return next((each for each in reversed(named) if each not in ("", item_id)), None)
+
+
+def named_part(entry: Mapping[str, Any], digest_id: str) -> str | None:
+    """The id of the part that an entry of this digest's history has split off, if any."""
+    kind, detail, _ = _texts(entry)
+    last_word = detail.rpartition(" ")[2]
+    return last_word if kind == HistoryKind.NOTE and last_word.startswith(f"{digest_id}-") else None
+
+
+def moved_to(item_id: str, digest_id: str, history: Iterable[Mapping[str, Any]]) -> str | None:
+    """The part into which a digest has moved this item. Earlier releases did not note that."""
+    naming = (each for each in history if item_id in _texts(each)[2].split(","))
+    return next(filter(None, (named_part(each, digest_id) for each in naming)), None)
+
+
+def departed_items(digest_id: str, history: Iterable[Mapping[str, Any]]) -> set[str]:
+    """The items that a digest has left out, or has moved into a part."""
+    notes = (e for e in history if named_part(e, digest_id) or left_out_items(*_texts(e)))
+    return {id for each in notes for id in _texts(each)[2].split(",") if id}
+
+
+def left_out_at(item_id: str, history: Sequence[Mapping[str, Any]]) -> int | None:
+    """The position of the event in a digest's history that has left this item out."""
+    found = (n for n, each in enumerate(history) if item_id in left_out_items(*_texts(each)))
+    return next(found, None)
+
+
+def messages_without(item_id: str, history: Sequence[Mapping[str, Any]]) -> list[str]:
+    """The ids of the messages that a digest has rendered after it left this item out."""
+    carrying = message_ids(history[: left_out_at(item_id, history)])
+    return [id for id in message_ids(history) if id not in carrying]
+
+
+def _texts(entry: Mapping[str, Any]) -> tuple[str, str, str]:
+    kind, detail, code = (str(entry.get(name) or "") for name in ("reason", "detail", "code"))
+    return kind, detail, code

@@ -72,6 +72,46 @@ ADDITIONS: Final = (
             (6, "archived", "archived_at IS NOT NULL"),
         )
     ),
+    *(
+        Addition(
+            number=number,
+            table="notifications",
+            kind="column",
+            name=name,
+            statement=f"ALTER TABLE notifications ADD COLUMN {name} {type}",
+        )
+        for number, name, type in (
+            (7, "digest", "TEXT"),
+            (8, "digest_label", "BIGINT"),
+            (9, "digest_broadcast", "BIGINT"),
+            (10, "digest_missed", "TEXT"),
+        )
+    ),
+    *(
+        Addition(
+            number=number,
+            table="notifications",
+            kind="index",
+            name=f"notifications_{name}",
+            statement=f"CREATE INDEX notifications_{name} ON notifications {definition}",
+        )
+        for number, name, definition in (
+            (11, "digest", "(digest, created_at) WHERE digest IS NOT NULL"),
+            (
+                12,
+                "digest_broadcast",
+                "(digest_broadcast, digest, digest_label, digest_missed, state)"
+                " WHERE digest_broadcast IS NOT NULL",
+            ),
+            (
+                13,
+                "unlinked",
+                "(changed_at) WHERE channel = 'person' AND latest AND digest IS NULL"
+                """ AND replace(replace(attempts, '"digest"', ''), '"withdrawn"', '')"""
+                " != attempts",
+            ),
+        )
+    ),
 )
 
 

@@ -21,7 +21,7 @@ from notify.archive.receipts import (
     DueReceipt,
     receipt_from_row,
 )
-from notify.archive.records import sums
+from notify.archive.records import digest_items, sums
 from notify.archive.records.rows import STATES, record_from_row
 from notify.archive.records.search import RecordFilter, RecordPage, find_records
 from notify.archive.records.sums import ActivityCount, ApplicationCount, Periods
@@ -81,6 +81,14 @@ class RecordStore(Database):
                 return new
         with self.writing() as connection:
             return new + save_receipts(connection, receipts, self.subscriptions)
+
+    def link_digest_items(self) -> bool:
+        """Link some items that an earlier release has written; return whether there were any."""
+        if found := digest_items.any_unlinked(self):
+            with self.writing() as connection:
+                lock_records(connection)
+                digest_items.link_remaining(connection)
+        return found
 
     def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
         """Return the receipts of those notifications that have any, oldest first."""

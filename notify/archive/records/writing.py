@@ -34,6 +34,7 @@ from notify.archive.receipts import (
     new_receipts,
     release_receipts,
 )
+from notify.archive.records.digest_items import link_written
 from notify.archive.records.rows import (
     CHANGES,
     MAX_TEXT,
@@ -220,6 +221,7 @@ def _write_changes(
     """Write those of ``stored.known`` whose ``numbers`` have changed."""
     changed = dict.fromkeys(key[0] for key in numbers if numbers[key] != stored.numbers.get(key))
     rows, labels, outcomes, rewritten = [], [], [], set()
+    with_history = []
     labelled: dict[State, list[int]] = defaultdict(list)
     for id in changed:
         generations, first = stored.known[id], stored.without_replay.get(id)
@@ -238,12 +240,15 @@ def _write_changes(
             rows.append(values)
             if values["latest"]:
                 labels += [label_row(label, values) for label in record.labels.items()]
+            if record.attempts:
+                with_history.append(record)
     _delete_rows(
         connection, [seq for (id, _), (seq, _) in stored.numbers.items() if id in rewritten]
     )
     insert_rows(connection, NOTIFICATIONS, rows)
     insert_rows(connection, NOTIFICATION_LABELS, labels)
     update_rows(connection, NOTIFICATIONS, outcomes)
+    link_written(connection, with_history)
     for state, seqs in labelled.items():
         theirs = among(connection, NOTIFICATION_LABELS.c.seq, seqs)
         connection.execute(update(NOTIFICATION_LABELS).where(theirs).values(state=str(state)))

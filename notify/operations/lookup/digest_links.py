@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from notify.archive import RecordFilter
+from notify.core.family import named_part
 from notify.core.kinds import Kind
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import PERSON, HistoryKind
@@ -35,13 +36,6 @@ def digest_ids(item: Story, read: Reader) -> list[str]:
     for id in ids:  # It grows, because a part may have been split again.
         ids += dict.fromkeys(filter(None, (named_part(each, id) for each in read(id).history)))
     return ids
-
-
-def named_part(entry: Mapping[str, Any], digest_id: str) -> str | None:
-    """The id of the part that an entry of this digest's history has split off, if any."""
-    last_word = str(entry.get("detail")).rpartition(" ")[2]
-    is_split = entry.get("reason") == HistoryKind.NOTE and last_word.startswith(f"{digest_id}-")
-    return last_word if is_split else None
 
 
 def digest_items(digest: Story, stores: Stores) -> list[RunEvent]:

@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from notify.core.family import named_part
 from notify.core.record import State
 from notify.core.runs import HistoryKind
 from notify.core.status import DEAD_STATES, SENT_STATES
 from notify.core.times import read_time
-from notify.operations.lookup.digest_links import named_part
 from notify.operations.lookup.story import Reader, RunEvent, Story
 from notify.stores import Stores
 from notify.templates.formats import find_locale

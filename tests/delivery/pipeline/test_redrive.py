@@ -8,7 +8,7 @@ import pytest
 
 from notify.archiver.letters import Redriver, envelope_for_redrive
 from notify.core.deadletter import DeadLetter, from_envelope
-from notify.core.message import ALONE, PROVIDER, RATE_LIMITED, REFUSALS, Envelope, Message
+from notify.core.message import ALONE, HELD, PROVIDER, RATE_LIMITED, REFUSALS, Envelope, Message
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.errors import QueueFull
@@ -65,6 +65,11 @@ def test_it_is_the_same_attempt_of_the_same_generation_marked() -> None:
 def test_who_may_have_had_it_gets_it_again() -> None:
     pinned = letter(Reason.DELIVERY_LIMIT, headers={PROVIDER: "first"})
     assert envelope_for_redrive(pinned) == ENVELOPE.evolve(alone=True, provider="first")
+
+
+def test_the_time_in_quiet_hours_still_does_not_count_for_retries() -> None:
+    held = letter(Reason.DELIVERY_LIMIT, headers={HELD: 28800})
+    assert envelope_for_redrive(held) == ENVELOPE.evolve(alone=True, held=28800)
 
 
 def test_what_was_no_retry_is_none_now() -> None:

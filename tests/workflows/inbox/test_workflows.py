@@ -10,7 +10,10 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 INBOX_STEP = 'steps = [{{ send = ["inbox"], until = "read", wait = "{}" }}, {{ send = ["email"] }}]'
+UNUSABLE_STEP = f'always = ["inbox"]\n{INBOX_STEP.replace("inbox", "webhook")}'
 WORKFLOWS = {
+    "unusable": UNUSABLE_STEP.format("10m"),
+    "unusable-hurried": UNUSABLE_STEP.format("2s"),
     "patient": INBOX_STEP.format("10m"),
     "hurried": INBOX_STEP.format("2s"),
     "always": 'always = ["inbox"]\n'
@@ -52,7 +55,12 @@ def history_of(site, run):
 
 @pytest.mark.parametrize(
     ("workflow", "path", "next_channel"),
-    [("patient", "read", "email"), ("patient", "archive", "email"), ("always", "read", "sms")],
+    [
+        ("patient", "read", "email"),
+        ("patient", "archive", "email"),
+        ("always", "read", "sms"),
+        ("unusable", "read", "email"),
+    ],
 )
 def test_a_read_item_ends_the_run(site, inbox, person, workflow, path, next_channel):
     run = start(site, person, workflow)
@@ -69,3 +77,13 @@ def test_without_a_read_the_next_step_follows(site, person):
     run = start(site, person, "hurried")
     site.until_sent(f"{run}:email")
     assert ("reached", "read") not in history_of(site, run)
+
+
+def test_a_step_without_a_usable_channel_waits_in_full_for_the_read(site, person):
+    run = start(site, person, "unusable-hurried")
+    site.until_sent(f"{run}:email")
+    assert history_of(site, run)[-3:] == [
+        ("passed", "webhook skipped: no address"),
+        ("fallback", "not read within 2s"),
+        ("message", "email"),
+    ]

@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
+from notify import Notification
 from notify.core.family import message_ids
 from notify.core.message import Envelope
 from notify.core.outcomes import Routed, Waiting
@@ -175,3 +176,15 @@ def test_a_copy_of_the_first_message_that_takes_over_a_later_attempt_finds_the_f
     assert message_ids(site.until_archived(who.run, "routed").attempts) == [f"{who.run}:sms"]
     site.until_state(f"{who.run}:sms", "sent")
     assert len(site.accepted(who.sms)) == 1
+
+
+@pytest.mark.parametrize(("answer", "state"), [(Answer(), "sent"), (Answer(status=500), "waiting")])
+def test_a_run_falls_back_if_another_notification_has_its_messages_id(site, answer, state):
+    who, stranger = site.someone(), Someone()
+    site.sandbox.script(stranger.sms, then=answer)
+    taken = f"{who.run}:sms"
+    site.client.send(Notification(id=taken, channel="sms", recipient=stranger.sms, body="Hi"))
+    site.until_state(taken, state)
+    site.send(who, site.workflow(sms_then_email()))
+    site.until_state(f"{who.run}:email", "sent")
+    assert site.sandbox.received(who.sms) == []

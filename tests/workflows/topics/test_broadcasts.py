@@ -330,3 +330,32 @@ def test_the_console_shows_progress_topics_and_a_tenants_activity(site, topic):
     )
     assert cancelled.status_code == 200
     assert site.light.broadcast_status(id).state == "cancelled"
+
+
+def test_an_urgent_broadcast_on_the_bulk_queues_passes_an_optional_suppression(site, topic):
+    who, others = site.someone(), [f"{topic}:{n}" for n in range(500)]
+    site.stores.suppressions.add("email", who.email, reason="asked", source="api", scope="optional")
+    audience = {"people": [who.id, *others], "exclude": others}
+    worker = site.start_worker("urgent")
+    sent = site.light.broadcast(site.workflow(EMAIL_ONLY), CODE, priority="urgent", **audience)
+    assert len(emails(site, who)) == 1
+    assert site.light.status(f"{run_of(sent.id, who.id)}:email").priority == "bulk"
+    worker.stop()
+
+
+def test_a_person_whose_id_is_the_placeholder_stops_no_broadcast(site):
+    who, namesake = site.someone(), "broadcast.notify.invalid"
+    workflow = site.workflow(SMS_ONLY)
+    request = SendRequest(template=workflow, variables=CODE, **addressed_to(people=[who.id]))
+    accepted = build(request, Templates(site.config / "templates"))
+    site.people.put(namesake, email="namesake@example.com")
+    site.light.erase_person(namesake)
+    site.stores.suppressions.add("person", namesake, reason="asked", source="api")
+    site.client.send(accepted)
+    assert eventually(lambda: texts(site, who), "the SMS", 60) == ["Code 7"]
+
+
+@pytest.mark.parametrize("host", ["endpoint.notify.invalid", "ENDPOINT.notify.invalid:443"])
+def test_an_endpoints_placeholder_is_nobodys_address(site, host):
+    with pytest.raises(InvalidRequest, match="reserved for tenants' endpoints"):
+        site.light.put_person("somebody", webhook=f"https://{host}/acme/billing")

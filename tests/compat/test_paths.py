@@ -37,5 +37,6 @@ def test_every_path_in_ops_that_is_named_exists(files):
 
 def test_the_index_of_ops_names_every_entry():
     named = re.findall(r"`([\w.-]+)/?`", (ROOT / "ops/README.md").read_text(encoding="utf-8"))
-    entries = {path.name for path in (ROOT / "ops").iterdir()} - {"README.md", "__pycache__"}
+    files = (each for each in ROOT.glob("ops/**/*") if each.is_file() and each.suffix != ".pyc")
+    entries = {each.relative_to(ROOT).parts[1] for each in files} - {"README.md"}
     assert entries - set(named) == set()

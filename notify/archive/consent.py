@@ -1,5 +1,7 @@
 """The history of people, preferences and suppressions in SQL. It is never purged, only erased.
 
+The same table has the ``cancellations``, which are purged.
+
 Writers take turns: each locks a counter until it commits, and numbers its rows from that counter.
 """
 

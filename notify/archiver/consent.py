@@ -1,8 +1,8 @@
-"""Keeps people, preferences and suppressions the same in Redis and in the archive.
+"""Keeps people, preferences, suppressions and cancellations the same in Redis and in the archive.
 
 ``ConsentKeeper`` moves changes from the log to the archive, and restores what Redis has lost.
-``Copier`` finds what Redis has without a change in the log: suppressions that an earlier release
-has added, and everything that is newer than an archive that was restored from a backup.
+``Copier`` finds what Redis has without a change in the log: what an earlier release has suppressed
+or cancelled, and everything that is newer than an archive that was restored from a backup.
 """
 
 import logging
@@ -93,7 +93,7 @@ class Copier:
     """Compares Redis with the archive, a page at a time, and logs what differs as a change.
 
     It reads all suppressions at its start and once a day, and the recent ones in between. At the
-    same times it repairs the lists of tenants and subscriptions.
+    same times it reads all cancellations, and repairs the lists of tenants and subscriptions.
     """
 
     def __init__(
@@ -139,6 +139,7 @@ class Copier:
             yield from self._redis.people()
             self._redis.request_recopy(False)
         if everything:
+            yield from self._redis.cancellations()
             yield from self._reindex()
             self._next_all = now + _COPY_ALL_EVERY
         self._next_recent = self._clock() + _COPY_RECENT_EVERY

@@ -16,10 +16,10 @@ is killed between any two of them can resume:
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import islice
 from secrets import token_hex
@@ -28,6 +28,7 @@ from typing import Any, Final, Self
 from notify.archive import ArchivedLetter, DeadLetterFilter, DeadLetterStore, RecordStore
 from notify.archive.ids import latest_states
 from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labelled
+from notify.batches.cancelled_letters import letter_cancellations
 from notify.batches.engine import TEMPORARY, Options, run
 from notify.batches.preview import ChannelLoad, DuplicateDetector, estimate
 from notify.batches.replay_rules import (
@@ -42,11 +43,12 @@ from notify.batches.store import FAILED, SENT, BatchStore, ReplayLetter
 from notify.broker import Outgoing, Publisher
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
+from notify.core.deadletter import DeadLetter
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.directory.suppressions import SuppressionList
 from notify.errors import NotifyError, UsageError
-from notify.ledger import REPLAY, Ledger, NewGeneration
+from notify.ledger import REPLAY, Cancellation, Ledger, NewGeneration
 from notify.limits import Limits
 from notify.stores import Stores
 
@@ -137,6 +139,7 @@ class Replays:
     limits: Limits
     publisher: Publisher
     suppression_list: SuppressionList
+    cancellations: Callable[[Sequence[DeadLetter]], list[Cancellation | None]]
 
     @classmethod
     def using(cls, stores: Stores) -> Self:
@@ -150,6 +153,7 @@ class Replays:
             limits=stores.limits,
             publisher=stores.publisher,
             suppression_list=stores.suppressions,
+            cancellations=partial(letter_cancellations, stores=stores),
         )
 
     def plan(self, request: ReplayRequest, *, listed: int = 0) -> ReplayPlan:
@@ -303,6 +307,7 @@ class Replays:
         suppressions = iter(self.suppression_list.stopping_many(readable))
         down = self._providers_down(readable) if request.breaker_closed else {}
         intact_since = self.ledger.health().intact_since if taken else None
+        cancelled = [] if request.takes_cancelled else self.cancellations([r.letter for r in rows])
         verdicts = []
         for number, each in enumerate(facts):
             id, notification = each.row.letter.id or "", each.notification
@@ -321,6 +326,7 @@ class Replays:
                 generations=generations.get(id, ()),
                 receipts=receipts.get(id, ()),
                 suppression=None if notification is None else next(suppressions),
+                cancellation=cancelled[number] if cancelled else None,
                 provider_down=provider_down,
             )
             stored = taken[number] if taken else None
@@ -375,6 +381,7 @@ class Replays:
         waiting = [letter for letter in waiting if letter.number not in results]
         dead = [archived[letter.dead_seq] for letter in waiting]
         ready: dict[int, LetterVerdict] = {}
+        examined_at = datetime.now(UTC)
         for letter, verdict in zip(waiting, self._examine(dead, request, waiting), strict=True):
             known = verdict.facts.known
             opened = known is not None and known.generation >= (letter.generation or 0)
@@ -383,6 +390,8 @@ class Replays:
                 leave_out(
                     letter.number, verdict.left_out, verdict.note, other=verdict.other, **more
                 )
+            elif verdict.facts.cancellation and not opened:
+                leave_out(letter.number, LeftOutReason.UNWANTED)
             elif ending and not opened:
                 leave_out(letter.number, LeftOutReason.CANCELLED)
             else:
@@ -403,7 +412,7 @@ class Replays:
                     envelope=Envelope(
                         notification=labelled(verdict.notification, REPLAY, name),
                         generation=answer.generation,
-                        first_queued=datetime.now(UTC),
+                        first_queued=_queued_at(verdict, examined_at),
                         trace=verdict.facts.row.letter.trace,
                         provider=request.edits.provider,
                     ),
@@ -456,3 +465,13 @@ class Replays:
                 yield RowResult(number=number, id=id, channel=(row and row.letter.channel) or "")
             else:
                 yield RowResult(number=number, left_out=True)
+
+
+def _queued_at(verdict: LetterVerdict, examined_at: datetime) -> datetime:
+    """A replay overrules the cancellations before this time, and must not do so by accident.
+
+    If an interrupted replay has opened a generation that was cancelled since, a worker ends it.
+    """
+    if cancellation := verdict.facts.cancellation:
+        return min(examined_at, cancellation.before - timedelta(milliseconds=1))
+    return examined_at

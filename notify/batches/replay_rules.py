@@ -31,7 +31,7 @@ from notify.core.untrusted_json import read_json
 from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification, UsageError
 from notify.intake import prepare
-from notify.ledger import RecordSummary
+from notify.ledger import Cancellation, RecordSummary
 from notify.recipients import hash_recipient, mask, read_recipient
 
 OWN: Final = "own"
@@ -66,7 +66,7 @@ class LeftOutReason(StrEnum):
     SUPPRESSED = "suppressed", "its recipient is suppressed, so it would be archived again"
     DELIVERED = "delivered", "it has been delivered since then"
     ON_ITS_WAY = "on its way", "it is already queued or being sent"
-    UNWANTED = "unwanted", "it was cancelled (--reason cancelled)"
+    UNWANTED = "unwanted", "it was cancelled (name the letter, or use --reason cancelled)"
     UNKNOWN = (
         "unknown outcome",
         "it may have arrived, so a replay could send a duplicate (--unknown)",
@@ -319,6 +319,8 @@ class LetterFacts:
     receipts: Sequence[AppliedReceipt] = ()
     """Those of all generations of the id."""
     suppression: Suppression | None = None
+    cancellation: Cancellation | None = None
+    """One that covers it, unless the request takes cancelled letters."""
     configured: bool = True
     provider_accepts: bool = True
     provider_down: bool = False
@@ -408,8 +410,8 @@ def read_letter(
             # get a reserved id through by way of a replay.
             check_id(archived.id)
         changed = request.edits.apply(archived, settings, now)
-        if request.priority != OWN and changed.priority != request.priority:
-            changed = changed.evolve(priority=request.priority)
+        if request.priority != OWN:
+            changed = _with_priority(changed, request.priority)
     except InvalidNotification as error:
         return LetterFacts(row=row, problem=str(error))
     if changed.kind is Kind.BROADCAST:
@@ -432,6 +434,15 @@ def read_letter(
     )
 
 
+def _with_priority(notification: Notification, priority: str) -> Notification:
+    """A replay's priority replaces both the queue and the urgency, whatever a broadcast's size."""
+    if notification.via and notification.origin.urgent:
+        via = replace(notification.origin, urgent=False).to_dict()
+        return notification.evolve(priority=priority, via=via)
+    is_same = notification.priority == priority
+    return notification if is_same else notification.evolve(priority=priority)
+
+
 def decide_replay(
     facts: LetterFacts, request: ReplayRequest, now: datetime, replay: str
 ) -> LetterVerdict:
@@ -447,6 +458,8 @@ def decide_replay(
     if left_out is LeftOutReason.SUPPRESSED and facts.suppression is not None:
         failure = facts.suppression.failure
         note = f"it would be archived again as {failure.reason} ({failure.detail})"
+    elif left_out is LeftOutReason.UNWANTED and facts.row.letter.reason != Reason.CANCELLED:
+        note = f"{facts.cancellation}; to send it anyway: notify dead replay {facts.row.seq}"
     elif left_out is LeftOutReason.INVALID:
         note = f"{note}: {facts.problem}"
     elif other:
@@ -481,7 +494,7 @@ def _reason_to_leave_out(
         known is not None and died and known.generation > facts.generation
     ):
         return LeftOutReason.SUPERSEDED
-    if letter.reason == Reason.CANCELLED and not request.takes_cancelled:
+    if facts.cancellation or (letter.reason == Reason.CANCELLED and not request.takes_cancelled):
         return LeftOutReason.UNWANTED
     if facts.forgotten and not request.unknown:
         return LeftOutReason.FORGOTTEN

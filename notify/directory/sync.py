@@ -7,12 +7,15 @@ between: through another archiver's step, or through a loss. ``consent_watch`` d
 import json
 import secrets
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import filterfalse
 from typing import Any, Final
 
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.consent import (
+    CANCELLATIONS,
     DEVICES,
     ENDPOINTS,
     FOLLOWING,
@@ -25,6 +28,14 @@ from notify.core.consent import (
 )
 from notify.core.times import micros
 from notify.directory.addresses import AddressIndex
+from notify.directory.cancellations import (
+    ADOPT,
+    CANCELLATION_FUNCTIONS,
+    cancellation_subject,
+    cancelled_key,
+    is_hashed,
+    script_arguments,
+)
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
 from notify.directory.tenants import TENANT_INDEX_FUNCTIONS
 from notify.directory.topics import TOPIC_INDEX_FUNCTIONS
@@ -32,7 +43,7 @@ from notify.redis_client.connection import Command, Script, SharedRedis, transla
 
 PAGE: Final = 1000
 """So many entries or subjects block the server for a few milliseconds."""
-INDEXED: Final = (TENANTS, FOLLOWING)
+INDEXED: Final = (TENANTS, FOLLOWING, CANCELLATIONS)
 """How the subjects begin whose lists are derived from them, and are rebuilt with them."""
 
 
@@ -137,6 +148,22 @@ class ConsentSync:
             first, last = page[0][1], page[-1][1]
             lowest = f"{'(' if first == last else ''}{last:.0f}"
 
+    def cancellations(self) -> Iterator[list[str]]:
+        """Yields pages of the subjects of the cancellations in force, and writes missing ones."""
+        client: Any = self._redis.client
+        cursor, key = None, cancelled_key(self._prefix)
+        while cursor != 0:
+            with translated(client):
+                cursor, page = client.hscan(key, cursor or 0, count=PAGE)
+            adopted: dict[str, Command[Any]] = {}
+            for selector in filterfalse(is_hashed, page):
+                with suppress(KeyError, TypeError, ValueError):  # damage must not end the archiver
+                    arguments = script_arguments(selector, page[selector])
+                    adopted[cancellation_subject(selector)] = ADOPT.command([key], arguments)
+            if adopted:
+                self._redis.execute(*adopted.values())
+                yield [*adopted]
+
     def people(self) -> Iterator[list[str]]:
         """Yields pages of the subjects that are no suppressions. It scans the whole database."""
         client: Any = self._redis.client
@@ -171,7 +198,8 @@ _PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
     + TOPIC_INDEX_FUNCTIONS
-    + f"local FOLLOWING = '{FOLLOWING}'\n"
+    + CANCELLATION_FUNCTIONS
+    + f"local FOLLOWING, CANCELLATIONS = '{FOLLOWING}', '{CANCELLATIONS}'\n"
     + f"local PAGE, SUPPRESSIONS, TENANTS = {PAGE}, '{SUPPRESSIONS}', '{TENANTS}'"
     + """
 local log, state = KEYS[1], KEYS[2]
@@ -183,10 +211,12 @@ local function pending_subjects()
   for _, entry in ipairs(redis.call('XRANGE', log, '-', '+')) do subjects[entry[2][2]] = true end
   return subjects
 end
-local function reindex(subject)
+local function is_cancellation(subject) return string.find(subject, CANCELLATIONS, 1, true) == 1 end
+local function reindex(subject, former)
   local family, name = string.match(subject, '^([^:]+:)(.+)$')
   if family == TENANTS then index_tenant(prefix, name) end
   if family == FOLLOWING then index_subscriptions(prefix, name) end
+  if family == CANCELLATIONS then apply_cancellation(prefix, subject, former or {}) end
 end
 """
 )
@@ -231,9 +261,10 @@ for _, each in ipairs(restored) do
   local since = index and tonumber(redis.call('HGET', key, 'since'))
   local unlogged = since and since >= tonumber(changed_at) + 1000
   if not unlogged or fields.since and not fields.scope then
+    local former = is_cancellation(subject) and read_hash(key)
     redis.call('DEL', key)
     write_fields(key, fields)
-    reindex(subject)
+    reindex(subject, former)
     if index and fields.since then
       redis.call('ZADD', prefix .. index, fields.since, recipient_key)
     elseif index then
@@ -263,6 +294,7 @@ for _, each in ipairs(cjson.decode(ARGV[2])) do
   local key = prefix .. subject
   local fields, differs = read_hash(key), false
   fields.unreported = nil
+  if is_cancellation(subject) then fields.selector = nil end
   for name, value in pairs(fields) do differs = differs or archived[name] ~= value end
   for name in pairs(archived) do differs = differs or not fields[name] end
   if differs and next(fields) and not pending[subject] then

@@ -26,9 +26,10 @@ from functools import cached_property
 from typing import Any, Final
 
 from notify.config.limits import parse_rate
+from notify.directory.cancellations import cancelled_key
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
-from notify.ledger.cancellations import ID
+from notify.ledger.cancellations import ID, stored_forms
 from notify.ledger.partitions import Partition, Partitions
 from notify.redis_client.connection import Command, SharedRedis
 from notify.telemetry.logs import recurring
@@ -197,13 +198,13 @@ class Admissions:
 
     def reserve(self, admissions: Sequence[tuple[Admission, bool]]) -> list[IdUse]:
         """Returns what is known of each id. A new one is reserved if its flag says so."""
-        cancelled, commands = f"{self._prefix}:cancelled", []
+        cancelled, commands = cancelled_key(self._prefix), []
         beside = () if self._partitions.cluster else (cancelled,)
         for each, wanted in admissions:
             partition = self._partitions.of(each.id)
             keys = *record_and_note_keys(partition, each.id), *beside
             note = each.note(IdUse.PENDING) if wanted else ""
-            arguments = *each.identity, note, _PENDING_KEPT, f"{ID} {each.id}"
+            arguments = *each.identity, note, _PENDING_KEPT, *stored_forms([f"{ID} {each.id}"])
             commands.append(partition.own(scripts.RESERVE_ID.command(keys, arguments, IdUse)))
         answered = self._execute(commands)
         if beside:
@@ -211,7 +212,13 @@ class Admissions:
 
         uses = [getattr(each, "reply", IdUse.NEW) for each in commands]
         lookups = {
-            n: Command[bool]("HEXISTS", cancelled, f"{ID} {admissions[n][0].id}", read_only=True)
+            n: Command[bool](
+                "HMGET",
+                cancelled,
+                *stored_forms([f"{ID} {admissions[n][0].id}"]),
+                parse=any,
+                read_only=True,
+            )
             for n, use in enumerate(uses)
             if use in (IdUse.ACCEPTED, IdUse.CLAIMED)
         }

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from notify.directory.cancellations import cancelled_key
 from notify.ledger.digests import DigestStore
 from notify.ledger.partitions import Partitions
 from notify.redis_client.connection import (
@@ -21,7 +22,7 @@ class LedgerBase:
         self._redis = redis
         self._prefix = prefix
         self._max_backlog = -(-max_backlog // len(self.partitions.all))
-        self._cancelled = f"{prefix}:cancelled"
+        self._cancelled = cancelled_key(prefix)
 
     def _run(self, script: Script, id: str, *arguments: Any) -> Any:
         """Runs a script on one record and returns its reply."""

@@ -5,7 +5,7 @@ and the worker that gets it archives it. The worker looks up the notification's 
 round trip of its claim, which costs the same however many cancellations there are.
 
 A cancellation covers only what was accepted before its time, so a corrected notification with the
-same label or template is sent.
+same label or template is sent. ``directory.cancellations`` describes the keys.
 """
 
 import json
@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from hashlib import blake2b
+from itertools import cycle
 from typing import Final, NamedTuple, Self
 
 from notify.core.conditions import without_conditions
@@ -24,12 +25,20 @@ from notify.core.labels import (
 )
 from notify.core.message import Envelope
 from notify.core.stored_values import from_known_fields
+from notify.core.times import instant_from_ms
+from notify.directory.cancellations import (
+    CANCEL,
+    LIFT,
+    cancellation_subject,
+    hashed_selector,
+    script_arguments,
+)
+from notify.directory.changes import log_key
 from notify.errors import LedgerUnavailable
-from notify.ledger import scripts
 from notify.ledger.base import LedgerBase
 from notify.redis_client.connection import (
     Command,
-    translated,
+    Script,
 )
 
 ID: Final = "id"
@@ -104,8 +113,11 @@ class Cancellation:
         return json.dumps(asdict(self) | {"before": self.before.isoformat()}, sort_keys=True)
 
     @classmethod
-    def from_json(cls, text: str) -> Self:
+    def from_json(cls, text: str, selector: str = "") -> Self:
+        """``selector`` is the one by which it was found. The JSON may have only its hash."""
         values = json.loads(text)
+        if selector:
+            values["value"] = selector.partition(" ")[2]
         values["before"] = datetime.fromisoformat(values["before"])
         return from_known_fields(cls, values)
 
@@ -118,8 +130,7 @@ class CancellationSteps(LedgerBase):
 
         The cancellation replaces an earlier one with the same selector.
         """
-        arguments = cancellation.selector, cancellation.to_json(), cancellation.kept_until
-        stored: Command[int] = scripts.CANCEL.command([self._cancelled], arguments)
+        stored = self._logged(CANCEL, cancellation, cancellation.by)
         if self.partitions.replicate("a cancellation", stored):
             raise LedgerUnavailable(
                 "Redis: the cancellation is in force, but a failover could lose it:"
@@ -128,23 +139,40 @@ class CancellationSteps(LedgerBase):
             )
 
     def cancellations(self, *only: str) -> dict[str, Cancellation]:
-        """Returns the cancellations in force by their selectors (``only`` these), newest first."""
+        """Returns the cancellations in force by their selectors (``only`` these), newest first.
+
+        Without ``only``, one that was restored from the archive has a hash as its value.
+        """
         stored: Command[list[str | None]] = Command(
-            "HMGET" if only else "HVALS", self._cancelled, *only, read_only=True
+            "HMGET" if only else "HVALS", self._cancelled, *stored_forms(only), read_only=True
         )
         self._redis.execute(stored)
-        entries = filter(None, stored.reply)
-        found = sorted(map(Cancellation.from_json, entries), key=lambda each: each.before)
-        return {each.selector: each for each in reversed(found)}
+        found = read_entries(only or [""], stored.reply)
+        latest = {each.selector: each for each in sorted(found, key=lambda each: each.before)}
+        return dict(reversed(latest.items()))
 
     def cancellation(self, selector: str) -> Cancellation | None:
         """Returns the cancellation that is in force for a selector."""
         return self.cancellations(selector).get(selector)
 
-    def lift(self, cancellation: Cancellation) -> None:
+    def lift(self, cancellation: Cancellation, by: str = "") -> None:
         """Removes a cancellation, so that what has not been archived yet is sent."""
-        with translated(self._redis.client):
-            self._redis.client.hdel(self._cancelled, cancellation.selector)
+        self._redis.execute(self._logged(LIFT, cancellation, by))
+
+    def lifted_at(self, wanted: Iterable[str]) -> dict[str, datetime]:
+        """Returns when the cancellations of these selectors were lifted, if Redis still knows."""
+        keys = {each: f"{self._prefix}:{cancellation_subject(each)}" for each in wanted}
+        reads = {
+            each: Command[str | None]("HGET", key, "lifted", read_only=True)
+            for each, key in keys.items()
+        }
+        if reads:
+            self._redis.execute(*reads.values())
+        return {each: instant_from_ms(read.reply) for each, read in reads.items() if read.reply}
+
+    def _logged(self, script: Script, cancellation: Cancellation, by: str) -> Command[int]:
+        arguments = *script_arguments(cancellation.selector, cancellation.to_json()), by
+        return script.command([self._cancelled, log_key(self._prefix)], arguments)
 
 
 def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[str]:
@@ -183,7 +211,16 @@ def tags(own: Sequence[str]) -> str:
     return "".join(tag(each) for each in own if each.startswith((LABEL, TEMPLATE)))
 
 
-def covering(entries: Iterable[str | None], envelope: Envelope) -> Cancellation | None:
-    """Returns the first of the entries stored under a message's selectors that covers it."""
-    stored = map(Cancellation.from_json, filter(None, entries))
-    return next((each for each in stored if each.covers(envelope)), None)
+def stored_forms(own: Sequence[str]) -> list[str]:
+    """Returns the fields in which Redis may have the cancellations of these selectors."""
+    return [*own, *map(hashed_selector, own)]
+
+
+def read_entries(own: Sequence[str], entries: Iterable[str | None]) -> list[Cancellation]:
+    """Reads what Redis has in the ``stored_forms`` of these selectors."""
+    return [Cancellation.from_json(text, each) for each, text in zip(cycle(own), entries) if text]
+
+
+def covering(found: Iterable[Cancellation | None], envelope: Envelope) -> Cancellation | None:
+    """Returns the first of the cancellations of a message's selectors that covers it."""
+    return next((each for each in found if each and each.covers(envelope)), None)

@@ -20,7 +20,9 @@ from notify.ledger.cancellations import (
     ID,
     Cancellation,
     covering,
+    read_entries,
     selectors,
+    stored_forms,
     tags,
 )
 from notify.ledger.partitions import Partition
@@ -123,7 +125,7 @@ class ClaimSteps(LedgerBase):
         super().__init__(redis, prefix, replicas, max_backlog)
         self.consent = ConsentWatch(redis, prefix=prefix)
         self._suspensions = Suspensions(len(self.partitions.all), self._recover)
-        self._cancellations_met: dict[str, str] = {}
+        self._cancellations_met: dict[str, Cancellation] = {}
         self._unanswered: dict[tuple[str, str], Claimed] = {}
 
     def claim(
@@ -179,7 +181,7 @@ class ClaimSteps(LedgerBase):
             ),
         )
         cancellations: Command[list[Any]] = Command(
-            *own, group=OnKey("HMGET", self._cancelled), read_only=True
+            *stored_forms(own), group=OnKey("HMGET", self._cancelled), read_only=True
         )
         self._unanswered.pop((id, owner), None)
         try:
@@ -207,10 +209,11 @@ class ClaimSteps(LedgerBase):
                 with suppress(LedgerUnavailable):
                     self.release(id, unanswered)
             raise
-        found = any(cancellations.reply) and covering(cancellations.reply, envelope)
+        entries = cancellations.reply
+        found = any(entries) and covering(read_entries(own, entries), envelope)
         if found and isinstance(claim, Claimed):
             if found.kind != ID:
-                self._cancellations_met[found.selector] = found.to_json()
+                self._cancellations_met[found.selector] = found
             return replace(claim, cancelled=str(found))
         return claim
 
@@ -232,9 +235,12 @@ class ClaimSteps(LedgerBase):
         met = covering(map(self._cancellations_met.get, own), envelope)
         if met is None:
             return None
-        lookup: Command[str | None] = Command("HGET", self._cancelled, met.selector, read_only=True)
+        fields = stored_forms([met.selector])
+        lookup: Command[list[str | None]] = Command(
+            "HMGET", self._cancelled, *fields, read_only=True
+        )
         self._redis.execute(lookup)
-        current = covering([lookup.reply], envelope)
+        current = covering(read_entries([met.selector], lookup.reply), envelope)
         if current is None:
             self._cancellations_met.pop(met.selector, None)
         return current

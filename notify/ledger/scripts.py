@@ -580,20 +580,6 @@ end
 return found
 """)
 
-# Stores a cancellation, and removes expired ones. KEYS: the hash of cancellations
-CANCEL: Final = _script("""
-local selector, json, last = ARGV[1], ARGV[2], tonumber(ARGV[3])
--- Applications may cancel thousands, so only a random sample is checked for expiry.
-local now, stored = now_ms() / 1000, redis.call('HRANDFIELD', key, 20, 'WITHVALUES')
-last = math.max(last, math.floor(now + redis.call('PTTL', key) / 1000 + 0.5))
-redis.call('HSET', key, selector, json)
-for i = 1, #stored, 2 do
-  local kept_until = cjson.decode(stored[i + 1]).kept_until or last
-  if kept_until < now and stored[i] ~= selector then redis.call('HDEL', key, stored[i]) end
-end
-return redis.call('EXPIREAT', key, last)
-""")
-
 # ARGV: steps seen
 MARK: Final = _script("return {count_step(ARGV[1])}")
 
@@ -654,7 +640,7 @@ end
 RESERVE_ID: Final = _script(
     _REQUEST
     + """
-local pending, seconds, selector = unpack(ARGV, 4)
+local pending, seconds, selector, hashed_selector = unpack(ARGV, 4)
 local form, use = form_of(key), 'claimed'
 if note then
   if not note_is_same() then return 'conflict' end
@@ -677,7 +663,8 @@ elseif form == 'hash' then
   -- If RabbitMQ has lost the message, only a new copy can take these further.
   if state == 'sending' or unpublished then use = 'accepted' end
 end
-return KEYS[4] and redis.call('HEXISTS', KEYS[4], selector) == 1 and 'cancelled' or use
+local found = KEYS[4] and redis.call('HMGET', KEYS[4], selector, hashed_selector) or {}
+return (found[1] or found[2]) and 'cancelled' or use
 """
 )
 

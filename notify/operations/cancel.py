@@ -23,6 +23,7 @@ from notify.core.notification import ID_PATTERN
 from notify.core.record import State
 from notify.core.runs import PERSON, joined_a_digest
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
+from notify.directory.cancellations import KEPT
 from notify.errors import NotFound, ShardUnavailable, Unavailable, UsageError
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE, selectors
@@ -32,6 +33,7 @@ from notify.schedules.ending import end_cancelled, restore_cancelled
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
+from notify.stores.cancellations import known_cancellations
 
 SCHEDULED: Final = "scheduled"
 UNPUBLISHED: Final = "unpublished"
@@ -42,12 +44,10 @@ _VALUES: Final = {
     LABEL: (re.compile(r"([\w-]{1,32}:)?[\w.-]{1,64}=.{0,256}"), "must be NAME=VALUE"),
     **dict.fromkeys((BATCH, TEMPLATE, SCHEDULE), _NAME),
 }
-# In seconds: how far a cancellation may reach ahead, how long it outlasts what it covers, and how
-# long the ledger is searched.
+# In seconds: how far a cancellation may reach ahead, and how long the ledger is searched.
 _MAX_AHEAD: Final = 12 * 3600
 # A run that is routed may have messages that are not sent yet.
 _CANCELLABLE: Final = (State.SENDING, State.WAITING, State.ROUTED)
-_KEPT: Final = 30 * 86400
 _SEARCH_TIMEOUT: Final = 10.0
 
 
@@ -235,7 +235,7 @@ def _is_stopped(record: Record | None) -> bool:
 
 
 def _seconds_kept(settings: Settings) -> float:
-    return max([_KEPT, *(channel.send.retention for channel in settings.channels.values())])
+    return max([KEPT, *(channel.send.retention for channel in settings.channels.values())])
 
 
 def lift(
@@ -247,9 +247,10 @@ def lift(
     scheduled again, unless it was cancelled by its id. Raises ``NotFound`` and ``Unavailable``.
     """
     ledger = stores.ledger
-    found = ledger.cancellation(f"{request.kind} {request.value}")
-    if found is None and request.kind == BATCH:
-        found = ledger.cancellation(f"{REPLAY} {request.value}")
+    kinds = (BATCH, REPLAY) if request.kind == BATCH else (request.kind,)
+    wanted = [f"{kind} {request.value}" for kind in kinds]
+    known = ledger.cancellations(*wanted) or known_cancellations(wanted, stores)
+    found = next(iter(known.values()), None)
     if found is None:
         raise NotFound(f"that {request.kind} is not cancelled; see notify cancel --list")
     if dry_run:
@@ -261,7 +262,7 @@ def lift(
             batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
     if found.kind != ID:
         restore_cancelled(schedules, found.selector)
-    ledger.lift(found)
+    ledger.lift(found, request.by)
     return found
 
 

@@ -238,7 +238,8 @@ def test_no_text_of_a_caller_reaches_a_key_of_another_family(stores, driver):
     assert [key for key in before.keys() - SHARED if after.get(key) != before[key]] == []
     for key in SHARED:
         assert set(before[key]) <= set(after[key])
-    assert families(after.keys() - before.keys()) <= {"n", "api-rate", "alerts", "fan-out"}
+    added = families(after.keys() - before.keys())
+    assert added <= {"n", "api-rate", "alerts", "fan-out", "cancellation"}
     assert stores.limits.states("email", ["relay"])["relay"].mode == "disabled"
 
 

@@ -1,0 +1,88 @@
+"""The archived cancellations, which are subjects of the change log.
+
+They outlive their entries in Redis, because a dead letter can be replayed for as long as it exists.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+from datetime import datetime
+from itertools import pairwise, takewhile
+from typing import Final, NamedTuple
+
+from sqlalchemy import Connection, delete, select
+
+from notify.archive.consent import current_states, histories, last_change, subjects_after
+from notify.archive.database import Database, among
+from notify.archive.letters import ERASED
+from notify.archive.schema import CONSENT_CHANGES, DEAD_LETTERS
+from notify.core.consent import CANCELLATIONS, Change
+from notify.core.times import instant
+from notify.directory.cancellations import cancellation_subject
+from notify.ledger.cancellations import Cancellation
+
+_PAGE: Final = 500
+
+
+class ArchivedCancellation(NamedTuple):
+    cancellation: Cancellation
+    logged_at: datetime
+    """By Redis's clock."""
+
+
+def archived_cancellations(
+    archive: Database, selectors: Collection[str]
+) -> dict[str, ArchivedCancellation]:
+    """Returns those that were not lifted, by their selectors. Raises ``StoreUnavailable``."""
+    wanted = {cancellation_subject(each): each for each in selectors}
+    with archive.reading() as connection:
+        found = histories(connection, wanted)
+    return {
+        wanted[subject]: ArchivedCancellation(_combined(wanted[subject], changes), changes[-1].at)
+        for subject, changes in found.items()
+        if "entry" in changes[-1].set
+    }
+
+
+def _combined(selector: str, changes: Sequence[Change]) -> Cancellation:
+    """The latest cancellation. It also covers what earlier ones did until they were replaced."""
+    newest_first = [*takewhile(lambda each: "entry" in each.set, reversed(changes))]
+    latest = Cancellation.from_json(changes[-1].set["entry"], selector)
+    reached = (
+        min(Cancellation.from_json(earlier.set["entry"]).before, later.at)
+        for later, earlier in pairwise(newest_first)
+    )
+    return replace(latest, before=max([latest.before, *reached]))
+
+
+def purge_cancellations(archive: Database, now: datetime, stop: Callable[[], bool]) -> int:
+    """Deletes those that expired before the oldest dead letter was made, and returns their number.
+
+    It works in short transactions, and asks ``stop`` between them.
+    """
+    letters = DEAD_LETTERS.c
+    first = select(letters.dead_at).where(letters.state != ERASED).order_by(letters.dead_at)
+    with archive.reading() as connection:
+        before = min(now, instant(connection.scalar(first.limit(1))) or now)
+    total, after = 0, ""
+    while True:
+        with archive.reading() as connection:
+            subjects = subjects_after(connection, CANCELLATIONS, after, _PAGE)
+            expired = _expired(connection, subjects, before)
+        if expired:
+            with archive.writing() as connection:
+                last_change(connection, lock=True)
+                expired = _expired(connection, expired, before)  # one may have been repeated
+                chosen = among(connection, CONSENT_CHANGES.c.subject, expired)
+                connection.execute(delete(CONSENT_CHANGES).where(chosen))
+            total += len(expired)
+        if len(subjects) < _PAGE or stop():
+            return total
+        after = subjects[-1]
+
+
+def _expired(connection: Connection, subjects: Sequence[str], before: datetime) -> list[str]:
+    return [
+        each.subject
+        for each in current_states(connection, subjects)
+        if each.fields and int(each.fields["kept_until"]) < before.timestamp()
+    ]

@@ -1,0 +1,149 @@
+"""How cancellations are stored in Redis, so that they go through the change log.
+
+    cancelled          what claims read: the JSON of each cancellation, by its selector
+    cancellation:HASH  the subject of the change log; HASH is that of the selector
+
+A subject has ``kept_until``, and either ``entry`` or the time at which it was ``lifted``, in
+milliseconds. ``entry`` is the JSON with the hash in place of the value, which may name a person.
+The field ``selector`` stays in Redis. Once that is lost, a cancellation is restored under its
+hashed selector, so readers ask for both forms.
+"""
+
+import json
+import re
+from datetime import datetime
+from hashlib import blake2b
+from typing import Final
+
+from notify.core.consent import CANCELLATIONS
+from notify.directory.changes import CHANGE_FUNCTIONS
+from notify.redis_client.connection import Script
+
+KEPT: Final = 30 * 86400
+"""For at least so many seconds, Redis keeps a cancellation after what it covers was due."""
+
+
+def cancelled_key(prefix: str) -> str:
+    return f"{prefix}:cancelled"
+
+
+def cancellation_subject(selector: str) -> str:
+    return CANCELLATIONS + (selector.partition("#")[2] if is_hashed(selector) else _hash(selector))
+
+
+def hashed_selector(selector: str) -> str:
+    """Such as "label #9f86…"."""
+    return f"{selector.partition(' ')[0]} #{_hash(selector)}"
+
+
+def is_hashed(selector: str) -> bool:
+    return re.fullmatch(r"\w+ #[0-9a-f]{32}", selector) is not None
+
+
+def script_arguments(selector: str, stored: str) -> tuple[str, str, str, str, str, int]:
+    """The first arguments of the scripts below, for a cancellation's JSON."""
+    values, hashed = json.loads(stored), hashed_selector(selector)
+    before = int(datetime.fromisoformat(values["before"]).timestamp())
+    until = int(values.get("kept_until") or before + KEPT)  # fb34684 did not store it
+    entry = json.dumps(values | {"value": hashed.partition(" ")[2]}, sort_keys=True)
+    return cancellation_subject(selector), selector, hashed, stored, entry, until
+
+
+def _hash(selector: str) -> str:
+    return blake2b(selector.encode(errors="replace"), digest_size=16).hexdigest()
+
+
+CANCELLATION_FUNCTIONS: Final = """
+local function put_in_force(cancelled, selector, json, kept_until)
+  local now = tonumber(redis.call('TIME')[1])
+  local last = math.max(tonumber(kept_until), now + redis.call('TTL', cancelled))
+  redis.call('HSET', cancelled, selector, json)
+  redis.call('EXPIREAT', cancelled, last)
+end
+-- Applies a subject that a restore has written, which is one without an expiry. `former` has the
+-- fields that it had until then.
+local function apply_cancellation(prefix, subject, former)
+  local key, cancelled = prefix .. subject, prefix .. 'cancelled'
+  if redis.call('TTL', key) ~= -1 then return end
+  local entry, kept_until = unpack(redis.call('HMGET', key, 'entry', 'kept_until'))
+  local selector = former.selector
+  if former.entry then
+    local old = cjson.decode(former.entry)
+    local field = selector or old.kind .. ' ' .. old.value
+    local stored = redis.call('HGET', cancelled, field)
+    if stored and cjson.decode(stored).before ~= old.before then
+      selector = nil -- An earlier release has replaced it without logging that.
+    else
+      redis.call('HDEL', cancelled, field)
+    end
+  end
+  if entry and tonumber(kept_until) > tonumber(redis.call('TIME')[1]) then
+    local values = cjson.decode(entry)
+    if selector then
+      values.value = string.sub(selector, #values.kind + 2)
+      redis.call('HSET', key, 'selector', selector)
+    end
+    put_in_force(cancelled, values.kind .. ' ' .. values.value, cjson.encode(values), kept_until)
+  end
+  redis.call('EXPIREAT', key, kept_until)
+end
+"""
+
+# KEYS: the cancellations and the change log. ARGV: ``script_arguments``, and the author
+_PRELUDE: Final = (
+    CHANGE_FUNCTIONS
+    + CANCELLATION_FUNCTIONS
+    + """
+local cancelled, log = KEYS[1], KEYS[2]
+local subject, selector, hashed, json, entry, kept_until, by = unpack(ARGV)
+local key = string.sub(cancelled, 1, -#'cancelled' - 1) .. subject
+local time = redis.call('TIME')
+local now = tonumber(time[1])
+-- The subject of an expired cancellation stays for a day, so that the archiver can catch up.
+local function set_expiry()
+  return redis.call('EXPIREAT', key, math.max(tonumber(kept_until), now + 86400))
+end
+"""
+)
+
+CANCEL: Final = Script(
+    _PRELUDE
+    + """
+replace(log, key, 'cancelled', by, {entry = entry, kept_until = kept_until})
+redis.call('HSET', key, 'selector', selector)
+-- Applications may cancel thousands, so only a random sample is checked for expiry.
+local stored = redis.call('HRANDFIELD', cancelled, 20, 'WITHVALUES')
+for i = 1, #stored, 2 do
+  local expired = (cjson.decode(stored[i + 1]).kept_until or now) < now
+  if expired then redis.call('HDEL', cancelled, stored[i]) end
+end
+put_in_force(cancelled, selector, json, kept_until)
+redis.call('HDEL', cancelled, hashed)
+return set_expiry()
+"""
+)
+
+LIFT: Final = Script(
+    _PRELUDE
+    + """
+local lifted = string.format('%.0f', now * 1000 + math.floor(time[2] / 1000))
+replace(log, key, 'lifted', by, {lifted = lifted, kept_until = kept_until})
+redis.call('HDEL', cancelled, selector, hashed)
+return set_expiry()
+"""
+)
+
+# Writes the subject of what an earlier release has cancelled. The archiver's copier then logs it.
+ADOPT: Final = Script(
+    _PRELUDE
+    + """
+if redis.call('HGET', cancelled, selector) ~= json then return end
+-- An archiver of an earlier release may have restored a later one. The times are in UTC.
+local known, own = unpack(redis.call('HMGET', key, 'entry', 'selector'))
+if known and not own and cjson.decode(known).before > cjson.decode(json).before then return end
+redis.call('DEL', key)
+redis.call('HSET', key, 'entry', entry, 'kept_until', kept_until, 'selector', selector)
+redis.call('HDEL', cancelled, hashed)
+return set_expiry()
+"""
+)

@@ -1,0 +1,94 @@
+"""What has been cancelled, according to Redis and the archive together. Workers ask only Redis.
+
+Functions raise ``Unavailable``.
+"""
+
+from collections.abc import Collection, Sequence
+from datetime import UTC, datetime
+from itertools import chain
+from typing import NamedTuple
+
+from notify.archive.cancellations import archived_cancellations
+from notify.archive.records.digest_items import items_of
+from notify.core.record import State
+from notify.ledger.cancellations import AcceptedAs, Cancellation, selectors
+from notify.ledger.digests import Member
+from notify.stores.stores import Stores
+
+
+class Candidate(NamedTuple):
+    """A notification that a cancellation may cover."""
+
+    accepted: AcceptedAs
+    template: str | None
+
+
+def known_cancellations(wanted: Collection[str], stores: Stores) -> dict[str, Cancellation]:
+    """Returns the cancellations of these selectors, also those that Redis no longer has."""
+    if not wanted:
+        return {}
+    found = stores.ledger.cancellations(*wanted)
+    archived = archived_cancellations(stores.database, wanted)
+    lifted = stores.ledger.lifted_at(archived.keys() - found.keys())  # the archive lags behind
+    for selector, (each, logged_at) in archived.items():
+        if selector in found:
+            # Redis's is the newer one, unless Redis was restored from a snapshot.
+            if found[selector].before < min(each.before, logged_at):
+                found[selector] = each
+        elif selector not in lifted or lifted[selector] < logged_at:
+            found[selector] = each
+    return found
+
+
+def covering_each(candidates: Sequence[Candidate], stores: Stores) -> list[Cancellation | None]:
+    """Returns for each the latest of the ``known_cancellations`` that cover it."""
+    own = [selectors(each.id, template, each.labels) for each, template in candidates]
+    known = known_cancellations({*chain.from_iterable(own)}, stores)
+    return [
+        max(
+            (each for each in map(known.get, names) if each and each.covers_accepted(accepted)),
+            key=lambda each: each.before,
+            default=None,
+        )
+        for (accepted, _), names in zip(candidates, own, strict=True)
+    ]
+
+
+def items_in(digest_id: str, stores: Stores) -> list[Candidate]:
+    """Returns the items that were not taken out of a digest; none unless they are known."""
+    if digest := stores.digests.get(digest_id):
+        # An earlier release has kept nothing of its items that could tell more.
+        opened = digest.opened_at.timestamp()
+        unknown = Member(created_at=opened, first_queued=opened)
+        members = dict.fromkeys(stores.digests.shown_ids(digest_id), unknown)
+        for page in stores.digests.members(digest_id):
+            members |= page
+        ids = members.keys() - stores.digests.withdrawn(digest_id)
+        if len(ids) >= digest.count:
+            return [Candidate(_accepted(id, members[id]), digest.workflow) for id in ids]
+    return [
+        Candidate(
+            AcceptedAs(each.id, each.labels, each.created_at, each.created_at, each.generation),
+            each.template,
+        )
+        for each in items_of(stores.database, digest_id)
+        if each.state is not State.CANCELLED
+    ]
+
+
+def emptying(digest_ids: Collection[str], stores: Stores) -> dict[str, Cancellation]:
+    """Returns, for each digest whose items are all cancelled, the last of these cancellations."""
+    items = {id: items_in(id, stores) for id in digest_ids}
+    covering = iter(covering_each([*chain.from_iterable(items.values())], stores))
+    found = {id: [next(covering) for _ in own] for id, own in items.items()}
+    return {
+        id: max(filter(None, own), key=lambda each: each.before)
+        for id, own in found.items()
+        if own and all(own)
+    }
+
+
+def _accepted(id: str, member: Member) -> AcceptedAs:
+    created_at = datetime.fromtimestamp(member.created_at, UTC)
+    first_queued = datetime.fromtimestamp(member.first_queued, UTC)
+    return AcceptedAs(id, member.labels, created_at, first_queued, member.generation)

@@ -62,6 +62,7 @@ from notify.archive.schema import (
 from notify.compat.archive.tables import kept_tables
 from notify.core.broadcasts import listed_keys
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
+from notify.core.kinds import Kind
 from notify.core.labels import (
     PERSON_LABEL,
     InternalLabels,
@@ -175,7 +176,8 @@ class PrivacyStore(Database):
             labelled = LABELS.c.name == PERSON_LABEL, LABELS.c.value.in_(people)
             seqs = select(columns.seq).where(theirs), select(LABELS.c.dead_seq).where(*labelled)
             theirs = columns.seq.in_(union(*seqs))
-        return (from_row(row._asdict()) for row in self._pages(select(DEAD_LETTERS).where(theirs)))
+        rows = (from_row(row._asdict()) for row in self._pages(select(DEAD_LETTERS).where(theirs)))
+        return (row for row in rows if row.letter.kind is not Kind.BROADCAST)
 
     def records(self, keys: Sequence[str], people: Sequence[str] = ()) -> list[NotificationRecord]:
         """Return the records of what was addressed to the person, oldest first. ``people`` is as
@@ -403,6 +405,8 @@ class PrivacyStore(Database):
 
 def is_record_of(record: NotificationRecord, keys: Sequence[str], people: Sequence[str]) -> bool:
     """Whether the record is addressed to one of ``keys``, or is a message to one of ``people``."""
+    if record.kind is Kind.BROADCAST:  # A person may have its placeholder as their id.
+        return False
     return record.recipient_key in keys or InternalLabels(record.labels).person in people
 
 

@@ -14,6 +14,7 @@ from notify.archive import PrivacyStore
 from notify.archive.consent import last_change
 from notify.archive.erasing import LetterHead
 from notify.core.deadletter import DeadLetter
+from notify.core.kinds import Kind
 from notify.core.person import Person
 from notify.stores import Stores
 from notify.telemetry.logs import event
@@ -40,7 +41,8 @@ class LateLetters:
             person = people.get(head.person or "")
             if (person and person.erased_at) or not marks.keys().isdisjoint(head.keys):
                 for row in stores.dead_letters.get(head.seq):
-                    self._check(head, row.letter, person, marks)
+                    if row.letter.kind is not Kind.BROADCAST:  # its recipient is a placeholder
+                        self._check(head, row.letter, person, marks)
             if head.listed:
                 self._unlist(head)
         stores.erasures.note_checked(heads[-1].seq)

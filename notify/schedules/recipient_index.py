@@ -118,7 +118,7 @@ def index_keys(schedule: Schedule | None) -> list[str]:
         with suppress(ValueError):  # A stored schedule's copies are checked only when it fires.
             keys.append(hash_recipient("email", Mailbox.parse(copy).address))
     keys += map(person_key, map(str, schedule.broadcast.get("people", ())))
-    if schedule.recipient is not None:
+    if schedule.recipient is not None and not schedule.broadcast:
         keys.append(hash_recipient(schedule.channel or "", schedule.recipient))
     return keys
 

@@ -92,6 +92,8 @@ def _is_only_to(person: DataSubject, entry: Entry) -> bool:
     schedule = entry.schedule
     if schedule is None or schedule.recipient is None or schedule.origin == "file":
         return False
+    if schedule.broadcast:  # its recipient is a placeholder
+        return False
     return hash_recipient(schedule.channel or "", schedule.recipient) in person.keys_at(
         entry.position.watermark
     )

@@ -1,5 +1,6 @@
 """Queries by notification id that read no whole record."""
 
+import json
 from collections.abc import Collection
 from datetime import datetime
 from typing import Final, NamedTuple
@@ -7,7 +8,7 @@ from typing import Final, NamedTuple
 from sqlalchemy import Connection, func, select, union
 
 from notify.archive.columns import clean
-from notify.archive.database import Database, chunks
+from notify.archive.database import Database, among, chunks
 from notify.archive.schema import BATCHES, DEAD_LETTERS, NOTIFICATIONS
 from notify.core.record import State
 from notify.core.times import instant
@@ -37,6 +38,15 @@ def latest_states(archive: Database, ids: Collection[str]) -> dict[str, RecordSt
                 query.where(columns.id.in_(chunk)).order_by(columns.generation)
             )
         }
+
+
+def latest_labels(archive: Database, ids: Collection[str]) -> dict[str, dict[str, str]]:
+    """Like ``latest_states``, for their labels."""
+    columns = NOTIFICATIONS.c
+    query = select(columns.id, columns.labels).order_by(columns.generation)
+    with archive.reading() as connection:
+        rows = connection.execute(query.where(among(connection, columns.id, ids)))
+        return {id: json.loads(labels) for id, labels in rows}
 
 
 def prefixed_ids(archive: Database, id: str, applications: Collection[str]) -> set[str]:

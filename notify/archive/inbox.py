@@ -8,9 +8,9 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from datetime import datetime
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
-from sqlalchemy import ColumnElement, Row, Select, delete, func, select, tuple_, update
+from sqlalchemy import ColumnElement, Row, Select, bindparam, delete, func, select, tuple_, update
 from sqlalchemy.dialects import sqlite
 
 from notify.archive.columns import clean
@@ -33,6 +33,15 @@ _VIEWS: Final[dict[View, ColumnElement[bool]]] = {
 # The time and the id of the last item of a page.
 _CURSOR: Final = re.compile(rf"([0-9]{{1,18}})\.({ID_PATTERN.pattern})")
 _PURGED_AT_ONCE: Final = 2000
+_KEYS: Final = select(_ITEMS.person_key, _ITEMS.id, _ITEMS.run)
+
+
+class ItemKey(NamedTuple):
+    """Identifies a stored item, and the run that has sent it."""
+
+    person_key: str
+    id: str
+    run: str | None
 
 
 class InboxStore(Database):
@@ -127,18 +136,27 @@ class InboxStore(Database):
             chosen = (_ITEMS.person_key == key, among(connection, _ITEMS.id, ids))
             return connection.execute(delete(INBOX_ITEMS).where(*chosen)).rowcount
 
-    def owners(self, id: str, *, run: str | None = None) -> list[str]:
-        """Return the hashes of the people who have an item with this id, and from this run."""
-        query = select(_ITEMS.person_key).where(_ITEMS.id == id)
+    def with_ids(self, ids: Collection[str]) -> list[ItemKey]:
+        """Return the items with these ids, in whichever inbox."""
         with self.reading() as connection:
-            return [*connection.scalars(query if run is None else query.where(_ITEMS.run == run))]
+            query = _KEYS.where(among(connection, _ITEMS.id, ids))
+            return [*map(ItemKey._make, connection.execute(query))]
+
+    def with_prefix(self, prefix: str, *, after: str, limit: int) -> list[ItemKey]:
+        """Return the next items whose ids begin with ``prefix``, in the order of their ids."""
+        query = _KEYS.where(_ITEMS.id > max(prefix, after), _ITEMS.id < f"{prefix}~")
+        with self.reading() as connection:
+            return [*map(ItemKey._make, connection.execute(query.order_by(_ITEMS.id).limit(limit)))]
 
     def remove(self, items: Iterable[NewItem]) -> None:
         """Delete these items."""
-        with self.writing() as connection:
-            for each in items:
-                own = (_ITEMS.person_key == each.person_key, _ITEMS.id == each.item.id)
-                connection.execute(delete(INBOX_ITEMS).where(*own))
+        self.remove_keys(ItemKey(each.person_key, each.item.id, each.item.run) for each in items)
+
+    def remove_keys(self, items: Iterable[ItemKey]) -> None:
+        own = _ITEMS.person_key == bindparam("key"), _ITEMS.id == bindparam("item")
+        if rows := [{"key": key, "item": id} for key, id in sorted(each[:2] for each in items)]:
+            with self.writing() as connection:
+                connection.execute(delete(INBOX_ITEMS).where(*own), rows)
 
     def purge(self, before: datetime, stop: Callable[[], bool] = lambda: False) -> int:
         """Delete the items sent before that time, and return their number.

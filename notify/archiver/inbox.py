@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from notify.archiver.archiver import Archiver, ArchiverQueue
-from notify.archiver.jobs import Job
+from notify.archiver.jobs import Job, repeating
+from notify.archiver.withdrawals import Withdrawals, are_withdrawn
 from notify.broker.topology import INBOX, archiver_queues
 from notify.core.inbox import NewItem, decode_item
 from notify.errors import LedgerUnavailable, MessageError, StoreUnavailable
@@ -15,6 +16,10 @@ from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import ArchiverMetrics
 
 log = logging.getLogger(__name__)
+
+_WITHDRAWAL_SECONDS: Final = 1.0
+# SQLite has no queue of writers: the others must find the lock free now and then.
+_PAGE_PAUSE: Final = 0.1
 
 
 def _read_item(method: Any, properties: Any, body: bytes) -> NewItem | None:
@@ -32,12 +37,17 @@ _QUEUE: Final = ArchiverQueue(
 
 
 def inbox_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) -> dict[str, Job]:
-    """Return the job that consumes the inbox's queue, if the site has that queue."""
-    settings = stores.settings
+    """Return the jobs for withdrawals and, if the site has it, for the inbox's queue."""
+    settings, withdrawals = stores.settings, Withdrawals(stores)
+    jobs = {
+        "withdrawals": repeating(
+            lambda: withdrawals.step() and not stop.wait(_PAGE_PAUSE), _WITHDRAWAL_SECONDS, stop
+        )
+    }
     if INBOX not in archiver_queues(settings.queues()):
-        return {}
+        return jobs
     archive = InboxArchive(stores, metrics)
-    return {
+    return jobs | {
         "inbox": lambda on_alive: Archiver(
             settings.broker, archive, stop=stop, queue=_QUEUE, on_alive=on_alive
         ).run()
@@ -48,6 +58,7 @@ class InboxArchive:
     """Takes inbox items from the archiver, and drops those that were deleted or erased since."""
 
     def __init__(self, stores: Stores, metrics: ArchiverMetrics) -> None:
+        self._stores = stores
         self._inbox = stores.inbox
         self._people = stores.people
         self._deletions = stores.inbox_deletions
@@ -90,12 +101,13 @@ class InboxArchive:
                 raise LedgerUnavailable("Redis has lost people, and is not restored yet")
             people = self._people.get_many({each.person_key for each in items})
             deleted = self._deletions.cover([(each.person_key, each.item.id) for each in items])
+            withdrawn = are_withdrawn(items, self._stores)
         except LedgerUnavailable as error:
             raise StoreUnavailable(f"erasures cannot be checked: {error}") from error
         dropped = {}
         for index, each in enumerate(items):
             if people[each.person_key].erased_since(each.created_at):
                 dropped[index] = "erased"
-            elif deleted[index]:
+            elif deleted[index] or withdrawn[index]:
                 dropped[index] = "deleted"
         return dropped

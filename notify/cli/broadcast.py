@@ -30,6 +30,7 @@ from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.operations.broadcasts import broadcast_status
 from notify.operations.cancel_family import cancel_broadcast
+from notify.operations.withdraw import withdraw_broadcast
 from notify.schedules.store import Schedules
 
 
@@ -103,11 +104,15 @@ def show_(context: Context, id: str, as_json: bool) -> None:
 
 @broadcast.command()
 @click.argument("id")
+@click.option("--withdraw", is_flag=True, help="Also permanently delete its inbox items.")
 @yes_option
 @by_option
 @pass_context
-def cancel(context: Context, id: str, yes: bool) -> None:
+def cancel(context: Context, id: str, withdraw: bool, yes: bool) -> None:
     """Stop a broadcast, and whatever of it has not been sent."""
+    stop = withdraw_broadcast if withdraw else cancel_broadcast
     with Schedules(context.settings) as schedules:
-        cancel_broadcast(id, context.stores, schedules, by=context.by, dry_run=not yes)
+        withdrawal = stop(id, context.stores, schedules, by=context.by, dry_run=not yes)
     echo(f"{id}: cancelled" if yes else f"{id}: would be cancelled; repeat with --yes")
+    if withdrawal:
+        echo(withdrawal.describe(done=yes))

@@ -26,7 +26,7 @@ from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMP
 from notify.operations import cancel as cancelling
 from notify.operations.cancel import CancelReport, CancelRequest
 from notify.operations.lookup.short_ids import look_up_prefixed
-from notify.operations.withdraw import withdraw_item
+from notify.operations.withdraw import withdraw_items
 from notify.schedules.store import Schedules
 
 _REACHED: Final = {
@@ -37,11 +37,11 @@ _REACHED: Final = {
 }
 _TOO_LATE: Final = {
     "sent": "sent",
-    "routed": "runs that have finished; their unsent messages and open digest items are stopped",
+    "routed": "runs, broadcasts or events that have finished; what they have not sent is stopped",
     "skipped": "skipped",
     "sending": "being sent right now; not retried if that fails",
     "unknown": "may have arrived: the provider did not answer",
-    "dead": "not sent, and given up",
+    "dead": "not sent, and given up; replays by filter skip what is cancelled",
     "forgotten": "published so long ago that the outcome is forgotten",
 }
 
@@ -75,7 +75,7 @@ _TOO_LATE: Final = {
 @click.option(
     "--keep-scheduled", is_flag=True, help="Do not cancel notifications stored with send --at."
 )
-@click.option("--withdraw", is_flag=True, help="Also permanently delete the inbox item of this ID.")
+@click.option("--withdraw", is_flag=True, help="Also permanently delete this ID's inbox items.")
 @click.option("--list", "listing", is_flag=True, help="List the active cancellations.")
 @click.option("--lift", is_flag=True, help="Undo this cancellation.")
 @yes_option
@@ -139,13 +139,11 @@ def cancel(
     else:
         with Schedules(context.settings) as schedules:
             report = cancelling.cancel(context.stores, schedules, request, dry_run=not yes)
-            withdrawn = withdraw and withdraw_item(
-                context.stores, schedules, value, dry_run=not yes
-            )
-        if withdrawn:
-            report.notes.append(f"Its inbox item {'is' if yes else 'would be'} deleted.")
-        elif withdraw:
-            report.notes.append("It has no inbox item.")
+            withdrawn = False
+            if withdraw:
+                withdrawal = withdraw_items(context.stores, schedules, value, dry_run=not yes)
+                withdrawn = withdrawal.took_effect
+                report.notes.append(withdrawal.describe(done=yes))
         if kind == ID and not report.counts:
             report.notes += _prefix_notes(context, value)
         facts = asdict(report) | {"counts": dict(report.counts), "withdrawn": withdrawn}

@@ -241,7 +241,8 @@ class ArchiveSettings(Strict):
     records. Set it to the number of archivers if one cannot keep up. SQLite has one writer."""
     keep_sent: AgeOrZero = 7 * _DAY
     """How long the record of a sent notification is kept. With 0, workers write no such records:
-    only dead letters can be found by recipient, and receipts cannot be used."""
+    only dead letters can be found by recipient, and receipts cannot be used. The records of a
+    digest's items stay for as long as it has a dead letter or an inbox item."""
     max_backlog: Whole = Field(default=200_000, ge=1000, le=10**9)
     """The maximum number of records that wait in Redis for the archiver, at about 300 bytes each.
     Beyond that, the oldest are dropped and counted, because a full Redis would stop all sending."""

@@ -44,6 +44,12 @@ def run_id(broadcast_id: str, key: str) -> str:
     return f"{broadcast_id}:p{key[:24]}"
 
 
+def possible_broadcast(run: str | None, key: str) -> str | None:
+    """The id of the broadcast whose run to the person with this hash would have this id."""
+    suffix = run_id("", key)
+    return run.removesuffix(suffix) if run and run.endswith(suffix) else None
+
+
 def delivery_id(event: str, endpoint: str) -> str:
     return f"{event}:{endpoint}"
 

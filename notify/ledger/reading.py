@@ -78,6 +78,17 @@ class RecordReads(LedgerBase):
                     found.taken.append(id)
         return found
 
+    def unrelated(self, ancestor: str, ids: Collection[str]) -> set[str]:
+        """Returns the ids whose records do not name this ancestor. A tombstone cannot tell."""
+        exists = {
+            id: partition.own(Command[int]("EXISTS", partition.key(id), read_only=True))
+            for id in self.children(ancestor, "", ids).taken
+            for partition in [self.partitions.of(id)]
+        }
+        if exists:
+            self.partitions.execute(*exists.values())
+        return {id for id, each in exists.items() if each.reply}
+
     def progress_of(self, summaries: Mapping[str, RecordSummary]) -> dict[str, Progress]:
         """Completes summaries for a status. Only the records that are not sent have to be read."""
         sent = {

@@ -74,6 +74,11 @@ class RecordStream:
                 break
         return entries
 
+    def oldest(self) -> datetime | None:
+        """Returns when the oldest entry was written. The archive has all earlier records."""
+        firsts = (id for each in self.lengths() for id, _ in self._range(each, "-", "+", 1))
+        return min((instant_from_ms(id.partition("-")[0]) for id in firsts), default=None)
+
     def find(self, id: str, at: datetime) -> NotificationRecord | None:
         """Returns the record of a result that the ledger wrote ``at`` a time, if it still waits."""
         first, last = (str(round(at.timestamp() * 1000) + each) for each in _SEARCHED_MS)

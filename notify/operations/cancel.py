@@ -19,15 +19,17 @@ from notify.batches.cancelling import cancel_batch
 from notify.batches.store import BatchStore
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config import Settings
+from notify.core.kinds import WORKFLOW_KINDS, Kind, kind_from_labels
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
-from notify.core.runs import PERSON, joined_a_digest
+from notify.core.runs import joined_a_digest
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.directory.cancellations import KEPT
 from notify.errors import NotFound, ShardUnavailable, Unavailable, UsageError
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE, selectors
 from notify.ledger.digests import Membership
+from notify.operations.cancel_item import stop_item
 from notify.operations.queues import read_queues
 from notify.schedules.ending import end_cancelled, restore_cancelled
 from notify.schedules.schedule import Schedule
@@ -146,14 +148,7 @@ def cancel(
     if report.done:
         ledger.cancel(report.cancellation)
     if request.kind == ID and (joined := stores.digests.membership(request.value)):
-        stopped = _leaves_its_digest(request.value, joined, ledger, dry_run=dry_run)
-        report.counts[outcomes.OUTCOMES[State.CANCELLED if stopped else State.ROUTED]] += 1
-        report.notes.append(
-            f"It {'is' if report.done else 'would be'} taken out of its digest."
-            if stopped
-            else "Its digest has closed. To stop what is left of that digest:"
-            f" notify cancel {joined.digest.id}"
-        )
+        _count_item(stores, joined, report)
     elif search or request.kind == ID:
         try:
             _count_records(ledger, report)
@@ -182,8 +177,8 @@ def cancel(
 def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_run: bool) -> bool:
     """Cancels one notification, and returns whether that keeps it from its recipient for certain.
 
-    For a run, it returns whether that stops a later step or a message, or takes it out of its
-    digest. It needs only Redis, and stores nothing for an id that has ended, unless it is a run.
+    For a parent, it returns whether that stops a later step or a child, or takes it out of an open
+    digest. It needs only Redis, and stores nothing for an id that has ended, unless it is a parent.
     Raises ``NotFound`` if Redis does not know the id, and ``LedgerUnavailable``.
     """
     scheduled, admission, record = schedules.scheduled(id), ledger.admission(id), ledger.record(id)
@@ -191,7 +186,9 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
         raise NotFound(f"nothing is known of {id}")
     # One that a label has cancelled is still stored, and must not come back if that is lifted.
     stored = [e for e in schedules.read([id]) if e.schedule and e.schedule.origin == "once"]
-    if not dry_run and (stored or record is None or record.state in _CANCELLABLE):
+    if not dry_run and (
+        stored or record is None or record.state in _CANCELLABLE or _is_parent(record)
+    ):
         due = scheduled["at"] if scheduled else None
         end_cancelled(schedules, stored, cancel_id(id, ledger, schedules.settings, by=by, due=due))
         # A worker may have claimed it meanwhile. Every later claim meets the cancellation.
@@ -200,12 +197,19 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
         return _leaves_its_digest(id, joined, ledger, dry_run=dry_run)
     if record is not None and record.state == State.ROUTED:
         messages = ledger.run_messages(id)
-        found = ledger.records(messages)
-        return any(_is_stopped(found.get(each)) for each in messages)
-    if record and record.queue.startswith(f"{PERSON}.") and record.state in _CANCELLABLE:
-        # Even if it is being evaluated, because the cancellation covers its messages.
+        own, taken = ledger.children(id, record.content_hash, messages)
+        return any(is_stopped(own.get(each)) for each in messages if each not in taken)
+    if record is not None and _is_parent(record):
+        # Even if it is being evaluated or has failed, because the cancellation covers its children.
         return not joined_a_digest(record.attempts)
-    return _is_stopped(record)
+    was_given_up = record and derive_state(StatusEvidence(ledger=record.progress)) is State.FAILED
+    return is_stopped(record) and not was_given_up
+
+
+def _is_parent(record: Record) -> bool:
+    """False once it is routed or skipped, because the ledger then forgets its channel."""
+    channel, labels = record.queue.partition(".")[0], record.details.get("labels") or {}
+    return kind_from_labels(record.id, channel, labels) in (*WORKFLOW_KINDS, Kind.EVENT)
 
 
 def cancel_id(
@@ -219,6 +223,21 @@ def cancel_id(
     return cancellation
 
 
+def _count_item(stores: Stores, joined: Membership, report: CancelReport) -> None:
+    id, digest, dry_run = report.cancellation.value, joined.digest.id, not report.done
+    verb, too_late = "would be" if dry_run else "is", None
+    if _leaves_its_digest(id, joined, stores.ledger, dry_run=dry_run):
+        report.notes.append(f"It {verb} taken out of its digest.")
+    elif too_late := stop_item(id, digest, stores, dry_run=dry_run):
+        report.notes.append(
+            f"Its digest has closed: {too_late}. To stop what is left of that digest:"
+            f" notify cancel {digest}"
+        )
+    else:
+        report.notes.append(f"It {verb} left out of its digest's further messages.")
+    report.counts[outcomes.OUTCOMES[State.ROUTED if too_late else State.CANCELLED]] += 1
+
+
 def _leaves_its_digest(id: str, joined: Membership, ledger: Ledger, *, dry_run: bool) -> bool:
     """Takes an item out of its digest, unless that has closed. Returns whether it is out."""
     if dry_run:
@@ -226,12 +245,14 @@ def _leaves_its_digest(id: str, joined: Membership, ledger: Ledger, *, dry_run: 
     return ledger.withdraw(id, joined.digest)
 
 
-def _is_stopped(record: Record | None) -> bool:
+def is_stopped(record: Record | None) -> bool:
     """Whether a cancellation that covers a notification keeps it from its recipient for certain."""
     if record is None:
         return True
     evidence = StatusEvidence(ledger=record.progress, cancelled=True)
-    return derive_state(evidence) is State.CANCELLED and not may_have_arrived(evidence)
+    return derive_state(evidence) in (State.CANCELLED, State.FAILED) and not may_have_arrived(
+        evidence
+    )
 
 
 def _seconds_kept(settings: Settings) -> float:

@@ -1,25 +1,117 @@
-"""Cancels one notification with its descendants."""
+"""Cancels one notification with its descendants, and says whether that has come in time.
 
-from notify.core.labels import InternalLabels
-from notify.operations.broadcasts import broadcast_status
-from notify.operations.cancel import cancel_id, cancel_one
+One stored cancellation covers the whole family, because each descendant names its ancestors. The
+archive is needed only for what Redis cannot tell. Functions raise ``NotFound`` and ``Unavailable``.
+"""
+
+from contextlib import suppress
+from typing import Final, assert_never
+
+from notify.archive import DeadLetterFilter, RecordFilter
+from notify.core.kinds import Kind
+from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
+from notify.core.record import State
+from notify.core.status import PENDING_STATES, dead_state
+from notify.errors import NotFound
+from notify.operations.broadcasts import is_broadcast
+from notify.operations.cancel import cancel_id, cancel_one, is_stopped
+from notify.operations.cancel_item import digest_of, stop_item
+from notify.operations.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+
+_GONE: Final = "A provider may have it, or it has been given up"
+_UNSENT: Final = (State.WAITING, State.FAILED, State.CANCELLED)
+
+
+def cancel_family(
+    id: str, stores: Stores, schedules: Schedules, *, by: str, dry_run: bool = False
+) -> str | None:
+    """Returns a sentence that says what it is too late for, or None if it has taken effect."""
+    with suppress(NotFound):
+        if cancel_one(id, stores.ledger, schedules, by=by, dry_run=dry_run):
+            return None
+        if stores.fan_outs.get(id):  # it has ended, but what it has published may wait
+            return None
+        if joined := stores.digests.membership(id):
+            return _stop_item(id, joined.digest.id, stores, dry_run)
+        record = stores.ledger.record(id)
+        if (record and record.state != State.ROUTED) or stores.ledger.run_messages(id):
+            return _GONE
+    return _cancel_archived(id, stores, schedules, by, dry_run)
 
 
 def cancel_broadcast(
     id: str, stores: Stores, schedules: Schedules, *, by: str, dry_run: bool = False
 ) -> None:
-    """Stops a broadcast, and those of its runs and messages that have not been sent.
-
-    It needs the archive only for an id of which Redis has no progress, note or schedule.
-    """
+    """Like ``cancel_family``, only for a broadcast or an event, and never too late."""
     ledger = stores.ledger
     note, schedule = ledger.admission(id), schedules.read([id])[0].schedule
     labels = (note and note.labels) or (schedule and schedule.labels) or {}
-    if InternalLabels(labels).origin != id and stores.fan_outs.get(id) is None:
-        broadcast_status(id, stores, schedules)
+    if not (
+        InternalLabels(labels).origin == id
+        or stores.fan_outs.get(id)
+        or is_broadcast(look_up(id, stores, schedules))
+        or _archived_descendants(id, stores, BROADCAST_LABEL)
+    ):
+        raise NotFound(f"there is no broadcast {id}")
     if schedule is not None:
         cancel_one(id, ledger, schedules, by=by, dry_run=dry_run)
-    elif not dry_run:  # also if it has failed, because its earlier runs may still wait
+    elif not dry_run:
         cancel_id(id, ledger, stores.settings, by=by)
+
+
+def _cancel_archived(
+    id: str, stores: Stores, schedules: Schedules, by: str, dry_run: bool
+) -> str | None:
+    """For what Redis has forgotten, or has compacted."""
+
+    def store() -> None:
+        if not dry_run:
+            cancel_id(id, stores.ledger, stores.settings, by=by)
+
+    story = look_up(id, stores, schedules)
+    if story.details.channel is None:  # Dead letters outlive their parent's record.
+        if descendants := _archived_descendants(id, stores, RUN_LABEL, BROADCAST_LABEL):
+            store()
+            return None if _any_stopped(descendants, stores) else _GONE
+        if story.state is None:
+            raise NotFound(f"nothing is known of {id}")
+    too_late = None if story.state is State.CANCELLED else f"Its state is {story.state}"
+    match kind := story.kind:
+        case Kind.BROADCAST:
+            store()
+            return None
+        case Kind.RUN | Kind.DIGEST | Kind.EVENT:
+            store()
+            if too_late and (digest := digest_of(id, stores)):
+                return _stop_item(id, digest, stores, dry_run)
+            if story.state in (*PENDING_STATES, State.FAILED, State.UNKNOWN):
+                return None
+            descendants = _archived_descendants(id, stores, RUN_LABEL, BROADCAST_LABEL)
+            return None if _any_stopped(descendants, stores) else too_late
+        case Kind.PLAIN | Kind.MESSAGE | Kind.DELIVERY | Kind.CALLBACK | Kind.HEARTBEAT:
+            return too_late
+        case _:
+            assert_never(kind)
+
+
+def _stop_item(id: str, digest: str, stores: Stores, dry_run: bool) -> str | None:
+    too_late = stop_item(id, digest, stores, dry_run=dry_run)
+    return too_late and f"It is in a digest that has closed: {too_late}"
+
+
+def _archived_descendants(id: str, stores: Stores, *labels: str) -> dict[str, State]:
+    """The states of a page of those that name it in one of the labels, and could still be sent."""
+    found: dict[str, State] = {}
+    for label in labels:
+        letters = stores.dead_letters.find(DeadLetterFilter(labels=((label, id),), state="open"))
+        found |= {each.letter.id or "": dead_state(each.ending) for each in letters}
+        page = stores.records.find(RecordFilter(labels={label: id}, state=_UNSENT))
+        found |= {each.id: each.state for each in page.records}
+    return found
+
+
+def _any_stopped(descendants: dict[str, State], stores: Stores) -> bool:
+    newer = stores.ledger.records(descendants)
+    return any(state in _UNSENT and is_stopped(newer.get(id)) for id, state in descendants.items())

@@ -3,7 +3,7 @@
 Functions raise ``Unavailable``.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final, NamedTuple
 
@@ -88,12 +88,22 @@ def resend(endpoint: StoredEndpoint, since: datetime, stores: Stores, *, by: str
     )
     # One that may have arrived is sent too, unless to a chat, which gets no webhook-id.
     unknown = endpoint.profile == SIGNED
-    request = ReplayRequest(wanted=wanted, actor=by, unknown=unknown, at_most=MAX_RESENT)
-    try:
-        progress = Replays.using(stores).run(request, Options(patience=_PATIENCE))
-    except NotFound:
-        return Resent(0, more=False)
-    return Resent(progress.sent, more=progress.sent > 0 and progress.batch.total == MAX_RESENT)
+    replays = Replays.using(stores)
+    while True:
+        request = ReplayRequest(wanted=wanted, actor=by, unknown=unknown, at_most=MAX_RESENT)
+        try:
+            progress = replays.run(request, Options(patience=_PATIENCE))
+        except NotFound:
+            return Resent(0, more=False)
+        is_full = progress.batch.total == MAX_RESENT
+        if progress.sent or not is_full:
+            return Resent(progress.sent, more=is_full)
+        # Cancelled letters stay open, and must not hide those behind them.
+        following = replace(wanted, state="open", oldest=True, offset=MAX_RESENT, limit=1)
+        rows = stores.dead_letters.find(following)
+        if not rows or rows[0].letter.dead_at == wanted.since:
+            return Resent(0, more=False)
+        wanted = replace(wanted, since=rows[0].letter.dead_at)
 
 
 def example_delivery(endpoint: StoredEndpoint, id: str, callback: str | None) -> Notification:

@@ -1,34 +1,103 @@
-"""Withdraws the inbox item of a cancelled notification, of which only the id is known."""
+"""Withdraws the inbox items of a notification and its descendants. Only its id is known."""
 
+from enum import Enum, auto
+from itertools import islice
+from typing import Final, assert_never
+
+from notify.archiver.withdrawals import (
+    broadcast_items,
+    delete_items,
+    digest_pages,
+    unrelated_ids,
+    with_inbox_item,
+    withdraw_pages,
+)
 from notify.core.family import message_id, message_ids
 from notify.core.inbox import INBOX_CHANNEL
-from notify.core.runs import PERSON
-from notify.operations.directory.inbox import PersonInbox, deletion_kept
+from notify.core.kinds import Kind
+from notify.errors import NotFound
+from notify.operations.cancel_family import cancel_broadcast
 from notify.operations.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores
-from notify.stores.inbox_deletions import ANYBODY
+from notify.stores.inbox_deletions import ANYBODY, deletion_kept
+
+_PAGES_IN_REQUEST: Final = 5
 
 
-def withdraw_item(stores: Stores, schedules: Schedules, id: str, *, dry_run: bool) -> bool:
-    """Deletes the inbox item that a notification is, or that a run has sent.
+class Withdrawal(Enum):
+    NO_ITEM = auto()
+    DELETED = auto()
+    BEGUN = auto()
+    """The archiver deletes the rest."""
+    SHARED = auto()
+    """It is an item of a digest, whose inbox item stays."""
 
-    Returns whether there is or was such an item. Cancel the notification first, so that it sends
-    none later. Raises ``Unavailable``.
-    """
-    story, of_run = look_up(id, stores, schedules), message_id(id, INBOX_CHANNEL)
-    channel = story.details.channel
-    if channel in (INBOX_CHANNEL, PERSON) and not dry_run:
-        on_its_way = of_run if channel == PERSON else id
-        stores.inbox_deletions.add(ANYBODY, [on_its_way], keep=deletion_kept(stores.settings))
-    # An item is usually kept for longer than its notification's record.
-    stored = [(key, id) for key in stores.inbox.owners(id)]
-    stored += [(key, of_run) for key in stores.inbox.owners(of_run, run=id)]
+    @property
+    def took_effect(self) -> bool:
+        return self in (Withdrawal.DELETED, Withdrawal.BEGUN)
+
+    def describe(self, *, done: bool) -> str:
+        return {
+            Withdrawal.NO_ITEM: "It has no inbox item of its own.",
+            Withdrawal.DELETED: f"Each inbox item {'is' if done else 'would be'} deleted.",
+            Withdrawal.BEGUN: f"The archiver {'will' if done else 'would'} delete its inbox items.",
+            Withdrawal.SHARED: "Its digest has other items, so the digest's inbox item stays.",
+        }[self]
+
+
+def withdraw_items(stores: Stores, schedules: Schedules, id: str, *, dry_run: bool) -> Withdrawal:
+    """Cancel the notification first, so that it sends no item later. Raises ``Unavailable``."""
+    story = look_up(id, stores, schedules)
+    if story.details.channel is None:  # An item is usually kept for longer than any record.
+        if stores.inbox.with_ids([id]):
+            return _withdraw_own(id, stores, dry_run)
+        if story.state is None and not any(withdraw_pages(id, stores, dry_run=True)):
+            is_repeat = stores.inbox_deletions.withdrawn_at([id])
+            return Withdrawal.DELETED if is_repeat else Withdrawal.NO_ITEM
+        return _withdraw_descendants(id, stores, dry_run)
+    match kind := story.kind:
+        case Kind.PLAIN | Kind.MESSAGE:
+            is_item = story.details.channel == INBOX_CHANNEL or stores.inbox.with_ids([id])
+            return _withdraw_own(id, stores, dry_run) if is_item else Withdrawal.NO_ITEM
+        case Kind.RUN | Kind.DIGEST:
+            result = _withdraw_descendants(id, stores, dry_run)
+            item = message_id(id, INBOX_CHANNEL)
+            if item in message_ids(story.history) and not unrelated_ids(id, [item], stores):
+                return Withdrawal.DELETED  # also if that happened long ago
+            shared = (with_inbox_item(page, stores) for page in digest_pages(id, stores))
+            return Withdrawal.SHARED if not result.took_effect and any(shared) else result
+        case Kind.BROADCAST:
+            return _withdraw_descendants(id, stores, dry_run)
+        case Kind.EVENT | Kind.DELIVERY | Kind.CALLBACK | Kind.HEARTBEAT:
+            return Withdrawal.NO_ITEM
+        case _:
+            assert_never(kind)
+
+
+def withdraw_broadcast(
+    id: str, stores: Stores, schedules: Schedules, *, by: str, dry_run: bool
+) -> Withdrawal:
+    """Cancels a broadcast, and withdraws its items. Raises ``NotFound`` and ``Unavailable``."""
+    try:
+        cancel_broadcast(id, stores, schedules, by=by, dry_run=dry_run)
+    except NotFound:  # Its items may be all that is left of it.
+        if not (any(broadcast_items(id, stores)) or stores.inbox_deletions.withdrawn_at([id])):
+            raise
+    return _withdraw_descendants(id, stores, dry_run)
+
+
+def _withdraw_own(id: str, stores: Stores, dry_run: bool) -> Withdrawal:
     if not dry_run:
-        for key, item in stored:
-            PersonInbox(stores, key).delete([item])
-    if stored or channel == INBOX_CHANNEL:
-        return True
-    return channel == PERSON and bool(
-        of_run in message_ids(story.history) or stores.ledger.record(of_run)
-    )
+        stores.inbox_deletions.add(ANYBODY, [id], keep=deletion_kept(stores.settings))
+        delete_items(stores.inbox.with_ids([id]), stores)
+    return Withdrawal.DELETED
+
+
+def _withdraw_descendants(id: str, stores: Stores, dry_run: bool) -> Withdrawal:
+    if not dry_run:
+        stores.inbox_deletions.begin(id, keep=deletion_kept(stores.settings))
+    counts = [*islice(withdraw_pages(id, stores, dry_run=dry_run), _PAGES_IN_REQUEST)]
+    if len(counts) == _PAGES_IN_REQUEST:
+        return Withdrawal.BEGUN
+    return Withdrawal.DELETED if any(counts) else Withdrawal.NO_ITEM

@@ -54,8 +54,8 @@ def covering_each(candidates: Sequence[Candidate], stores: Stores) -> list[Cance
     ]
 
 
-def items_in(digest_id: str, stores: Stores) -> list[Candidate]:
-    """Returns the items that were not taken out of a digest; none unless they are known."""
+def items_in(digest_id: str, stores: Stores, *, taken_out: bool = False) -> list[Candidate]:
+    """Returns a digest's items, if they are known. ``taken_out`` includes its former ones."""
     if digest := stores.digests.get(digest_id):
         # An earlier release has kept nothing of its items that could tell more.
         opened = digest.opened_at.timestamp()
@@ -63,7 +63,7 @@ def items_in(digest_id: str, stores: Stores) -> list[Candidate]:
         members = dict.fromkeys(stores.digests.shown_ids(digest_id), unknown)
         for page in stores.digests.members(digest_id):
             members |= page
-        ids = members.keys() - stores.digests.withdrawn(digest_id)
+        ids = members.keys() - (set() if taken_out else stores.digests.withdrawn(digest_id))
         if len(ids) >= digest.count:
             return [Candidate(_accepted(id, members[id]), digest.workflow) for id in ids]
     return [
@@ -72,13 +72,13 @@ def items_in(digest_id: str, stores: Stores) -> list[Candidate]:
             each.template,
         )
         for each in items_of(stores.database, digest_id)
-        if each.state is not State.CANCELLED
+        if taken_out or each.state is not State.CANCELLED
     ]
 
 
 def emptying(digest_ids: Collection[str], stores: Stores) -> dict[str, Cancellation]:
     """Returns, for each digest whose items are all cancelled, the last of these cancellations."""
-    items = {id: items_in(id, stores) for id in digest_ids}
+    items = {id: items_in(id, stores) or items_in(id, stores, taken_out=True) for id in digest_ids}
     covering = iter(covering_each([*chain.from_iterable(items.values())], stores))
     found = {id: [next(covering) for _ in own] for id, own in items.items()}
     return {

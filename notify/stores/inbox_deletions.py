@@ -1,16 +1,38 @@
 """Remembers deleted inbox items, so that the archiver drops a copy that is still on its way.
 
-inbox-deleted:HASH    exists for a deleted item; the hash covers its person and its id
+inbox-deleted:HASH    exists for a deleted item; the hash covers its person and its id. For a
+                      withdrawn run or broadcast it has the time, in microseconds
+inbox-withdrawals     the ids of the withdrawals that the archiver has yet to finish, by their times
 """
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from datetime import datetime
 from typing import Any, Final
 
-from notify.redis_client.connection import Command, Replication, SharedRedis
+from notify.config import Settings
+from notify.core.times import instant, micros
+from notify.redis_client.connection import Command, Replication, Script, SharedRedis
 
 ANYBODY: Final = ""
 """In place of a person's hash, for a deletion that knows only the item's id."""
+_SENDER: Final = "sender"
+_DELETION_KEPT: Final = 30 * 86400
+_AT_ONCE: Final = 10
+
+# KEYS: the note, and the unfinished withdrawals. ARGV: the id, and the seconds to keep the note
+_BEGIN: Final = Script("""
+local time = redis.call('TIME')
+local now = string.format('%.0f', time[1] * 1000000 + time[2])
+redis.call('SET', KEYS[1], now, 'EX', ARGV[2])
+return redis.call('ZADD', KEYS[2], now, ARGV[1])
+""")
+_UNFINISHED: Final = Script("return redis.call('ZRANGE', KEYS[1], 0, ARGV[1] - 1, 'WITHSCORES')")
+_FINISH: Final = Script("""
+if tonumber(redis.call('ZSCORE', KEYS[1], ARGV[1])) == tonumber(ARGV[2]) then
+  redis.call('ZREM', KEYS[1], ARGV[1])
+end
+""")
 
 
 class InboxDeletions:
@@ -20,6 +42,7 @@ class InboxDeletions:
         self._redis = redis
         self._replication = Replication(redis, replicas)
         self._prefix = prefix
+        self._unfinished = f"{prefix}:inbox-withdrawals"
 
     def add(self, person_key: str, ids: Iterable[str], *, keep: float) -> None:
         """Notes the deletion of these items for ``keep`` seconds."""
@@ -37,6 +60,34 @@ class InboxDeletions:
             self._redis.execute(*commands)
         return [each.reply > 0 for each in commands]
 
+    def begin(self, id: str, *, keep: float) -> None:
+        """Notes that the items of a run, a digest or a broadcast are withdrawn."""
+        keys = self._key(_SENDER, id), self._unfinished
+        self._replication.confirm(self._prefix, _BEGIN.command(keys, (id, int(keep))))
+
+    def withdrawn_at(self, ids: Collection[str]) -> dict[str, datetime]:
+        """Returns the time of ``begin`` for those of the ids that have one."""
+        if not ids:
+            return {}
+        keys = (self._key(_SENDER, id) for id in ids)
+        times: Command[list[str | None]] = Command("MGET", *keys, read_only=True)
+        self._redis.execute(times)
+        return {id: instant(at) for id, at in zip(ids, times.reply, strict=True) if at}
+
+    def unfinished(self) -> dict[str, datetime]:
+        """Like ``withdrawn_at``, for the oldest withdrawals that are not finished."""
+        flat = self._redis.run(_UNFINISHED, [self._unfinished], [_AT_ONCE])
+        return {id: instant(int(float(at))) for id, at in zip(flat[::2], flat[1::2], strict=True)}
+
+    def finish(self, id: str, at: datetime) -> None:
+        """Does nothing if the withdrawal has been repeated since that time."""
+        self._redis.run(_FINISH, [self._unfinished], (id, micros(at)))
+
     def _key(self, person_key: str, id: str) -> str:
         hashed = hashlib.sha256(f"{person_key}\0{id}".encode(errors="replace")).hexdigest()[:32]
         return f"{self._prefix}:inbox-deleted:{hashed}"
+
+
+def deletion_kept(settings: Settings) -> float:
+    """For how many seconds a deletion is remembered: as long as the item could be listed."""
+    return max(_DELETION_KEPT, settings.inbox.keep)

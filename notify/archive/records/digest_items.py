@@ -11,20 +11,22 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
 
-from sqlalchemy import ColumnElement, Connection, Select, select
+from sqlalchemy import ColumnElement, Connection, Select, case, func, select
 
 from notify.archive.columns import clean
 from notify.archive.database import Database, among, update_rows
 from notify.archive.records.rows import MAX_TEXT, label_key, record_from_row
 from notify.archive.records.turns import NeedsAllPartitions, current_turn
-from notify.archive.schema import NOTIFICATIONS, UNLINKED
+from notify.archive.schema import DEAD_LETTERS, INBOX_ITEMS, NOTIFICATIONS, UNLINKED
 from notify.core.family import (
     departed_items,
     joined_digest,
     message_channel,
+    message_id,
     messages_without,
     moved_to,
 )
+from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
 from notify.core.record import NotificationRecord
@@ -65,6 +67,21 @@ def select_links(broadcast: str) -> Select[Any]:
 
 def _is_of_broadcast(id: str) -> ColumnElement[bool]:
     return _RECORDS.digest_broadcast == label_key(BROADCAST_LABEL, id)
+
+
+def has_no_needed_link() -> ColumnElement[bool]:
+    """False for an item whose digest has a dead letter or an inbox item. Cancelling and withdrawing
+    find those through the link."""
+    digest, letter = _RECORDS.digest, DEAD_LETTERS.c.id
+    own, of_messages, in_inbox = (
+        select(func.count()).where(each).correlate(NOTIFICATIONS).scalar_subquery()
+        for each in (
+            letter == digest,
+            letter.between(digest + ":", digest + ";"),
+            INBOX_ITEMS.c.id == digest + message_id("", INBOX_CHANNEL),
+        )
+    )
+    return case((digest != "", own + of_messages + in_inbox), else_=0) == 0
 
 
 def link_written(connection: Connection, records: Iterable[NotificationRecord]) -> None:

@@ -22,6 +22,7 @@ from notify.archive.receipts import (
     receipt_from_row,
 )
 from notify.archive.records import digest_items, sums
+from notify.archive.records.digest_items import has_no_needed_link
 from notify.archive.records.rows import STATES, record_from_row
 from notify.archive.records.search import RecordFilter, RecordPage, find_records
 from notify.archive.records.sums import ActivityCount, ApplicationCount, Periods
@@ -212,8 +213,8 @@ class RecordStore(Database):
         """Delete the records that last changed before that time, and return their number.
 
         An id stays as long as it has a dead letter, which would otherwise look as if it had never
-        been sent again. ``stop`` is called between two transactions, as in
-        ``DeadLetterStore.purge``.
+        been sent again. So does an item while its digest has a dead letter or an inbox item.
+        ``stop`` is called between two transactions, as in ``DeadLetterStore.purge``.
         """
         with self.writing() as connection:
             sums.purge_sums(connection, before)
@@ -223,6 +224,7 @@ class RecordStore(Database):
             columns.created_at < micros(before),
             columns.changed_at < micros(before),
             select(func.count()).where(DEAD_LETTERS.c.id == columns.id).scalar_subquery() == 0,
+            has_no_needed_link(),
         )
         # Of the dead states, only a cancelled ``send_at`` has a record but no dead letter.
         states = set(STATES) - set(DEAD_STATES) | {State.CANCELLED}

@@ -13,9 +13,9 @@ from notify.core.recipient_syntax import person_id_problem, person_id_text
 from notify.core.tenant import read_tenant_id
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.stores import Stores
+from notify.stores.inbox_deletions import deletion_kept
 
 _MARKED_AT_ONCE: Final = 1000
-_DELETION_KEPT: Final = 30 * 86400
 
 
 class PersonInbox:
@@ -186,8 +186,3 @@ def _possible_ids(ids: Iterable[str]) -> list[str]:
     if not all(isinstance(each, str) for each in wanted):
         raise InvalidInput("ids: must be a list of strings")
     return [*filter(ID_PATTERN.fullmatch, wanted)]
-
-
-def deletion_kept(settings: Settings) -> float:
-    """For how many seconds a deletion is remembered: as long as the item could be listed."""
-    return max(_DELETION_KEPT, settings.inbox.keep)

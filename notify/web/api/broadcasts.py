@@ -12,6 +12,7 @@ from notify.intake.broadcasts import addressed_to
 from notify.intake.permissions import id_from_text
 from notify.operations.broadcasts import broadcast_status
 from notify.operations.cancel_family import cancel_broadcast
+from notify.operations.withdraw import withdraw_broadcast
 from notify.schedules.once import read_timing
 from notify.web.api.accepting import accept_all, single_answer, submit_request
 from notify.web.api.access import KeyedRoute, key_with
@@ -21,7 +22,7 @@ from notify.web.api.prefix import path_prefix
 from notify.web.api.problems import ProblemError, documented
 from notify.web.api.sending import SEND_PARAMETERS, SEND_PROBLEMS, given_id, report_rate
 from notify.web.api.tracing import accepting
-from notify.web.api.tracking import NotificationId
+from notify.web.api.tracking import NotificationId, Withdraw
 from notify.web.services import ArchiveSlot, ServicesDep
 
 router = APIRouter(prefix="/v1/broadcasts", tags=["broadcasts"], route_class=KeyedRoute)
@@ -86,14 +87,17 @@ def get_broadcast(id: NotificationId, key: _ReaderKey, services: ServicesDep) ->
     response_description="The broadcast is cancelled.",
     responses=_PROBLEMS,
 )
-def stop_broadcast(id: NotificationId, key: _Key, services: ServicesDep) -> None:
+def stop_broadcast(
+    id: NotificationId, key: _Key, services: ServicesDep, withdraw: Withdraw = False
+) -> None:
     """Cancels a broadcast, with its runs, digest items and messages that have not been sent.
 
     Its id stays used.
     """
     stores, by = services.stores, f"API key {key.name}"
+    stop = withdraw_broadcast if withdraw else cancel_broadcast
     try:
-        cancel_broadcast(_own_id(key, id), stores, services.schedules, by=by, dry_run=key.test)
+        stop(_own_id(key, id), stores, services.schedules, by=by, dry_run=key.test)
     except NotFound:
         raise ProblemError("not-found", _UNKNOWN) from None
 

@@ -1,6 +1,5 @@
 """What became of an application's notifications: look up, list, search; and cancel."""
 
-from contextlib import suppress
 from dataclasses import asdict
 from typing import Annotated, Any, Final
 
@@ -17,15 +16,15 @@ from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
 from notify.ledger.cancellations import LABEL
-from notify.operations.cancel import CancelRequest, cancel, cancel_one
-from notify.operations.cancel_family import cancel_broadcast
+from notify.operations.cancel import CancelRequest, cancel
+from notify.operations.cancel_family import cancel_family
 from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.status_report import outcome_facts
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.waits import WaitReason
-from notify.operations.withdraw import withdraw_item
+from notify.operations.withdraw import Withdrawal, withdraw_items
 from notify.providers.explanations import explain
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (
@@ -46,6 +45,13 @@ _LOOKUP_PROBLEMS: Final = ("not-found", "ledger-unavailable", "archive-unavailab
 NotificationId = Annotated[
     str,
     Path(description="The id, with or without the application's name, or the `Idempotency-Key`."),
+]
+Withdraw = Annotated[
+    bool,
+    Query(
+        description="Also deletes its inbox items, even after they were sent."
+        " For a large broadcast, that finishes after the response."
+    ),
 ]
 
 
@@ -193,41 +199,29 @@ def cancel_notification(
     id: NotificationId,
     key: SendKey,
     services: ServicesDep,
-    withdraw: Annotated[
-        bool,
-        Query(description="Also deletes its inbox item, even after it was sent."),
-    ] = False,
+    withdraw: Withdraw = False,
 ) -> None:
-    """Cancels a notification that is scheduled, queued or waiting, or is in an open digest.
+    """Cancels a notification that is scheduled, queued or waiting, or is in a digest.
 
-    Its id stays used.
+    For a run, a broadcast or an event, it stops every descendant that has not been sent, and
+    resends skip their dead letters. Its id stays used.
     """
     _hide_from_isolated(key)
-    id, refusal = id_from_text(key, id), None
+    id, stores, schedules = id_from_text(key, id), services.stores, services.schedules
     try:
-        _cancel(services, key, id)
-    except ProblemError as error:
-        refusal = error
-    if withdraw and withdraw_item(services.stores, services.schedules, id, dry_run=key.test):
-        return
+        too_late = cancel_family(id, stores, schedules, by=f"API key {key.name}", dry_run=key.test)
+        refusal = ProblemError("too-late", too_late) if too_late else None
+    except NotFound:
+        refusal = ProblemError("not-found", "There is no notification with this id")
+    if withdraw:
+        withdrawal = withdraw_items(stores, schedules, id, dry_run=key.test)
+        if withdrawal.took_effect:
+            return
+        if withdrawal is Withdrawal.SHARED:
+            outcome = too_late or "No further message carries it"
+            raise ProblemError("too-late", f"{withdrawal.describe(done=True)} {outcome}")
     if refusal:
         raise refusal
-
-
-def _cancel(services: Services, key: ApiKey, id: str) -> None:
-    ledger, by = services.stores.ledger, f"API key {key.name}"
-    with suppress(NotFound):
-        if cancel_one(id, ledger, services.schedules, by=by, dry_run=key.test):
-            return
-        if services.stores.fan_outs.get(id):  # it has ended, but what it has published may wait
-            cancel_broadcast(id, services.stores, services.schedules, by=by, dry_run=key.test)
-            return
-        if ledger.digests.membership(id):
-            raise ProblemError("too-late", "It is in a digest that has closed")
-        raise ProblemError("too-late", "A provider may have it, or it has been given up")
-    # The archive remembers longer than Redis.
-    if (state := _find(services, id).state) != State.CANCELLED:
-        raise ProblemError("too-late", f"Its state is {state}")
 
 
 def _hide_from_isolated(key: ApiKey) -> None:

@@ -28,9 +28,8 @@ from notify.errors import (
     PublishError,
     UsageError,
 )
-from notify.ledger.cancellations import ID
 from notify.operations.broadcasts import BroadcastStatus, describe_broadcast, is_broadcast
-from notify.operations.cancel import CancelRequest, cancel
+from notify.operations.cancel_family import cancel_family
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import how_long_kept
 from notify.operations.lookup.run_outcome import failures
@@ -188,15 +187,11 @@ def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) 
     story = _story(services, id)
     if _is_cancellable(story, _broadcast(services, story)):
         record_action(request, "cancel", id)
-        cancel(
-            services.stores,
-            services.schedules,
-            CancelRequest(kind=ID, value=id, by=user.name),
-            dry_run=False,
-            search=False,
-        )
-        story = _story(services, id)
-    if (_broadcast(services, story) or story).state is not State.CANCELLED:
+        too_late = cancel_family(id, services.stores, services.schedules, by=user.name)
+        # One that waits after an attempt without a response may have arrived, but is not retried.
+        if too_late and _story(services, id).state is not State.CANCELLED:
+            raise UsageError(f"it is too late to cancel it. {too_late}")
+    elif (_broadcast(services, story) or story).state is not State.CANCELLED:
         raise UsageError(f"it is too late to cancel it: {story.headline}")
     return redirect(url("/notifications", id), "Cancelled. It will not be sent.")
 

@@ -99,9 +99,12 @@ export class Client {
     return this.#transport.call("GET", `/broadcasts/${segment(id)}`);
   }
 
-  /** Stops a broadcast, and whatever of it has not been sent. Rejects with `NotFound`. */
-  async cancelBroadcast(id: Id): Promise<void> {
-    await this.#transport.call("DELETE", `/broadcasts/${segment(id)}`);
+  /**
+   * Stops a broadcast, and whatever of it has not been sent. Rejects with `NotFound`.
+   * `withdraw` also deletes its inbox items. For a large broadcast, that finishes later.
+   */
+  async cancelBroadcast(id: Id, { withdraw }: { withdraw?: boolean } = {}): Promise<void> {
+    await this.#transport.call("DELETE", `/broadcasts/${segment(id)}`, { query: { withdraw } });
   }
 
   /** Sends any number of notifications. Resolves to a result or an error for each, in order. */
@@ -116,7 +119,7 @@ export class Client {
 
   /**
    * Resolves if the notification will not be sent. Rejects with `TooLate` or `NotFound`.
-   * `withdraw` also deletes its inbox item, for which it is never too late.
+   * `withdraw` also deletes its inbox items, unless it shares one with a digest's other items.
    */
   async cancel(id: Id, { withdraw }: { withdraw?: boolean } = {}): Promise<void> {
     await this.#transport.call("DELETE", `/notifications/${segment(id)}`, { query: { withdraw } });

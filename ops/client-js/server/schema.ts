@@ -120,9 +120,10 @@ export interface paths {
         post?: never;
         /**
          * Cancel Notification
-         * @description Cancels a notification that is scheduled, queued or waiting, or is in an open digest.
+         * @description Cancels a notification that is scheduled, queued or waiting, or is in a digest.
          *
-         *     Its id stays used.
+         *     For a run, a broadcast or an event, it stops every descendant that has not been sent, and
+         *     resends skip their dead letters. Its id stays used.
          */
         delete: operations["cancel_notification"];
         options?: never;
@@ -3807,7 +3808,7 @@ export interface operations {
     cancel_notification: {
         parameters: {
             query?: {
-                /** @description Also deletes its inbox item, even after it was sent. */
+                /** @description Also deletes its inbox items, even after they were sent. For a large broadcast, that finishes after the response. */
                 withdraw?: boolean;
             };
             header?: never;
@@ -7098,7 +7099,10 @@ export interface operations {
     };
     stop_broadcast: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Also deletes its inbox items, even after they were sent. For a large broadcast, that finishes after the response. */
+                withdraw?: boolean;
+            };
             header?: never;
             path: {
                 /** @description The id, with or without the application's name, or the `Idempotency-Key`. */

@@ -114,9 +114,13 @@ class Client:
         """Returns a broadcast's progress, and counts its runs and messages. Raises ``NotFound``."""
         return BroadcastStatus.from_json(self._call("GET", _path(id, "broadcasts")))
 
-    def cancel_broadcast(self, id: str) -> None:
-        """Stops a broadcast, and whatever of it has not been sent. Raises ``NotFound``."""
-        self._call("DELETE", _path(id, "broadcasts"))
+    def cancel_broadcast(self, id: str, *, withdraw: bool = False) -> None:
+        """Stops a broadcast, and whatever of it has not been sent. Raises ``NotFound``.
+
+        ``withdraw`` also deletes its inbox items. For a large broadcast, that finishes later.
+        """
+        query = {"withdraw": "true"} if withdraw else None
+        self._call("DELETE", _path(id, "broadcasts"), query=query)
 
     def send_event(
         self,
@@ -144,7 +148,7 @@ class Client:
     def cancel(self, id: str, *, withdraw: bool = False) -> None:
         """Returns if the notification will not be sent. Raises ``TooLate`` and ``NotFound``.
 
-        ``withdraw`` also deletes its inbox item, for which it is never too late.
+        ``withdraw`` also deletes its inbox items, unless it shares one with a digest's other items.
         """
         self._call("DELETE", _path(id), query={"withdraw": "true"} if withdraw else None)
 

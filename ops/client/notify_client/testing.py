@@ -153,6 +153,8 @@ class _FakeServer(Transport):
                 result = self._list(query or content)
             case "GET", ["notifications", id]:
                 result = self.find(unquote(id))
+            case "DELETE", ["notifications", id] if self._full(unquote(id)) in self._summaries:
+                self._summary(self._full(unquote(id)), cancel=True)
             case "DELETE", ["notifications", id]:
                 self._cancel(self.find(unquote(id)), withdraw="withdraw" in (query or {}))
             case "DELETE", ["notifications"]:
@@ -353,6 +355,8 @@ class _FakeServer(Transport):
             self._inbox.delete(status["recipient"], [status["id"]])
             if status["state"] not in _CANCELLABLE:
                 return
+        if status["state"] == "failed" and status["channel"] == "person":
+            return  # It stays failed, and replays skip its dead letter.
         if status["state"] not in _CANCELLABLE:
             raise from_problem(_problem(409, "too-late", f"Its state is {status['state']}"))
         self.change(status["id"], state="cancelled")

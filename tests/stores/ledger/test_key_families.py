@@ -115,6 +115,7 @@ def fill_every_family(stores, driver):
     stores.archive_uses.note(OWNER, "archive")
     stores.versions.note_file(OWNER, OWNER)
     stores.inbox_deletions.add(OWNER, [OWNER], keep=600)
+    stores.inbox_deletions.begin(OWNER, keep=600)
     stores.sessions.begin(OWNER, 600)
     stores.sessions.count_guess(OWNER, 600)
     stores.sessions.path_secret()

@@ -5,6 +5,7 @@ from itertools import count
 from uuid import uuid4
 
 from notify import Client, People, load_settings
+from notify.redis_client.connection import Command
 from notify.stores import Stores
 from notify.testing.sandbox import Sandbox
 from tests.support.deployment import PROVIDERS, Deployment
@@ -112,6 +113,12 @@ class PeopleSite:
             return records[-1] if records and records[-1].state == state else None
 
         return eventually(reached, f"{id} archived as {state}", 60)
+
+    def forget(self, *ids):
+        """Deletes the ledger's records, as their expiry does."""
+        for id in ids:
+            partition = self.ledger.partitions.of(id)
+            self.ledger.partitions.execute(partition.own(Command("DEL", partition.key(id))))
 
     def accepted(self, recipient):
         return [each for each in self.sandbox.received(recipient) if each.accepted]

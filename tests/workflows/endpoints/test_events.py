@@ -12,6 +12,7 @@ from notify.core.endpoints import MAX_EVENT_BYTES
 from notify.core.placeholders import address_of
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event
+from notify.operations import deliveries
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
 from tests.support.web.api_client import problem
@@ -350,3 +351,28 @@ def test_no_store_or_log_has_a_url_or_a_secret(site, customer):
     assert "Endpoint main" in page.text
     for private in (secret[6:30], customer.path().split("/")[2]):
         assert [each[:200] for each in (*texts, page.text) if private in each] == []
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("by", ["id", "label", "id that Redis has forgotten"])
+def test_a_resend_skips_a_cancelled_event(site, customer, monkeypatch, by):
+    customer.add()
+    since, ids = datetime.now(UTC), []
+    for order in ("wrong", "right"):
+        site.sandbox.script(customer.path(), Answer(status=301))
+        labels = {order: customer.id}
+        ids.append(site.light.send_event(customer.id, "invoice.paid", labels=labels).id)
+        site.until_archived(f"{ids[-1]}:main", "failed")
+    if "forgotten" in by:
+        site.until_archived(ids[0], "routed")
+        site.forget(ids[0], f"{ids[0]}:main")
+    if by == "label":
+        site.light.cancel_labelled("wrong", customer.id)
+    else:
+        site.light.cancel(ids[0])
+
+    monkeypatch.setattr(deliveries, "MAX_RESENT", 1)  # the cancelled one fills the first page
+    (endpoint,) = site.stores.endpoints.of_tenant(customer.id)
+    assert deliveries.resend(endpoint, since, site.stores, by="test").resent == 1
+    assert site.light.endpoints.resend(customer.id, "main", since=since) == 0
+    assert [each.id for each in customer.requests()] == [f"{ids[1]}:main"]

@@ -1,0 +1,146 @@
+"""Deletes the inbox items of a withdrawn run, digest or broadcast.
+
+The request notes the withdrawal in Redis, and deletes the first pages. The archiver then makes the
+whole pass, so that neither a crash nor a record that was not archived yet leaves an item behind.
+Functions raise ``Unavailable``.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
+from typing import Final
+
+from notify.archive.ids import latest_labels
+from notify.archive.inbox import ItemKey
+from notify.archive.records.digest_items import digests_of, digests_of_broadcast
+from notify.core.family import ancestor_ids, message_id, possible_broadcast, run_id
+from notify.core.inbox import INBOX_CHANNEL, NewItem
+from notify.stores import Stores
+from notify.stores.cancellations import Candidate, covering_each, items_in
+from notify.stores.inbox_deletions import ANYBODY, deletion_kept
+
+PAGE: Final = 250
+
+
+class Withdrawals:
+    """The archiver's job. Several may run at once, and each step can be repeated."""
+
+    def __init__(self, stores: Stores) -> None:
+        self._stores = stores
+        self._passes: dict[tuple[str, datetime], Iterator[int]] = {}
+
+    def step(self) -> bool:
+        """Deletes a page for each unfinished withdrawal. Returns whether one has more pages."""
+        stores = self._stores
+        # A generator that has raised is finished, so the passes then begin again.
+        begun, self._passes = self._passes, {}
+        unfinished = stores.inbox_deletions.unfinished()
+        archived_until = stores.stream.oldest() if unfinished else None
+        for id, at in unfinished.items():
+            if archived_until is not None and archived_until <= at:
+                continue
+            pages = begun.get((id, at)) or withdraw_pages(id, stores)
+            if next(pages, None) is None:
+                stores.inbox_deletions.finish(id, at)
+            else:
+                self._passes[id, at] = pages
+        return bool(self._passes)
+
+
+def withdraw_pages(id: str, stores: Stores, *, dry_run: bool = False) -> Iterator[int]:
+    """Deletes the items of a notification's descendants, and yields their number for each page."""
+    yield _withdraw_from_runs([id], stores, dry_run)
+    for items in broadcast_items(id, stores):
+        yield len(items) if dry_run else delete_items(items, stores)
+    for digests in digest_pages(id, stores):
+        emptied = [each for each in with_inbox_item(digests, stores) if _is_empty(each, id, stores)]
+        yield _withdraw_from_runs(emptied, stores, dry_run)
+
+
+def broadcast_items(id: str, stores: Stores) -> Iterator[list[ItemKey]]:
+    """Yields pages of the stored items of a broadcast's runs. It needs none of their records."""
+    after = ""
+    while page := stores.inbox.with_prefix(run_id(id, ""), after=after, limit=PAGE):
+        found = [each for each in page if possible_broadcast(each.run, each.person_key) == id]
+        unrelated = unrelated_ids(id, [each.id for each in found], stores)
+        yield [each for each in found if each.id not in unrelated]
+        after = page[-1].id
+
+
+def digest_pages(id: str, stores: Stores) -> Iterator[list[str]]:
+    """Yields the ids of the digests that a run, or the runs of a broadcast, have joined."""
+    if joined := stores.digests.membership(id):
+        yield [] if joined.withdrawn else [joined.digest.id]
+    elif archived := digests_of(stores.database, [id]):
+        yield [archived[id]]
+    page = [""]
+    while page := digests_of_broadcast(stores.database, id, after=page[-1], limit=PAGE):
+        yield page
+
+
+def with_inbox_item(runs: Collection[str], stores: Stores) -> list[str]:
+    """Returns those of the runs or digests whose item is stored, or may be on its way."""
+    ids = {message_id(each, INBOX_CHANNEL): each for each in runs}
+    claimed = stores.ledger.records(ids)
+    stored = {each.id for each in stores.inbox.with_ids(ids) if each.run == ids[each.id]}
+    return [
+        run
+        for id, run in ids.items()
+        if id in stored or (id in claimed and not unrelated_ids(run, [id], stores))
+    ]
+
+
+def delete_items(items: Sequence[ItemKey], stores: Stores) -> int:
+    if items:
+        stores.inbox.remove_keys(items)
+        stores.inbox_changes.announce({each.person_key for each in items})
+    return len(items)
+
+
+def are_withdrawn(items: Sequence[NewItem], stores: Stores) -> list[bool]:
+    """Returns for each arriving item whether its run or its broadcast has been withdrawn."""
+    senders = [
+        [*filter(None, (each.item.run, possible_broadcast(each.item.run, each.person_key)))]
+        for each in items
+    ]
+    times = stores.inbox_deletions.withdrawn_at({id for ids in senders for id in ids})
+    return [
+        any(
+            id in times
+            and each.created_at <= times[id]
+            and not unrelated_ids(id, [each.item.id], stores)
+            for id in ids
+        )
+        for each, ids in zip(items, senders, strict=True)
+    ]
+
+
+def _withdraw_from_runs(runs: Collection[str], stores: Stores, dry_run: bool) -> int:
+    ids = {message_id(each, INBOX_CHANNEL): each for each in with_inbox_item(runs, stores)}
+    if ids and not dry_run:
+        # The note comes first: the archiver looks for it again after it has stored an item.
+        stores.inbox_deletions.add(ANYBODY, ids, keep=deletion_kept(stores.settings))
+        delete_items([e for e in stores.inbox.with_ids(ids) if e.run == ids[e.id]], stores)
+    return len(ids)
+
+
+def _is_empty(digest: str, withdrawn: str, stores: Stores) -> bool:
+    """Whether no item remains. A withdrawal is remembered for longer than its cancellation."""
+
+    def family(item: Candidate) -> list[str]:
+        return [item.accepted.id, *ancestor_ids(item.accepted.id, item.accepted.labels)]
+
+    items = items_in(digest, stores)
+    others = [each for each in items if withdrawn not in family(each)]
+    times = stores.inbox_deletions.withdrawn_at({id for each in others for id in family(each)})
+    return len(others) < len(items) and all(
+        cancellation
+        or any(each.accepted.created_at <= times[id] for id in times.keys() & family(each))
+        for each, cancellation in zip(others, covering_each(others, stores), strict=True)
+    )
+
+
+def unrelated_ids(ancestor: str, ids: Collection[str], stores: Stores) -> set[str]:
+    """Those of the derived ids that are known to belong to another family."""
+    archived = latest_labels(stores.database, ids)
+    found = {id for id, labels in archived.items() if ancestor not in ancestor_ids(id, labels)}
+    return found | stores.ledger.unrelated(ancestor, {*ids} - archived.keys())

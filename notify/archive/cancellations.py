@@ -1,57 +1,22 @@
-"""The archived cancellations, which are subjects of the change log.
+"""Purges the archived cancellations, which are subjects of the change log.
 
 They outlive their entries in Redis, because a dead letter can be replayed for as long as it exists.
 """
 
-from collections.abc import Callable, Collection, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Sequence
 from datetime import datetime
-from itertools import pairwise, takewhile
-from typing import Final, NamedTuple
+from typing import Final
 
 from sqlalchemy import Connection, delete, select
 
-from notify.archive.consent import current_states, histories, last_change, subjects_after
+from notify.archive.consent import current_states, last_change, subjects_after
 from notify.archive.database import Database, among
 from notify.archive.letters import ERASED
 from notify.archive.schema import CONSENT_CHANGES, DEAD_LETTERS
-from notify.core.consent import CANCELLATIONS, Change
+from notify.core.consent import CANCELLATIONS
 from notify.core.times import instant
-from notify.directory.cancellations import cancellation_subject
-from notify.ledger.cancellations import Cancellation
 
 _PAGE: Final = 500
-
-
-class ArchivedCancellation(NamedTuple):
-    cancellation: Cancellation
-    logged_at: datetime
-    """By Redis's clock."""
-
-
-def archived_cancellations(
-    archive: Database, selectors: Collection[str]
-) -> dict[str, ArchivedCancellation]:
-    """Returns those that were not lifted, by their selectors. Raises ``StoreUnavailable``."""
-    wanted = {cancellation_subject(each): each for each in selectors}
-    with archive.reading() as connection:
-        found = histories(connection, wanted)
-    return {
-        wanted[subject]: ArchivedCancellation(_combined(wanted[subject], changes), changes[-1].at)
-        for subject, changes in found.items()
-        if "entry" in changes[-1].set
-    }
-
-
-def _combined(selector: str, changes: Sequence[Change]) -> Cancellation:
-    """The latest cancellation. It also covers what earlier ones did until they were replaced."""
-    newest_first = [*takewhile(lambda each: "entry" in each.set, reversed(changes))]
-    latest = Cancellation.from_json(changes[-1].set["entry"], selector)
-    reached = (
-        min(Cancellation.from_json(earlier.set["entry"]).before, later.at)
-        for later, earlier in pairwise(newest_first)
-    )
-    return replace(latest, before=max([latest.before, *reached]))
 
 
 def purge_cancellations(archive: Database, now: datetime, stop: Callable[[], bool]) -> int:

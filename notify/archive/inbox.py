@@ -8,6 +8,7 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from datetime import datetime
+from itertools import starmap
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from sqlalchemy import ColumnElement, Row, Select, bindparam, delete, func, select, tuple_, update
@@ -140,13 +141,13 @@ class InboxStore(Database):
         """Return the items with these ids, in whichever inbox."""
         with self.reading() as connection:
             query = _KEYS.where(among(connection, _ITEMS.id, ids))
-            return [*map(ItemKey._make, connection.execute(query))]
+            return [*starmap(ItemKey, connection.execute(query))]
 
     def with_prefix(self, prefix: str, *, after: str, limit: int) -> list[ItemKey]:
         """Return the next items whose ids begin with ``prefix``, in the order of their ids."""
         query = _KEYS.where(_ITEMS.id > max(prefix, after), _ITEMS.id < f"{prefix}~")
         with self.reading() as connection:
-            return [*map(ItemKey._make, connection.execute(query.order_by(_ITEMS.id).limit(limit)))]
+            return [*starmap(ItemKey, connection.execute(query.order_by(_ITEMS.id).limit(limit)))]
 
     def remove(self, items: Iterable[NewItem]) -> None:
         """Delete these items."""

@@ -4,13 +4,17 @@ Functions raise ``Unavailable``.
 """
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
-from itertools import chain
+from itertools import chain, pairwise, takewhile
 from typing import NamedTuple
 
-from notify.archive.cancellations import archived_cancellations
+from notify.archive.consent import histories
+from notify.archive.database import Database
 from notify.archive.records.digest_items import items_of
+from notify.core.consent import Change
 from notify.core.record import State
+from notify.directory.cancellations import cancellation_subject
 from notify.ledger.cancellations import AcceptedAs, Cancellation, selectors
 from notify.ledger.digests import Member
 from notify.stores.stores import Stores
@@ -28,7 +32,7 @@ def known_cancellations(wanted: Collection[str], stores: Stores) -> dict[str, Ca
     if not wanted:
         return {}
     found = stores.ledger.cancellations(*wanted)
-    archived = archived_cancellations(stores.database, wanted)
+    archived = _archived(stores.database, wanted)
     lifted = stores.ledger.lifted_at(archived.keys() - found.keys())  # the archive lags behind
     for selector, (each, logged_at) in archived.items():
         if selector in found:
@@ -86,6 +90,35 @@ def emptying(digest_ids: Collection[str], stores: Stores) -> dict[str, Cancellat
         for id, own in found.items()
         if own and all(own)
     }
+
+
+class _Archived(NamedTuple):
+    cancellation: Cancellation
+    logged_at: datetime
+    """By Redis's clock."""
+
+
+def _archived(archive: Database, selectors: Collection[str]) -> dict[str, _Archived]:
+    """Returns those that were not lifted, by their selectors."""
+    wanted = {cancellation_subject(each): each for each in selectors}
+    with archive.reading() as connection:
+        found = histories(connection, wanted)
+    return {
+        wanted[subject]: _Archived(_combined(wanted[subject], changes), changes[-1].at)
+        for subject, changes in found.items()
+        if "entry" in changes[-1].set
+    }
+
+
+def _combined(selector: str, changes: Sequence[Change]) -> Cancellation:
+    """The latest cancellation. It also covers what earlier ones did until they were replaced."""
+    newest_first = [*takewhile(lambda each: "entry" in each.set, reversed(changes))]
+    latest = Cancellation.from_json(changes[-1].set["entry"], selector)
+    reached = (
+        min(Cancellation.from_json(earlier.set["entry"]).before, later.at)
+        for later, earlier in pairwise(newest_first)
+    )
+    return replace(latest, before=max([latest.before, *reached]))
 
 
 def _accepted(id: str, member: Member) -> AcceptedAs:

@@ -155,6 +155,10 @@ class _FakeServer(Transport):
                 result = self.find(unquote(id))
             case "DELETE", ["notifications", id] if self._full(unquote(id)) in self._summaries:
                 self._summary(self._full(unquote(id)), cancel=True)
+            case "DELETE", ["notifications", id] if (
+                self._full(unquote(id)) in self.endpoints.events
+            ):
+                pass  # The fake makes no deliveries, so it is never too late.
             case "DELETE", ["notifications", id]:
                 self._cancel(self.find(unquote(id)), withdraw="withdraw" in (query or {}))
             case "DELETE", ["notifications"]:

@@ -15,6 +15,7 @@ from notify.archiver.settling import ReceiptArchive
 from notify.config import RedisSettings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
+from notify.directory.cancellations import cancellation_subject
 from notify.drills.shards import PrivateCluster
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import Busy, Claimed, ClaimTerms, Duplicate, Unpublished
@@ -129,7 +130,8 @@ def test_the_ledger_is_on_the_cluster_and_the_rest_at_home(site, loop):
     stores.ledger.cancel(cancellation("id-3"))
 
     at_home = {key.partition(":")[2] for key in stores.redis.client.keys(f"{site.prefix}:*")}
-    assert at_home == {"marker", "probe", "cancelled"}
+    logged = {"consent:log", cancellation_subject("id id-3")}
+    assert at_home == {"marker", "probe", "cancelled", *logged}
     # The place of an id is a stored format.
     key = f"{site.prefix}:{{p7.16}}:n:id-3"
     assert site.cluster.ask(site.cluster.primary_of(7), "EXISTS", key)

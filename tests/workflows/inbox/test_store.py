@@ -148,3 +148,11 @@ def test_no_query_reads_the_whole_table_and_no_list_is_sorted(store):
         plans = plans_of(store, call)
         assert plans
         assert [each for each in plans if "Seq Scan" in each or "SCAN inbox_items" in each] == []
+
+
+def test_items_are_found_and_removed_by_the_start_of_their_ids(store):
+    store.add([*map(new_item, ("b:o", "b:p0:inbox", "b:pf:inbox", "b:q", "bb:p0:inbox"))])
+    (first,) = store.with_prefix("b:p", after="", limit=1)
+    (second,) = store.with_prefix("b:p", after=first.id, limit=9)
+    store.remove_keys([first, second])
+    assert store.with_ids(["b:p0:inbox", "b:pf:inbox", "b:q"]) == [(ADA, "b:q", None)]

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 from notify_client import TooLate
+from notify_client.testing import FakeClient
 
 from notify import Schedules
 from notify.archiver import withdrawals
@@ -173,3 +174,13 @@ def test_a_person_with_the_placeholder_as_their_id_owns_no_broadcast(site, topic
     assert site.light.broadcast_status(scheduled).state == "scheduled"
     assert site.stores.dead_letters.get(dead)
     assert [bool(site.stores.records.get(id)) for id in (routed, own)] == [True, False]
+
+
+def test_the_fake_cancels_a_broadcast_and_an_event_by_their_ids():
+    fake = FakeClient("shop")
+    id = fake.broadcast("news", CODE, people=["ada"]).id
+    fake.cancel(id)
+    assert fake.broadcast_status(id).runs == {"cancelled": 1}
+    fake.cancel_broadcast(id, withdraw=True)
+    fake.tenants.put("acme")
+    fake.cancel(fake.send_event("acme", "invoice.paid").id)

@@ -1,5 +1,6 @@
 """Lists and counts dead letters for a screen: with bounded work, and without their content."""
 
+import json
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -13,6 +14,7 @@ from notify.archive.database import Database
 from notify.archive.records.rows import QUARTER_HOUR
 from notify.archive.schema import DEAD_LETTERS
 from notify.archive.search import DeadLetterFilter, Search
+from notify.core.kinds import Kind, kind_from_labels
 from notify.core.times import instant
 
 _IN_INDEX_ORDER: Final = """
@@ -33,6 +35,11 @@ class LetterSummary:
     reason: str
     code: str | None
     state: str
+    labels: Mapping[str, str]
+
+    @property
+    def kind(self) -> Kind:
+        return kind_from_labels(self.id or "", self.channel, self.labels)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -63,7 +70,10 @@ def browse(
         seqs = [row[0] for row in found[: wanted.limit]]
         shown = select(*(columns[name] for name in LetterSummary.__annotations__))
         letters = {
-            row.seq: LetterSummary(**row._asdict() | {"dead_at": instant(row.dead_at)})
+            row.seq: LetterSummary(
+                **row._asdict()
+                | {"dead_at": instant(row.dead_at), "labels": json.loads(row.labels)}
+            )
             for row in connection.execute(shown.where(columns.seq.in_(seqs)))
         }
     counts = {name: Counter[str]() for name in ("reason", "provider", "template", "day")}

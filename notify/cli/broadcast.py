@@ -30,6 +30,7 @@ from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.operations.broadcasts import broadcast_status
 from notify.operations.cancel_family import cancel_broadcast
+from notify.operations.lookup.status_report import attention_line
 from notify.operations.withdraw import withdraw_broadcast
 from notify.schedules.store import Schedules
 
@@ -99,7 +100,11 @@ def show_(context: Context, id: str, as_json: bool) -> None:
     if as_json:
         show_fields(asdict(status), as_json=True)
     else:
-        show_fields(asdict(replace(status, messages={})) | status.messages, as_json=False)
+        shown = asdict(replace(status, messages={}, attention=())) | status.messages
+        needed = "yes" if status.needs_attention else "no"
+        show_fields(shown | {"needs_attention": needed}, as_json=False)
+        for each in status.attention:
+            echo(attention_line(each))
 
 
 @broadcast.command()

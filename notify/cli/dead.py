@@ -44,6 +44,7 @@ from notify.operations.lookup.dead_letters import (
     letter_history,
     list_facts,
 )
+from notify.operations.lookup.naming import addressee
 
 # A list counts no further: counting a million takes a while, and tells a person nothing more.
 _MAX_COUNTED: Final = 10_000
@@ -118,6 +119,8 @@ def list_(
         capped = {"total_is_a_minimum": True} if total > _MAX_COUNTED else {}
         print_json({"total": min(total, _MAX_COUNTED), **capped, "dead_letters": facts})
         return
+    for row, each in zip(rows, facts, strict=True):
+        each["recipient"] = addressee(row.letter.kind, each["recipient"], row.letter.labels)
     print_table(
         list(_LIST_HEADINGS.values()), [[row[name] for name in _LIST_HEADINGS] for row in facts]
     )

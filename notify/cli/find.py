@@ -9,13 +9,14 @@ import click
 from notify.archive.records import STATES
 from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, warn
 from notify.cli.tables import show_rows
-from notify.core.kinds import WORKFLOW_KINDS
+from notify.core.kinds import PARENT_KINDS
 from notify.core.record import State
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.operations.lookup import find as finding
 from notify.operations.lookup.advice import Advice
 from notify.operations.lookup.listing import recurring_for
+from notify.operations.lookup.naming import in_prose
 from notify.operations.lookup.status import look_up_many
 from notify.operations.lookup.status_report import explained_facts, summary_facts
 from notify.operations.lookup.timeline import join_lines
@@ -103,7 +104,7 @@ def find(
             planned = ("send_at",) if any(each["send_at"] for each in unrecorded) else ()
             columns = _COLUMNS + run + planned + held + (_RECEIPT if receipts else ())
             blank = dict.fromkeys(columns)
-            shown = [blank | each for each in (*unrecorded, *rows)]
+            shown = [blank | in_prose(each) for each in (*unrecorded, *rows)]
             show_rows(shown, columns, as_json=False)
             if lines := [*_explanations(rows)]:
                 echo(join_lines(lines))
@@ -126,11 +127,9 @@ def find(
 def _explain(
     found: finding.Found, stores: Stores, schedules: Schedules
 ) -> dict[str, dict[str, Any]]:
-    """By id, what the records of runs and of waiting notifications do not say."""
+    """By id, what the records of parents and of waiting notifications do not say."""
     records = found.page.records
-    ids = [
-        each.id for each in records if each.kind in WORKFLOW_KINDS or each.state is State.WAITING
-    ]
+    ids = [each.id for each in records if each.kind in PARENT_KINDS or each.state is State.WAITING]
     stories = look_up_many(ids, stores, schedules)
     return {each.id: explained_facts(each) for each in stories if each.state}
 

@@ -10,8 +10,9 @@ parent: it is shared by the runs that are its items, whose histories name it.
 
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
+from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.runs import EVENT, HistoryKind
 
@@ -29,6 +30,23 @@ def ancestor_ids(id: str, labels: Mapping[str, str] | None) -> list[str]:
 
 def parent_id(id: str, labels: Mapping[str, str] | None) -> str | None:
     return next(iter(ancestor_ids(id, labels)), None)
+
+
+def parent_kind(kind: Kind, labels: Mapping[str, str] | None) -> Kind | None:
+    """What the parent is, if it has one."""
+    match kind:
+        case Kind.MESSAGE:
+            return Kind.DIGEST if InternalLabels(labels).of_digest else Kind.RUN
+        case Kind.RUN:
+            return Kind.BROADCAST
+        case Kind.DELIVERY:
+            return Kind.EVENT
+        case (
+            Kind.PLAIN | Kind.DIGEST | Kind.BROADCAST | Kind.EVENT | Kind.CALLBACK | Kind.HEARTBEAT
+        ):
+            return None
+        case _:
+            assert_never(kind)
 
 
 def child_request_hash(parent_hash: str, id: str) -> str:
@@ -93,6 +111,12 @@ def named_part(entry: Mapping[str, Any], digest_id: str) -> str | None:
     kind, detail, _ = _texts(entry)
     last_word = detail.rpartition(" ")[2]
     return last_word if kind == HistoryKind.NOTE and last_word.startswith(f"{digest_id}-") else None
+
+
+def split_from(digest_id: str) -> list[str]:
+    """The ids of the digests of which this one is a part, the nearest first."""
+    source, _, number = digest_id.rpartition("-")
+    return [source, *split_from(source)] if number.isdecimal() else []
 
 
 def moved_to(item_id: str, digest_id: str, history: Iterable[Mapping[str, Any]]) -> str | None:

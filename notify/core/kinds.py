@@ -47,6 +47,7 @@ class Kind(StrEnum):
 
 WORKFLOW_KINDS: Final = frozenset({Kind.RUN, Kind.DIGEST, Kind.BROADCAST})
 """Those that name a workflow, and that the router evaluates."""
+PARENT_KINDS: Final = WORKFLOW_KINDS | {Kind.EVENT}
 
 
 def kind_from_fields(

@@ -49,3 +49,18 @@ def url_reserved_for(url: str) -> str | None:
     if is_callback_url(url):
         return "callbacks"
     return "tenants' endpoints" if ENDPOINT_HOST in url else None
+
+
+def url_in_words(url: str) -> str | None:
+    """What prose says for a placeholder URL, which may be masked. None for any other recipient."""
+    host, _, path = url.removeprefix("https://").partition("/")
+    if not url.startswith("https://"):
+        return None
+    if host.endswith(callback_host("")):
+        return host.removesuffix(callback_host(""))
+    if host != ENDPOINT_HOST:
+        return None
+    tenant, _, endpoint = path.partition("/")
+    if not tenant.strip("*"):
+        return "a tenant's endpoint"
+    return f"the endpoint {endpoint} of {tenant}" if endpoint else f"the endpoints of {tenant}"

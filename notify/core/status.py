@@ -16,6 +16,8 @@ from notify.core.record import State
 
 DEAD_STATES: Final = (State.CANCELLED, State.FAILED, State.UNKNOWN)
 """The final states of a notification that no provider is known to have accepted."""
+FAILED_STATES: Final = (State.FAILED, State.UNKNOWN, State.UNDELIVERED)
+"""The final states of a notification that should have arrived, and is not known to have."""
 SENT_STATES: Final = (State.SENT, State.DELIVERED, State.UNDELIVERED)
 CLOSED_STATES: Final = (State.ROUTED, State.SKIPPED)
 """The final states of a notification that was neither sent nor became a dead letter."""

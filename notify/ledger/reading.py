@@ -50,6 +50,10 @@ class RecordReads(LedgerBase):
         """Returns the ids of the messages of a run that has finished."""
         return read_run_messages(id, self._run(scripts.READ, id))
 
+    def tags(self, id: str) -> str:
+        """Returns the hashes of a record's template and labels, also after it has finished."""
+        return read_identity(self._run(scripts.READ, id))[1]
+
     def records(self, ids: Collection[str]) -> dict[str, Record]:
         """Returns the records that exist, by id, in one round trip."""
         reads = {id: self._read_command(id, partial(read_record, id)) for id in ids}

@@ -13,7 +13,7 @@ from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
 from notify.core.record import State
 from notify.core.status import PENDING_STATES, dead_state
 from notify.errors import NotFound
-from notify.operations.broadcasts import is_broadcast
+from notify.operations.broadcasts import fans_out
 from notify.operations.cancel import cancel_id, cancel_one, is_stopped
 from notify.operations.cancel_item import digest_of, stop_item
 from notify.operations.lookup.status import look_up
@@ -51,7 +51,7 @@ def cancel_broadcast(
     if not (
         InternalLabels(labels).origin == id
         or stores.fan_outs.get(id)
-        or is_broadcast(look_up(id, stores, schedules))
+        or fans_out(look_up(id, stores, schedules))
         or _archived_descendants(id, stores, BROADCAST_LABEL)
     ):
         raise NotFound(f"there is no broadcast {id}")

@@ -3,25 +3,35 @@
 Functions raise ``Unavailable``.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
+from operator import itemgetter
 from typing import Final, NamedTuple
 
-from notify.archive import DeadLetterFilter, RecordFilter
+from notify.archive import DeadLetterFilter, RecordFilter, RecordPage
+from notify.archive.records.search import cursor_before, cursor_time
 from notify.batches.engine import Options
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
+from notify.core.deadletter import DeadLetter
 from notify.core.endpoints import SIGNED, TEST_EVENT, StoredEndpoint, delivery_of
+from notify.core.family import parent_id
+from notify.core.kinds import Kind
 from notify.core.labels import (
     InternalLabels,
 )
 from notify.core.notification import Notification
+from notify.core.outcomes import Reason
 from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import EVENT
+from notify.core.status import SENT_STATES, StatusEvidence, derive_state
 from notify.errors import NotFound, UsageError
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event
+from notify.ledger import Record
+from notify.operations.lookup.status import merged_attempts
 from notify.recipients import hash_recipient
 from notify.stores import Stores
 
@@ -32,7 +42,7 @@ _PATIENCE: Final = 10.0
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Delivery:
-    """``id`` is the header ``webhook-id``. ``code`` is the HTTP status of the recorded attempt."""
+    """``id`` is the header ``webhook-id``. ``code`` is the HTTP status of the latest attempt."""
 
     id: str
     event: str | None
@@ -55,27 +65,97 @@ class Resent(NamedTuple):
 def list_deliveries(
     endpoint: StoredEndpoint, stores: Stores, *, limit: int, cursor: str | None = None
 ) -> Page[Delivery, str]:
-    """Returns those that have had an attempt, newest first, and the next page's cursor."""
+    """Returns those that have had an outcome, and the next page's cursor.
+
+    The one that was sent or resent last comes first.
+    """
     key = hash_recipient("webhook", endpoint.address)
     wanted = RecordFilter(recipient_key=key, since=endpoint.created_at, limit=limit, cursor=cursor)
+    page, conflicts = _page_with_conflicts(endpoint, wanted, stores)
+    # An earlier release accepted the endpoint's placeholder as a person's address.
+    records = [each for each in page.records if each.kind is not Kind.MESSAGE]
+    replayed = [each.id for each in records if each.generation > 1]
+    archived = stores.records.get_many([*replayed, *(each.id or "" for each in conflicts)])
+    # The archive learns only of a first retry, and of the end.
+    live = stores.ledger.records([each.id for each in records if each.state not in SENT_STATES])
+    found = [
+        (each.created_at, _delivery(archived.get(each.id) or [each], live.get(each.id), stores))
+        for each in records
+    ]
+    found += (
+        (letter.dead_at, _conflict(letter))
+        for letter in conflicts
+        if all(each.recipient_key != key for each in archived[letter.id or ""])
+    )
+    return Page([each for _, each in sorted(found, key=itemgetter(0), reverse=True)], page.next)
+
+
+def _page_with_conflicts(
+    endpoint: StoredEndpoint, wanted: RecordFilter, stores: Stores
+) -> tuple[RecordPage, list[DeadLetter]]:
+    """A delivery whose id was taken has only a dead letter. Both sources share the page's limit."""
     page = stores.records.find(wanted)
-    return Page([*map(_delivery, page.records)], page.next)
+    taken = DeadLetterFilter(
+        channel="webhook",
+        recipient=endpoint.address,
+        reason=Reason.CONFLICT,
+        since=wanted.since,
+        until=cursor_time(wanted),
+        limit=wanted.limit + 1,
+    )
+    letters = [row.letter for row in stores.dead_letters.find(taken)]
+    times = [each.created_at for each in page.records] + [each.dead_at for each in letters]
+    if len(times) <= wanted.limit:
+        return page, letters
+    last = sorted(times)[-wanted.limit]
+    letters = [each for each in letters if each.dead_at >= last]
+    if letters and letters[-1].dead_at == last:
+        page = RecordPage(records=[each for each in page.records if each.created_at >= last])
+    elif letters:
+        page = stores.records.find(replace(wanted, limit=wanted.limit - len(letters)))
+    return replace(page, next=page.next or cursor_before(last)), letters
 
 
-def _delivery(record: NotificationRecord) -> Delivery:
-    attempts = [each for each in record.attempts if each.get("outcome") != EVENT]
-    # The code of a dead letter's own record may be that of an attempt that was never made.
-    codes = (str(each or "") for each in (record.code, *(a.get("code") for a in attempts[::-1])))
+def _delivery(
+    generations: Sequence[NotificationRecord], ledger: Record | None, stores: Stores
+) -> Delivery:
+    created_at = generations[0].created_at
+    if ledger and (newer := stores.stream.find(ledger.id, ledger.changed_at)):
+        generations = [*(e for e in generations if e.generation < newer.generation), newer]
+    record = generations[-1]
+    progress = ledger.progress if ledger else None
+    state = derive_state(StatusEvidence(ledger=progress, record=record)) or record.state
+    attempts = [e for e in merged_attempts(ledger, generations) if e.get("outcome") != EVENT]
+    made = [each for each in attempts if each.get("provider")]
+    code, reason = made[-1].get("code") if made else None, record.reason
+    if state in SENT_STATES:
+        code, reason = (record.code, reason) if record.state is state else (None, None)
+    elif progress and attempts and (state is State.WAITING or state is not record.state):
+        reason = progress.reason or attempts[-1].get("reason")
     return Delivery(
         id=record.id,
-        event=InternalLabels(record.labels).origin,
+        event=parent_id(record.id, record.labels),
         type=InternalLabels(record.labels).event_type,
-        state=record.state,
-        code=next((int(each) for each in codes if each.isdecimal()), None),
-        reason=record.reason,
-        failed_attempts=sum(bool(each.get("provider")) for each in attempts),
-        created_at=record.created_at,
-        changed_at=record.changed_at,
+        state=state,
+        code=int(str(code)) if str(code).isdecimal() else None,
+        reason=reason,
+        failed_attempts=len(made),
+        created_at=created_at,
+        changed_at=max(each.changed_at for each in (record, ledger) if each),
+    )
+
+
+def _conflict(letter: DeadLetter) -> Delivery:
+    return Delivery(
+        id=letter.id or "",
+        event=parent_id(letter.id or "", letter.labels),
+        type=InternalLabels(letter.labels).event_type,
+        state=State.FAILED,
+        code=None,
+        reason=letter.reason,
+        failed_attempts=0,
+        created_at=letter.created_at,
+        changed_at=letter.dead_at,
     )
 
 

@@ -43,6 +43,7 @@ _EXACT_FIELDS: Final = (
 # Written like this, it fits none of the indexes for lists, for a query that needs another one.
 _LATEST_UNINDEXED: Final = func.coalesce(NOTIFICATIONS.c.latest, false())
 _PAGE_CURSOR: Final = re.compile(r"(-?[0-9]{1,18})_([0-9]{1,18})")
+_BAD_CURSOR: Final = "cursor: must be what the previous page gave as next"
 _CHANGE_CURSOR: Final = re.compile(r"[0-9]{0,18}")
 
 
@@ -119,11 +120,25 @@ def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
     return RecordPage(records=records)
 
 
+def cursor_before(time: datetime) -> str:
+    """Return the cursor of the page that begins with the newest record before this time."""
+    return f"{micros(time)}_0"
+
+
+def cursor_time(wanted: RecordFilter) -> datetime | None:
+    """Return the time at which the filter's page begins. Raises ``InvalidInput``."""
+    position = _cursor_position(wanted)
+    try:
+        return instant(position[0]) if position else None
+    except OverflowError:
+        raise InvalidInput(_BAD_CURSOR) from None
+
+
 def _cursor_position(wanted: RecordFilter) -> Position | None:
     if wanted.cursor is None:
         return None
     if not (last := _PAGE_CURSOR.fullmatch(wanted.cursor)):
-        raise InvalidInput("cursor: must be what the previous page gave as next")
+        raise InvalidInput(_BAD_CURSOR)
     return int(last[1]), int(last[2])
 
 

@@ -16,7 +16,7 @@ from sqlalchemy import (
 )
 
 from notify.archive.columns import clean
-from notify.archive.database import Database
+from notify.archive.database import Database, among
 from notify.archive.receipts import (
     DueReceipt,
     receipt_from_row,
@@ -175,6 +175,15 @@ class RecordStore(Database):
         query = select(NOTIFICATIONS).where(NOTIFICATIONS.c.id == clean(id))
         with self.reading() as connection:
             return [*map(record_from_row, connection.execute(query.order_by("generation")))]
+
+    def get_many(self, ids: Collection[str]) -> dict[str, list[NotificationRecord]]:
+        """Like ``get``, for each of these ids."""
+        found: dict[str, list[NotificationRecord]] = {id: [] for id in ids}
+        with self.reading() as connection:
+            query = select(NOTIFICATIONS).where(among(connection, NOTIFICATIONS.c.id, ids))
+            for row in connection.execute(query.order_by("generation")):
+                found[row.id].append(record_from_row(row))
+        return found
 
     def find(self, wanted: RecordFilter) -> RecordPage:
         """Return one page. Raises ``InvalidInput`` for a cursor that no page has given."""

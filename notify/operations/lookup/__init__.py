@@ -2,8 +2,9 @@
 
 - ``status``: looks up the ``story`` of one notification; ``short_ids`` and ``find`` find it
 - ``timeline``, ``waits``, ``advice``: its history, what it waits for, and what to do
-- ``run_timeline``, ``run_outcome``, ``digest_links``: the same for a run, with its messages and its
-  digest
+- ``family``, ``descendants``: a parent's children, their counts, and which need attention
+- ``run_timeline``, ``run_outcome``: a parent's history and headline, with those of its children
+- ``naming``: what prose calls each kind and its recipient
 - ``listing``: pages of records, for the HTTP API
 - ``status_report``, ``dead_letters``: a notification and a dead letter, as JSON and as text
 """

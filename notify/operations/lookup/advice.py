@@ -6,15 +6,16 @@ from datetime import datetime
 from typing import Final
 
 from notify.archive import ArchivedLetter
-from notify.archive.letters import DELIVERED, DISMISSED, ERASED, REPLAYED
+from notify.archive.letters import DELIVERED, DISMISSED, ERASED, OPEN, REPLAYED
 from notify.core.deadletter import DeadLetter
-from notify.core.kinds import WORKFLOW_KINDS, Kind
+from notify.core.family import parent_id
+from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
 from notify.core.outcomes import Reason
 from notify.core.record import State
-from notify.core.runs import PERSON, joined_a_digest
+from notify.core.runs import joined_a_digest
 from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES
-from notify.operations.lookup.run_outcome import failures, unbuilt, unconfirmed
-from notify.operations.lookup.story import Story
+from notify.operations.lookup.run_outcome import unbuilt, unconfirmed, wanted_failures
+from notify.operations.lookup.story import Descendant, Story
 from notify.operations.lookup.timeline import next_attempt_at
 from notify.operations.lookup.waits import WaitReason, channel_name
 from notify.providers.explanations import (
@@ -34,6 +35,10 @@ _NOT_REPLAYABLE: Final = (Reason.CONFLICT, Reason.INVALID, Reason.UNPARSEABLE, R
 _FIXABLE: Final = (UNKNOWN_CATEGORY, UNRENDERABLE)
 _SEND_ANEW: Final = (
     "nothing. If that was a mistake, the application can send it again with a new id"
+)
+_ID_TAKEN: Final = (
+    "an unrelated notification has the id that Notify derives for it, so the application must send"
+    " it again with a new id"
 )
 _NO_CONTENT: Final = (
     "Notify does not keep its content, so only the application can send it again, with a new id"
@@ -61,21 +66,48 @@ class Advice:
 
 
 def advise(story: Story, now: datetime) -> Advice:
-    """Advises on a notification that is known. For a run, that includes what it has led to."""
+    """Advises on a notification that is known. For a parent, that includes its descendants."""
     own = _advise_own(story, now)
     if own.calls_for_action:
         return own
+    if story.kind is Kind.BROADCAST and story.descendants.attention:
+        return _advise_broadcast(*story.descendants.attention)
     return _advise_failures(story, now) or _advise_gaps(story) or own
+
+
+def needs_attention(story: Story, now: datetime) -> bool:
+    """Whether it or a descendant has failed, and nobody has dealt with that.
+
+    The advice is then never "nothing".
+    """
+    is_set_aside = not story.ledger and (story.scheduled or {}).get("state") == "quarantined"
+    own = (story.is_open_failure or is_set_aside) and _advise_own(story, now).calls_for_action
+    return bool(own or story.descendants.attention or _advise_gaps(story))
+
+
+def _advise_broadcast(first: Descendant, *others: Descendant) -> Advice:
+    explained = explain(first.reason) if first.reason else None
+    text = f"look at the {first.kind} {first.id}, which {_failure(first.state)}"
+    text += f": {explained.means}" if explained else ""
+    text += ". It is not the only one that needs attention" if others else ""
+    command = "notify dead show" if first.reason == Reason.CONFLICT else "notify status"
+    return Advice(text, f"{command} {first.id}", explained.runbook if explained else "")
+
+
+def _failure(state: State | None) -> str:
+    words = {State.UNDELIVERED: "did not arrive", State.UNKNOWN: "may not have arrived"}
+    return words.get(state or State.FAILED, "was not sent")
 
 
 def _advise_failures(run: Story, now: datetime) -> Advice | None:
     """Advises on the latest digest or message that has failed; on one that is still open first."""
-    found = [(each, _advise_own(each, now)) for each in reversed(failures(run))]
+    found = [(each, _advise_own(each, now)) for each in reversed(wanted_failures(run))]
     if not found:
         return None
-    failed, advice = max(found, key=lambda pair: pair[1].calls_for_action)
-    what = {State.UNDELIVERED: "did not arrive", State.UNKNOWN: "may not have arrived"}
-    text = f"{_name(failed)} {what.get(failed.state or State.FAILED, 'was not sent')}"
+    failed, advice = max(
+        found, key=lambda pair: (pair[0].is_open_failure, pair[1].calls_for_action)
+    )
+    text = f"{_name(failed)} {_failure(failed.state)}"
     if len(found) > 1:
         text += f" ({len(found)} have failed in all)"
     text += f": {advice.text.removeprefix('nothing: ')}"
@@ -83,11 +115,15 @@ def _advise_failures(run: Story, now: datetime) -> Advice | None:
     went_out = [each for each in others if each.state in (State.SENT, State.DELIVERED)]
     if went_out and run.kind in WORKFLOW_KINDS:  # an event's endpoints do not replace each other
         text += f". That may be unnecessary, since {_name(went_out[-1])} was {went_out[-1].state}"
-    return Advice(text, advice.command or f"notify status {failed.id}", advice.runbook)
+    # The status of an id that is taken is that of the other notification.
+    show = "notify dead show" if failed.id_is_taken else "notify status"
+    return Advice(text, advice.command or f"{show} {failed.id}", advice.runbook)
 
 
 def _advise_gaps(run: Story) -> Advice | None:
     """Advises on what a run has left undone without a dead letter."""
+    if run.cancelled_at:
+        return None
     if event := next(unbuilt(run), None):
         text = f"its {channel_name(event.channel or '')} message could not be built"
         text += ": fix the cause that the timeline names. Only a new run can send it then"
@@ -101,15 +137,16 @@ def _advise_gaps(run: Story) -> Advice | None:
 
 def _name(story: Story) -> str:
     channel = story.details.channel
-    if channel == PERSON:
-        return f"the digest {story.id}"
-    return f"the {channel_name(channel)} message {story.id}" if channel else story.id
+    what = f"{channel_name(channel)} " if channel and story.kind is Kind.MESSAGE else ""
+    return f"the {what}{story.kind} {story.id}"
 
 
 def _advise_own(story: Story, now: datetime) -> Advice:
     state, record = story.state, story.record
     if story.letter:
         return Advice(**story.letter["advice"])
+    if story.id_is_taken:
+        return Advice(_ID_TAKEN, runbook=explain(Reason.CONFLICT).runbook)
     if story.cancellation and story.membership:
         return Advice(_SEND_ANEW)
     if story.cancellation:
@@ -156,8 +193,8 @@ def _advise_pending(story: Story, now: datetime) -> Advice:
     if due and due < now:
         late = "its retry" if reason is WaitReason.RETRY else "it"
         return Advice(f"{late} is late: check what holds up the queues", "notify queues")
-    if due and story.kind in WORKFLOW_KINDS:
-        return Advice("nothing: the run continues automatically")
+    if due and story.kind in PARENT_KINDS:
+        return Advice(f"nothing: the {story.kind} continues automatically")
     if reason is WaitReason.QUIET_HOURS:
         return Advice("nothing: Notify sends it when the quiet hours end, unless it has expired")
     if due:
@@ -172,11 +209,17 @@ def explain_letter(letter: DeadLetter) -> Explanation:
 
 
 def advise_letter(
-    row: ArchivedLetter, state: State | None, *, may_have_arrived: bool, unsuppressed: bool
+    row: ArchivedLetter,
+    state: State | None,
+    *,
+    may_have_arrived: bool,
+    unsuppressed: bool,
+    cancelled: bool,
 ) -> Advice:
     """Advises on a dead letter whose notification is now in ``state``.
 
-    ``unsuppressed`` says that the suppression that stopped it has been removed since.
+    ``unsuppressed`` says that the suppression that stopped it has been removed since, and
+    ``cancelled`` that a cancellation covers it.
     """
     letter = row.letter
     explained = explain_letter(letter)
@@ -190,11 +233,15 @@ def advise_letter(
             "the last attempt says what is invalid. Fix that in the workflow's template or in the"
             " person's address, then have the application send the run again with a new id"
         )
+    elif letter.reason == Reason.CONFLICT and parent_id(letter.id or "", letter.labels):
+        text = _ID_TAKEN
     if hopeless or not (letter.id and letter.notification):
         replay = ""
     elif explained is ADDRESS_LEFT:
         replay += " --new-recipient ADDRESS"
 
+    if cancelled and letter.reason != Reason.CANCELLED and row.state in (OPEN, DISMISSED):
+        return Advice("nothing: it was cancelled, and is no longer wanted", runbook=runbook)
     if row.state in _CLOSED:
         return Advice(_CLOSED[row.state], replay if row.state == DISMISSED else "", runbook)
     if row.state == REPLAYED:

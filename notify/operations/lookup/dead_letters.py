@@ -16,12 +16,14 @@ from typing import Any, Final
 from notify.archive import ArchivedLetter
 from notify.archive.ids import latest_states
 from notify.batches.batch import Batch
+from notify.batches.cancelled_letters import letter_cancellations
 from notify.batches.replay_rules import describe_change
 from notify.batches.store import FAILED, SENT, BatchStore
 from notify.config import Settings
 from notify.config.types import parse_duration
 from notify.core.conditions import without_conditions
 from notify.core.email_fields import EMAIL_FIELDS
+from notify.core.family import parent_id
 from notify.core.outcomes import Reason
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.push import PUSH_FIELDS
@@ -31,6 +33,7 @@ from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.ledger import Record
 from notify.operations.lookup.advice import Advice, advise_letter, explain_letter
+from notify.operations.lookup.naming import in_prose
 from notify.operations.lookup.timeline import join_lines, letter_timeline, timeline_lines
 from notify.operations.lookup.waits import is_quiet_hold
 from notify.operations.spreadsheets import csv_cell
@@ -118,16 +121,20 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
     attempts = without_holds(history, letter.channel)
     is_same = attempts and attempts[-1]["reason"] == letter.reason == Reason.EXPIRED
     content, ledger, unsuppressed = letter.notification or {}, None, False
+    cancelled = False
     try:
         ledger = stores.ledger.record(letter.id) if letter.id else None
         if letter.reason in _SUPPRESSIONS and letter.channel and letter.recipient:
             unsuppressed = stores.suppressions.get(letter.channel, letter.recipient) is None
+        cancelled = any(letter_cancellations([letter], stores))
         became = _later_outcome(row, ledger)
     except LedgerUnavailable:
         became = "not known: Redis does not answer"
     evidence = _evidence(row, ledger, stores)
     state, arrived = derive_state(evidence), may_have_arrived(evidence)
-    advice = advise_letter(row, state, may_have_arrived=arrived, unsuppressed=unsuppressed)
+    advice = advise_letter(
+        row, state, may_have_arrived=arrived, unsuppressed=unsuppressed, cancelled=cancelled
+    )
     facts = list_facts(row, reveal) | {
         "labels": dict(without_conditions(letter.labels)),
         "created_at": content.get("created_at"),
@@ -141,6 +148,7 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
         "notification_state": state,
         "may_have_arrived": arrived,
         "became": became,
+        "cancelled": cancelled,
         "advice": asdict(advice),
         "runbook": explained.runbook,
         "trace": letter.trace,
@@ -163,10 +171,11 @@ def _evidence(row: ArchivedLetter, ledger: Record | None, stores: Stores) -> Sta
 
 def format_history(facts: Mapping[str, Any]) -> str:
     """The result of ``letter_history`` as a text that can be forwarded."""
-    channel, recipient = facts["channel"] or "a message", facts["recipient"] or "nobody known"
+    facts = in_prose(facts)
+    what, recipient = facts["what"] or "a message", facts["recipient"] or "nobody known"
     generation = f", generation {facts['generation']}" if facts["generation"] > 1 else ""
     lines = [
-        f"Dead letter {facts['seq']}, {facts['state']}: {channel} to {recipient},"
+        f"Dead letter {facts['seq']}, {facts['state']}: {what} to {recipient},"
         f" id {facts['id'] or 'unknown'}{generation}"
     ]
     if facts["priority"]:
@@ -266,6 +275,8 @@ def _later_outcome(row: ArchivedLetter, record: Record | None) -> str:
     letter = row.letter
     if record is None or (record.generation <= letter.generation and record.state != SENT):
         return ""
+    if letter.reason == Reason.CONFLICT and parent_id(record.id, letter.labels):
+        return ""  # The record is that of an unrelated notification.
     at, generation = utc(record.changed_at), f"generation {record.generation}"
     if record.state == SENT:
         via = f" through {record.provider}" if record.provider else ""

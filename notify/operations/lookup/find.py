@@ -12,6 +12,7 @@ from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS, recipient_kind
 from notify.core.conditions import without_conditions
+from notify.core.kinds import Kind
 from notify.core.labels import (
     PERSON_LABEL,
     InternalLabels,
@@ -23,6 +24,7 @@ from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, without_holds
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
+from notify.operations.lookup.listing import scheduled_for
 from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
@@ -137,9 +139,8 @@ def _scheduled_for(
     named = person_meant(text)
     keys = [named] if named else [key for _, key in _hashes_meant(text, stores.settings)]
     keys += [each.key for each in people]
-    entries = chain.from_iterable(schedules.by_recipient.entries(key, limit) for key in keys)
-    once = (e.name for e in entries if e.schedule and e.schedule.origin == "once")
-    return [look_up(id, stores, schedules) for id in islice(once, limit)]
+    entries = chain.from_iterable(scheduled_for(key, schedules, limit) for key in keys)
+    return [look_up(each.name, stores, schedules) for each in islice(entries, limit)]
 
 
 def _held_for(text: str, stores: Stores, schedules: Schedules, limit: int) -> list[Story]:
@@ -185,11 +186,18 @@ def find(
     readings += [replace(base, provider_id=text), replace(base, recipient=text)]
 
     for wanted in readings:
-        if (page := records.find(wanted)).records:
+        page = addressed_records(records, wanted) if wanted.recipient else records.find(wanted)
+        if page.records:
             return page
     if _NUMBER.fullmatch(text) and not recipients:
         raise InvalidInput(f"recipient: {problem}")
     return RecordPage()
+
+
+def addressed_records(records: RecordStore, wanted: RecordFilter) -> RecordPage:
+    """Finds by a recipient. A person may have a broadcast's placeholder as their id."""
+    page = records.find(wanted)
+    return replace(page, records=[each for each in page.records if each.kind is not Kind.BROADCAST])
 
 
 def person_meant(text: str) -> str | None:
@@ -204,7 +212,7 @@ def runs_of(key: str, records: RecordStore, base: RecordFilter) -> RecordPage:
 
     ``base`` selects and pages the runs.
     """
-    page = records.find(replace(base, recipient_key=key, channel=PERSON))
+    page = addressed_records(records, replace(base, recipient_key=key, channel=PERSON))
     if not page.records:
         return page
     since = page.records[-1].created_at - _CLOCK_DIFFERENCE

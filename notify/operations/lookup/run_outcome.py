@@ -1,15 +1,17 @@
-"""What a run has come to, judged by its messages and its digest. Pure.
+"""What a parent has come to, judged by its descendants. Pure.
 
-The state ``routed`` says only that the router is done with a run.
+The state ``routed`` says only that the router is done with it.
 """
 
 from collections.abc import Iterator
 from typing import Final
 
+from notify.core.kinds import Kind
 from notify.core.record import State
 from notify.core.runs import HistoryKind
-from notify.core.status import SENT_STATES
-from notify.operations.lookup.story import RunEvent, Story
+from notify.core.status import FAILED_STATES, PENDING_STATES, SENT_STATES
+from notify.ledger.cancellations import ID, LABEL
+from notify.operations.lookup.story import UNRECORDED, RunEvent, Story
 from notify.operations.lookup.waits import Wait, WaitReason
 
 # How the router's reasons to pass over a channel begin, unless the message could not be built.
@@ -19,6 +21,10 @@ _ORDINARY_OBSTACLES: Final = (
     "has not opted in",
     "the address is suppressed",
 )
+_PUBLISHED: Final = {
+    Kind.BROADCAST: "all its runs were published",
+    Kind.EVENT: "all its deliveries were published",
+}
 
 
 def run_wait(run: Story) -> Wait | None:
@@ -35,7 +41,8 @@ def run_wait(run: Story) -> Wait | None:
 def routed_headline(run: Story) -> str:
     """Such as "routed: its workflow has finished; email skipped: no address"."""
     parts = [each.text for each in run.run if each.kind == HistoryKind.BROADCAST][-1:]
-    parts = parts or [*map(_digest_state, run.digests)] or ["its workflow has finished"]
+    parts = parts or [*map(_digest_state, run.digests)]
+    parts = parts or [_PUBLISHED.get(run.kind, "its workflow has finished")]
     if len(run.digests) > 1:
         parts = [f"its digest was split, and one of these has it: {parts[0]}", *parts[1:]]
     for event in run.run:
@@ -43,13 +50,65 @@ def routed_headline(run: Story) -> str:
             parts.append(event.text)
         elif event.kind == HistoryKind.MESSAGE and _is_remarkable(event, run):
             parts.append(f"{event.channel} {event.text}")
-    return f"routed: {'; '.join(dict.fromkeys(parts))}"
+    return f"routed: {'; '.join(dict.fromkeys([*parts, *unwanted_remarks(run)]))}"
+
+
+def unwanted_remarks(item: Story) -> Iterator[str]:
+    """Says which of its digest's messages have an item although that is no longer wanted."""
+    if not item.unwanted:
+        return
+    yield f"{item.unwanted}, so no later message has it"
+    for message in (each for digest in item.digests for each in digest.messages):
+        rendered = f"{message.details.channel} was already rendered"
+        if message.state in SENT_STATES:
+            yield f"{rendered}, and was sent unchanged"
+        elif message.state in (None, State.SENDING, *PENDING_STATES):
+            yield f"{rendered}, and is sent unchanged unless no item remains"
+
+
+def was_stopped(parent: Story) -> bool:
+    """Whether a broadcast or an event was cancelled after it had published all its children.
+
+    Cancelling a template or a schedule says nothing about those that it had completed.
+    """
+    cancellation = parent.late_cancellation
+    if parent.state is not State.ROUTED or cancellation is None:
+        return False
+    unsent = parent.descendants.by_state.keys() & {State.CANCELLED, *PENDING_STATES}
+    return cancellation.kind in (ID, LABEL) or bool(unsent)
+
+
+def fan_out_remarks(parent: Story) -> Iterator[str]:
+    """What the state of a broadcast or an event does not say."""
+    found = parent.descendants
+    if was_stopped(parent):
+        yield f"cancelled after {_PUBLISHED[parent.kind]}"
+    if found.digests and (was_stopped(parent) or parent.state is State.CANCELLED):
+        yield (
+            "a digest's message that was already rendered is or was sent unchanged,"
+            " unless none of its items remains"
+        )
+    if failed := sum(found.by_state.get(each, 0) for each in FAILED_STATES):
+        yield f"failed: {failed}"
+    if unrecorded := found.by_state.get(UNRECORDED):
+        yield f"the archive keeps no record of {unrecorded}, which may have been sent"
 
 
 def failures(run: Story) -> list[Story]:
     """The digests and messages that have failed to bring this run to its person, oldest first."""
     of_digests = (each for digest in run.digests for each in (digest, *digest.messages))
-    return [each for each in (*run.messages, *of_digests) if each.has_failed]
+    return [
+        each for each in (*run.messages, *of_digests) if each.has_failed and not each.lacks_item
+    ]
+
+
+def wanted_failures(run: Story) -> list[Story]:
+    """Those of its ``failures`` that were not cancelled. A later replay overrules that."""
+    found = [each for each in failures(run) if not (each.letter and each.letter["cancelled"])]
+    if (at := run.cancelled_at) is None:
+        return found
+    replayed = (each for each in found if each.generation > 1 and each in run.messages)
+    return [each for each in replayed if each.queued_at and each.queued_at >= at]
 
 
 def unbuilt(run: Story) -> Iterator[RunEvent]:
@@ -80,6 +139,8 @@ def _is_remarkable(message: RunEvent, run: Story) -> bool:
 
 def _digest_state(digest: Story) -> str:
     name = f"its digest {digest.id}"
+    if digest.lacks_item:
+        return f"{name} went on without it"
     if digest.state is State.ROUTED:
         return f"{name} has finished"
     if digest.state is State.WAITING and digest.wait:

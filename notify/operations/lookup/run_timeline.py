@@ -12,20 +12,20 @@ from notify.core.record import State
 from notify.core.runs import HistoryKind
 from notify.core.status import DEAD_STATES, SENT_STATES
 from notify.core.times import read_time
-from notify.operations.lookup.story import Reader, RunEvent, Story
+from notify.operations.lookup.story import RunEvent, Story
 from notify.stores import Stores
 from notify.templates.formats import find_locale
 
 _Entry = Mapping[str, Any]
 
 
-def run_timeline(run: Story, read: Reader, stores: Stores) -> list[RunEvent]:
+def run_timeline(run: Story, stores: Stores) -> list[RunEvent]:
     """Lists a run's events, oldest first. Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
 
     An item continues with the events of its digest, so that either id explains what the person
     received.
     """
-    events = [*_events(run, read, stores)]
+    events = [*_events(run, stores)]
     joined = {each.id for each in events if each.kind == HistoryKind.DIGEST}
     for digest in run.digests:
         events += (
@@ -41,7 +41,7 @@ def _of_digest(digest: Story, is_named: bool) -> Iterator[RunEvent]:
         at = digest.record.created_at if digest.record else None
         yield RunEvent(at=at, kind=HistoryKind.DIGEST, text="continues in a digest", id=digest.id)
     yield from digest.run
-    if digest.state in (*DEAD_STATES, State.SKIPPED):
+    if digest.state in (*DEAD_STATES, State.SKIPPED) and not digest.lacks_item:
         known = digest.ledger or digest.record
         text = f"digest {digest.id}: {digest.outcome}"
         event = RunEvent(at=known.changed_at if known else None, kind=HistoryKind.NOTE, text=text)
@@ -59,7 +59,8 @@ def _with_status(event: RunEvent, story: Story) -> RunEvent:
     )
 
 
-def _events(run: Story, read: Reader, stores: Stores) -> Iterator[RunEvent]:
+def _events(run: Story, stores: Stores) -> Iterator[RunEvent]:
+    messages = {each.id: each for each in run.messages}
     for entry in run.history:
         kind, text, code = (str(entry.get(name) or "") for name in ("reason", "detail", "code"))
         event = RunEvent(
@@ -69,7 +70,7 @@ def _events(run: Story, read: Reader, stores: Stores) -> Iterator[RunEvent]:
             generation=entry.get("generation", run.generation),
         )
         if kind == HistoryKind.MESSAGE:
-            message = read(code)
+            message = messages[str(entry.get("code"))]
             said = _describe_message(message, text, run, stores)
             yield _with_status(replace(event, text=said, channel=text), message)
         elif kind in (HistoryKind.DIGEST, HistoryKind.WITHDRAWN) and code and code != run.id:

@@ -9,11 +9,10 @@ from typing import Any, Final
 from notify.archive import ArchivedLetter
 from notify.config import Settings
 from notify.core.conditions import without_conditions
-from notify.core.family import message_channel, message_ids
-from notify.core.kinds import WORKFLOW_KINDS
+from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT, PERSON, HistoryKind, left_its_digest
+from notify.core.runs import EVENT, PERSON, left_its_digest
 from notify.core.status import (
     DEAD_STATES,
     PENDING_STATES,
@@ -24,7 +23,7 @@ from notify.core.status import (
 from notify.core.times import in_words, utc
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.admissions import Admission
-from notify.ledger.cancellations import selectors, tag
+from notify.ledger.cancellations import AcceptedAs, selectors, tag
 from notify.ledger.digests import Membership
 from notify.ledger.holds import ThrottleHold
 from notify.operations.cancel import schedule_selectors
@@ -33,14 +32,14 @@ from notify.operations.lookup.dead_letters import (
     explain_attempts,
     letter_history,
 )
-from notify.operations.lookup.digest_links import digest_ids, digest_items
-from notify.operations.lookup.run_outcome import routed_headline, run_wait
-from notify.operations.lookup.run_timeline import run_timeline
+from notify.operations.lookup.descendants import with_descendants
+from notify.operations.lookup.family import digest_items, kind_of_routed, with_children
 from notify.operations.lookup.story import Details, Reader, Story
 from notify.operations.lookup.waits import wait_of
 from notify.recipients import mask
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
+from notify.stores.cancellations import Candidate, covering_each
 
 _HEADLINES: Final = {
     None: "no worker has recorded it",
@@ -67,10 +66,11 @@ _SCHEDULED_HEADLINES: Final = {
 def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
     """Collects what the schedules, the ledger and the archive know of ``id``.
 
-    A run comes with its timeline. Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
+    A parent comes with its family. Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
     """
-    (story,) = look_up_many([id], stores, schedules)
-    items = digest_items(story, stores)
+    read = cache(partial(_collect, stores=stores, schedules=schedules))
+    story = _complete(read(id), read, stores)
+    items = digest_items(story, read, stores)
     return replace(story, run=(*items, *story.run)) if items else story
 
 
@@ -80,33 +80,13 @@ def look_up_many(ids: Iterable[str], stores: Stores, schedules: Schedules) -> li
     return [_complete(read(id), read, stores) for id in ids]
 
 
-def _complete(story: Story, read: Reader, stores: Stores, *, is_digest: bool = False) -> Story:
-    """Adds to a run what became of its messages and its digest."""
-    if story.kind not in WORKFLOW_KINDS and story.state is not State.ROUTED:
-        return story
-    if story.state is State.ROUTED and not message_ids(story.history):
-        story = replace(story, history=(*story.history, *_unrecorded_messages(story, stores)))
-    digests = [] if is_digest else digest_ids(story, read)
-    story = replace(
-        story,
-        messages=tuple(map(read, message_ids(story.history))),
-        digests=tuple(_complete(read(id), read, stores, is_digest=True) for id in digests),
-    )
-    story = replace(story, run=tuple(run_timeline(story, read, stores)))
-    if story.state is State.ROUTED:
-        return replace(story, headline=routed_headline(story), wait=run_wait(story))
-    return story
-
-
-def _unrecorded_messages(run: Story, stores: Stores) -> list[dict[str, Any]]:
-    """The events of a run's messages, from the ledger. The archive may not keep its record."""
-    # The deliveries of a tenant's event have its own channel.
-    own = None if run.kind in WORKFLOW_KINDS else run.details.channel
-    kind = {"outcome": EVENT, "reason": HistoryKind.MESSAGE}
-    return [
-        kind | {"detail": own or message_channel(id), "code": id}
-        for id in stores.ledger.run_messages(run.id)
-    ]
+def _complete(story: Story, read: Reader, stores: Stores) -> Story:
+    """Adds to a parent what became of its family."""
+    if story.state is State.ROUTED and story.details.channel is None:
+        story = replace(story, implied_kind=kind_of_routed(story.id, stores))
+    if story.kind in PARENT_KINDS and not story.cancellation:
+        story = replace(story, late_cancellation=_late_cancellation(story, stores))
+    return with_descendants(with_children(story, read, stores), stores)
 
 
 def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
@@ -160,7 +140,7 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
     # An attempt without a response can be settled as undelivered, and then has its dead letter.
     denied = state is State.UNDELIVERED and record is not None and record.sent_at is None
     replayable = (state in DEAD_STATES or denied) and not cancellation
-    entries = _attempts(ledger, [*earlier, record] if record else earlier)
+    entries = merged_attempts(ledger, [*earlier, record] if record else earlier)
     explained = explain_attempts(entries, details.channel, stores.settings)
     story = Story(
         id=id,
@@ -218,7 +198,9 @@ def _current_letter(
     return max(own, key=lambda row: (row.letter.reason != Reason.CONFLICT, row.seq), default=None)
 
 
-def _attempts(ledger: Record | None, records: Sequence[NotificationRecord]) -> list[dict[str, Any]]:
+def merged_attempts(
+    ledger: Record | None, records: Sequence[NotificationRecord]
+) -> list[dict[str, Any]]:
     """The ledger has the latest attempts, and forgets them all when the notification is sent."""
     latest = ledger.attempts if ledger else ()
     covered = {attempt["generation"] for attempt in latest}
@@ -286,6 +268,21 @@ def _headline(story: Story, settings: Settings, now: datetime) -> str:
         waited = (now - record.sent_at).total_seconds()
         return "sent, no receipt yet" if waited < 60 else f"sent, no receipt for {in_words(waited)}"
     return _HEADLINES[state]
+
+
+def _late_cancellation(parent: Story, stores: Stores) -> Cancellation | None:
+    """Finds a cancellation of a parent that it no longer stops, even if Redis has forgotten it."""
+    at = parent.queued_at or (parent.ledger.changed_at if parent.ledger else None)
+    if at is None or (parent.state in PENDING_STATES and not parent.membership):
+        return None
+    details = parent.details
+    accepted = AcceptedAs(parent.id, details.labels or {}, at, at, parent.generation)
+    (found,) = covering_each([Candidate(accepted, details.template)], stores)
+    if found or details.labels is not None or parent.kind not in (Kind.BROADCAST, Kind.EVENT):
+        return found
+    # Without a record, only the hashes of its labels are known.
+    tags, stored = stores.ledger.tags(parent.id), stores.ledger.cancellations().values()
+    return next((each for each in stored if tag(each.selector) in tags and at < each.before), None)
 
 
 def _item_cancellation(id: str, membership: Membership, stores: Stores) -> Cancellation | None:

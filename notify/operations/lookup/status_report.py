@@ -10,10 +10,11 @@ from notify.compat.operations.wording import attempt_json, letter_json
 from notify.core.labels import PERSON_LABEL, RUN_LABEL, UNTIL_LABEL, without_labels
 from notify.core.receipts import AppliedReceipt
 from notify.errors import Unavailable
-from notify.operations.lookup.advice import advise
+from notify.operations.lookup.advice import advise, needs_attention
 from notify.operations.lookup.find import record_facts
+from notify.operations.lookup.naming import addressee, kind_or_channel, shown_labels
 from notify.operations.lookup.run_outcome import failures
-from notify.operations.lookup.story import CopyStatus, Details, Story
+from notify.operations.lookup.story import CopyStatus, Descendant, Story
 from notify.operations.lookup.timeline import join_lines, timeline, timeline_lines
 from notify.operations.queues import delay_queues, read_queues
 from notify.stores import Stores
@@ -46,9 +47,20 @@ def summary_facts(story: Story) -> dict[str, Any]:
     return facts | {"held_until": until} if until else facts
 
 
-def outcome_facts(story: Story) -> dict[str, Any]:
-    """What the state alone does not say: a wait, and what became of a run."""
+def family_facts(story: Story) -> dict[str, Any]:
+    """What it is, and how its family stands. The kind is None if no store can tell it."""
     return {
+        "kind": story.kind if story.implied_kind or story.details.channel else None,
+        "parent": story.parent,
+        "descendants": story.descendants.by_state,
+        "attention": [*map(asdict, story.descendants.attention)],
+        "needs_attention": needs_attention(story, datetime.now(UTC)),
+    }
+
+
+def outcome_facts(story: Story) -> dict[str, Any]:
+    """What the state alone does not say: a wait, and what became of its family."""
+    return family_facts(story) | {
         "waiting": asdict(story.wait) if story.wait else None,
         "digest": story.digests[0].id if story.digests else None,
         "failed": [each.id for each in failures(story)],
@@ -108,9 +120,12 @@ def format_status(story: Story, queues: Queues, others: Sequence[Story]) -> str:
     """The same as text."""
     lines = [f"{story.id}: {story.headline}"]
     if story.state is not None:
-        lines += filter(None, [_describe(story.details)])
+        lines += filter(None, [_describe(story)])
         lines += map(_describe_copy, story.copies)
         lines += timeline_lines(timeline(story))
+        if counts := story.descendants.by_state:
+            lines.append(f"Descendants: {', '.join(f'{n} {name}' for name, n in counts.items())}")
+        lines += map(attention_line, story.descendants.attention)
         lines += advise(story, datetime.now(UTC)).lines()
         if others:
             lines.append("Applications use this id too:")
@@ -120,15 +135,22 @@ def format_status(story: Story, queues: Queues, others: Sequence[Story]) -> str:
         lines += _queue_lines(queues)
         if story.cancellation:
             lines.append(f"  {story.cancellation}, so it will not be sent if it is in a queue")
-    lines += [f"  {each.id}  {each.state}{_describe(each.details)}" for each in others]
+    lines += [f"  {each.id}  {each.state}{_describe(each)}" for each in others]
     return join_lines(lines)
 
 
-def _describe(details: Details) -> str:
-    to = f" to {details.recipient}" if details.recipient else ""
-    labels = without_labels(details.labels or {}, *_SHOWN_ELSEWHERE)
+def attention_line(each: Descendant) -> str:
+    reason = f" ({each.reason})" if each.reason else ""
+    return f"Needs attention: {each.kind} {each.id}, {each.state}{reason}"
+
+
+def _describe(story: Story) -> str:
+    details = story.details
+    what = kind_or_channel(story.kind, details.channel)
+    to = details.recipient and addressee(story.kind, details.recipient, details.labels)
+    labels = without_labels(shown_labels(story.kind, details.labels), *_SHOWN_ELSEWHERE)
     parts = [
-        details.channel and f"{details.channel}{to}",
+        f"{what} to {to}" if what and to else what,
         details.priority and f"priority {details.priority}",
         details.template and f"template {details.template}",
         *(f"{name}={value}" for name, value in labels.items()),

@@ -1,13 +1,16 @@
 """``Story``: everything that is known of one notification. ``status.look_up`` collects it."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 
+from notify.archive.letters import OPEN
+from notify.core.broadcasts import FanOutProgress
 from notify.core.callbacks import CallbackEvent
 from notify.core.copies import CopyRecord
-from notify.core.kinds import WORKFLOW_KINDS, Kind, kind_from_labels
+from notify.core.family import parent_id
+from notify.core.kinds import Kind, kind_from_labels
 from notify.core.labels import (
     InternalLabels,
 )
@@ -16,13 +19,16 @@ from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import HistoryKind
 from notify.core.settlement import settle_copy
-from notify.core.status import DEAD_STATES, PENDING_STATES
+from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS, PENDING_STATES
 from notify.ledger import Cancellation, Record
 from notify.ledger.admissions import Admission
 from notify.ledger.digests import Membership
 from notify.ledger.holds import ThrottleHold
 from notify.operations.lookup.waits import Wait
 from notify.providers.explanations import explain
+
+UNRECORDED: Final = "unrecorded"
+"""Stands for the state of a descendant whose record was purged, or is not kept."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -71,6 +77,32 @@ class RunEvent:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Descendant:
+    """One that needs attention."""
+
+    id: str
+    kind: Kind
+    state: State
+    reason: str | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Descendants:
+    """A parent's descendants, counted by state. ``messages`` includes deliveries, by channel.
+
+    ``runs`` and ``messages`` have only those whose state is known.
+    """
+
+    by_state: dict[str, int] = field(default_factory=dict)
+    runs: dict[str, int] = field(default_factory=dict)
+    digests: dict[str, int] = field(default_factory=dict)
+    messages: dict[str, dict[str, int]] = field(default_factory=dict)
+    attention: tuple[Descendant, ...] = ()
+    """The first few, if many need it."""
+    progress: FanOutProgress | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Story:
     """All that is known of one notification, without content and with its recipient masked."""
 
@@ -99,7 +131,7 @@ class Story:
     run: tuple[RunEvent, ...] = ()
     """A run's timeline, with the states of its messages."""
     messages: tuple["Story", ...] = ()
-    """A run's own messages, oldest first."""
+    """A run's or a digest's own messages, oldest first, or an event's deliveries."""
     digests: tuple["Story", ...] = ()
     """The digest that has this run as an item; several if it may be in any part of a split one."""
     membership: Membership | None = None
@@ -117,10 +149,37 @@ class Story:
     """What ``Schedules.scheduled`` says of it."""
     cancellation: Cancellation | None = None
     """One that will keep it from being sent."""
+    late_cancellation: Cancellation | None = None
+    """One that covers a parent which has ended, and so stops its descendants."""
+    descendants: Descendants = field(default_factory=Descendants)
+    implied_kind: Kind | None = None
+    """Its kind according to its family, which holds even if no store has its details."""
+    id_is_taken: bool = False
+    """Whether it is a child that has failed because an unrelated notification has its id."""
+    unwanted: str = ""
+    """Why an item that is still in its digest will be in none of its further messages."""
+    lacks_item: bool = False
+    """Of one of ``digests``: it has left the item out, and what it did afterwards is omitted."""
 
     @property
     def kind(self) -> Kind:
-        return kind_from_labels(self.id, self.details.channel, self.details.labels or {})
+        details = self.details
+        return self.implied_kind or kind_from_labels(self.id, details.channel, details.labels or {})
+
+    @property
+    def parent(self) -> str | None:
+        return parent_id(self.id, self.details.labels)
+
+    @property
+    def queued_at(self) -> datetime | None:
+        """When its current generation began."""
+        recorded = self.record.created_at if self.record else None
+        return (self.ledger.progress.first_queued if self.ledger else None) or recorded
+
+    @property
+    def cancelled_at(self) -> datetime | None:
+        cancellation = self.cancellation or self.late_cancellation
+        return cancellation.before if cancellation else None
 
     def held_until(self, now: datetime) -> datetime | None:
         """Returns the end of the hold, if its recipient's throttle holds it now."""
@@ -156,6 +215,8 @@ class Story:
         """Why it was not sent, or did not arrive, if it has ended that way."""
         if self.state not in (*DEAD_STATES, State.UNDELIVERED, State.SKIPPED):
             return None
+        if self.id_is_taken:
+            return Reason.CONFLICT.value
         if self.letter:
             return str(self.letter["reason"])
         recorded = self.record.reason if self.record and self.record.state is self.state else None
@@ -175,7 +236,14 @@ class Story:
         """Whether it has ended without arriving, or may have, and nobody wanted that."""
         if self.state is State.SKIPPED:
             return self.reason == Reason.UNREACHABLE
-        return self.state in (State.FAILED, State.UNKNOWN, State.UNDELIVERED)
+        return self.state in FAILED_STATES
+
+    @property
+    def is_open_failure(self) -> bool:
+        """Whether it has failed, and nobody has dealt with that. ``open_failures`` is the SQL."""
+        if self.letter and (self.letter["state"] != OPEN or self.letter["cancelled"]):
+            return False
+        return self.has_failed and self.reason not in INTENDED_REASONS
 
     @property
     def outcome(self) -> str:
@@ -207,7 +275,7 @@ class Story:
     @property
     def person_key(self) -> str | None:
         """The hash of the id of the person whom this run or message is for, if it is known."""
-        if self.record and self.record.kind in WORKFLOW_KINDS:
+        if self.record and self.record.kind in (Kind.RUN, Kind.DIGEST):
             return self.record.recipient_key
         return InternalLabels(self.details.labels).person
 

@@ -9,7 +9,8 @@ from datetime import datetime, timedelta
 from heapq import merge
 from typing import Any, Final, Literal
 
-from notify.core.kinds import WORKFLOW_KINDS
+from notify.core.family import parent_kind
+from notify.core.kinds import PARENT_KINDS
 from notify.core.outcomes import Reason
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
@@ -128,9 +129,10 @@ def _beginning(story: Story) -> Event:
         story.letters and story.letters[0]["first_queued"],
         story.hold and story.hold.first_queued,
     )
-    title = f"produced by the run {story.run_id}" if story.run_id else "accepted"
+    kind = parent_kind(story.kind, story.details.labels)
+    title = f"produced by the {kind} {story.parent}" if kind and story.parent else "accepted"
     at = read_time(next(filter(None, times), None))
-    return Event(at=at, title=title, notification=story.run_id)
+    return Event(at=at, title=title, notification=story.parent)
 
 
 def _generation(story: Story, generation: int) -> Iterator[Event]:
@@ -199,7 +201,7 @@ def _run_event(event: RunEvent) -> Event:
         details=_texts(event.dead_letter and f"it is dead letter {event.dead_letter}"),
         tone=tone,
         letter=event.dead_letter,
-        notification=event.id,
+        notification=None if event.reason == Reason.CONFLICT else event.id,
     )
 
 
@@ -348,8 +350,8 @@ def _present(story: Story) -> Iterator[Event]:
         scope = f"{cancellation}, for everything accepted before this time"
         details = () if cancellation.value == story.id else (scope,)
         yield Event(at=cancellation.before, title=title, details=details, tone="warn")
-    elif story.kind in WORKFLOW_KINDS and (due := next_attempt_at(story)):
-        yield Event(at=due, title="the run is evaluated again")
+    elif story.kind in PARENT_KINDS and (due := next_attempt_at(story)):
+        yield Event(at=due, title=f"the {story.kind} is evaluated again")
     elif ledger and story.state is State.SENDING:
         via = f" through {ledger.provider}" if ledger.provider else ""
         yield Event(at=ledger.changed_at, title=f"attempt {number}{via} began", tone="info")

@@ -8,7 +8,15 @@ from pydantic import BeforeValidator, ConfigDict, Field
 from notify.core.broadcasts import MAX_LISTED, MAX_TOPICS
 from notify.core.record import State
 from notify.web.api.inputs import IsoTime, TenantId, as_list, integer_as_text
-from notify.web.api.models import Headers, Labels, Priority, Variables, _Answer, _at_most, _Request
+from notify.web.api.models import (
+    FamilyStatus,
+    Headers,
+    Labels,
+    Priority,
+    Variables,
+    _at_most,
+    _Request,
+)
 
 _PeopleIds = Annotated[
     list[Annotated[str, BeforeValidator(integer_as_text)]],
@@ -79,7 +87,7 @@ class NewBroadcast(_Request):
     callback: str | None = None
 
 
-class BroadcastSummary(_Answer):
+class BroadcastSummary(FamilyStatus):
     """The progress of a broadcast, and what has become of its runs."""
 
     id: str
@@ -99,4 +107,6 @@ class BroadcastSummary(_Answer):
     runs: dict[str, int] = Field(examples=[{"routed": 198, "skipped": 1}])
     """The runs that have a record, by state."""
     messages: dict[str, dict[str, int]] = Field(examples=[{"email": {"sent": 198}}])
-    """The same for their messages, by channel. Those of digests are not counted."""
+    """The same for their messages, by channel, including those of their digests."""
+    digests: dict[str, int] = Field(default_factory=dict)
+    """The digests that have one of its runs as an item, by state."""

@@ -78,15 +78,16 @@ class DeliverySummary(_Answer):
     type: str | None
     state: State
     code: int | None
-    """The HTTP status of the response. While it is `waiting`, that of the first attempt."""
+    """The HTTP status of the latest attempt, or null if that got no response."""
     reason: str | None
     failed_attempts: int
+    """Includes those before a resend."""
     created_at: datetime
     changed_at: datetime
 
 
 class DeliveryPage(_Answer):
-    deliveries: list[DeliverySummary] = Field(description="Newest first.")
+    deliveries: list[DeliverySummary] = Field(description="The last sent or resent comes first.")
     next: str | None
     """The `cursor` of the next page, or null on the last one."""
 

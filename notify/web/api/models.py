@@ -361,7 +361,32 @@ class WaitSummary(_Answer):
     """When the wait ends. A receipt can end the wait of a step earlier."""
 
 
-class NotificationStatus(NotificationSummary):
+class DescendantSummary(_Answer):
+    """A descendant that needs attention."""
+
+    id: str
+    """With the reason `conflict`, an unrelated notification has this id."""
+    kind: str = Field(examples=["run", "digest", "message", "delivery"])
+    state: State
+    reason: str | None = None
+
+
+class FamilyStatus(_Answer):
+    kind: str | None = None
+    """`plain`, `run`, `message`, `digest`, `broadcast`, `event` or `delivery`; later versions may
+    add kinds. Null if it was sent, and the archive has no record of it."""
+    parent: str | None = None
+    """The id of the run, digest, broadcast or event that has produced it."""
+    descendants: dict[str, int] = Field(default_factory=dict, examples=[{"routed": 2, "sent": 2}])
+    """Its runs, digests, messages or deliveries, counted by state. Those without a record are
+    `queued`, or `unrecorded` if the archive would not have kept one."""
+    attention: list[DescendantSummary] = Field(default_factory=list)
+    """Up to 20 descendants that have failed, and were not cancelled, dismissed or replayed."""
+    needs_attention: bool = False
+    """Whether it or a descendant has failed, and nobody has dealt with that."""
+
+
+class NotificationStatus(FamilyStatus, NotificationSummary):
     """The status of a notification, with its attempts and receipt."""
 
     explanation: str

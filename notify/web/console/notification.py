@@ -28,11 +28,11 @@ from notify.errors import (
     PublishError,
     UsageError,
 )
-from notify.operations.broadcasts import BroadcastStatus, describe_broadcast, is_broadcast
+from notify.operations.broadcasts import BroadcastStatus, describe_fan_out, fans_out
 from notify.operations.cancel_family import cancel_family
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import how_long_kept
-from notify.operations.lookup.run_outcome import failures
+from notify.operations.lookup.run_outcome import failures, fan_out_remarks, unwanted_remarks
 from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
@@ -86,7 +86,7 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
             raise
         return redirect(url("/notifications", *ids))
     record, stored = story.record, services.stores.suppressions
-    broadcast = _broadcast(services, story)
+    broadcast = _broadcast(story)
     return render(
         request,
         "notification.html",
@@ -97,6 +97,7 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         suppression=record and stored.get_by_key(record.channel, record.recipient_key),
         interrupted=_interrupted_replay(services, story),
         failed=failures(story),
+        remarks=[*(fan_out_remarks(story) if broadcast else unwanted_remarks(story))],
         broadcast=broadcast,
         cancellable=_is_cancellable(story, broadcast),
     )
@@ -185,13 +186,13 @@ def ask_to_cancel(request: Request, services: ServicesDep, user: Support, id: st
 @router.post("/cancel")
 def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) -> Response:
     story = _story(services, id)
-    if _is_cancellable(story, _broadcast(services, story)):
+    if _is_cancellable(story, _broadcast(story)):
         record_action(request, "cancel", id)
         too_late = cancel_family(id, services.stores, services.schedules, by=user.name)
         # One that waits after an attempt without a response may have arrived, but is not retried.
         if too_late and _story(services, id).state is not State.CANCELLED:
             raise UsageError(f"it is too late to cancel it. {too_late}")
-    elif (_broadcast(services, story) or story).state is not State.CANCELLED:
+    elif (_broadcast(story) or story).state is not State.CANCELLED:
         raise UsageError(f"it is too late to cancel it: {story.headline}")
     return redirect(url("/notifications", id), "Cancelled. It will not be sent.")
 
@@ -204,8 +205,8 @@ def _story(services: Services, id: str) -> Story:
     return story
 
 
-def _broadcast(services: Services, story: Story) -> BroadcastStatus | None:
-    return describe_broadcast(story, services.stores) if is_broadcast(story) else None
+def _broadcast(story: Story) -> BroadcastStatus | None:
+    return describe_fan_out(story) if fans_out(story) else None
 
 
 def _is_cancellable(story: Story, broadcast: BroadcastStatus | None) -> bool:

@@ -11,6 +11,7 @@ from pydantic import Field
 
 from notify.archive.actions import note_action
 from notify.core.channels import channel_title
+from notify.core.kinds import kind_from_labels
 from notify.core.labels import (
     BROADCAST_LABEL,
     InternalLabels,
@@ -18,8 +19,8 @@ from notify.core.labels import (
     is_personal_label,
 )
 from notify.core.times import micros
+from notify.operations.lookup.naming import addressee, shown_labels
 from notify.providers.explanations import explain
-from notify.recipients import mask
 from notify.telemetry.audit import log_action
 from notify.telemetry.logs import legible
 from notify.web.console import times, wording
@@ -122,12 +123,14 @@ _TEMPLATES.globals.update(
     has_internal_prefix=has_internal_prefix,
     is_personal_label=is_personal_label,
     explain=explain,
+    kind_of=kind_from_labels,
     person_link=person_link,
     url=url,
     with_query=with_query,
 )
 _TEMPLATES.filters.update(
     addressed=wording.addressed,
+    addressee=addressee,
     ago=times.ago,
     channel=channel_title,
     day_and_time=lambda time: times.local(time, "%-d %B %Y at %H:%M %Z"),
@@ -136,7 +139,7 @@ _TEMPLATES.filters.update(
     latency=wording.latency,
     local=times.local,
     local_times=times.local_times,
-    mask=mask,
+    mask=wording.masked,
     micros=micros,
     noun=wording.noun,
     number="{:,.0f}".format,
@@ -144,5 +147,6 @@ _TEMPLATES.filters.update(
     rate=wording.rate,
     reason=wording.reason_title,
     sentence=wording.sentence,
+    shown_labels=shown_labels,
     upper_first=wording.upper_first,
 )

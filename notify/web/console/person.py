@@ -18,7 +18,7 @@ from notify.directory.people import Choices, PersonUpdate
 from notify.errors import NotFound
 from notify.intake.person_changes import read_choices
 from notify.operations.lookup.advice import advise
-from notify.operations.lookup.find import how_long_kept
+from notify.operations.lookup.find import addressed_records, how_long_kept
 from notify.operations.lookup.listing import recurring_for, scheduled_for
 from notify.operations.lookup.run_outcome import failures
 from notify.operations.lookup.status import look_up_many
@@ -126,7 +126,7 @@ def _find(services: Services, segment: str, after: str | None = None) -> tuple[P
     key = key_in_path(services, segment)
     found = services.stores.people.get_by_key(key)
     wanted = RecordFilter(recipient_key=key, channel=PERSON, limit=_RUNS_ON_A_PAGE, cursor=after)
-    page = services.stores.records.find(wanted)
+    page = addressed_records(services.stores.records, wanted)
     if (
         found.exists
         or found.erased_at

@@ -1,10 +1,13 @@
 """Short names and readable numbers for the console's pages."""
 
-import re
+from collections.abc import Mapping
 from typing import Final
 
+from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
-from notify.core.placeholders import callback_host
+from notify.core.placeholders import url_in_words
+from notify.operations.lookup.naming import addressee, kind_or_channel
+from notify.recipients import mask
 from notify.web.console.times import duration
 
 # Any other reason is shown with spaces for its underscores.
@@ -32,12 +35,11 @@ _REASONS: Final[dict[str, str]] = {
     Reason.DELIVERY_LIMIT: "Redelivered too often",
     Reason.POISON: "Crashed its workers",
 }
-_CALLBACK_URL: Final = re.compile(rf"https://([\w-]+){re.escape(callback_host(''))}/")
 _NOUNS: Final = {
     "sms": "SMS",
     "push": "push notification",
     "inbox": "inbox item",
-    "person": "workflow run",
+    Kind.RUN: "workflow run",
 }
 
 
@@ -46,19 +48,23 @@ def reason_title(reason: str) -> str:
     return _REASONS.get(reason) or upper_first(reason.replace("_", " "))
 
 
-def noun(channel: str | None) -> str:
-    """What one notification of a channel is called."""
-    return _NOUNS.get(channel or "", channel or "notification")
+def noun(kind: Kind, channel: str | None) -> str:
+    """What one notification is called."""
+    what = kind_or_channel(kind, channel) or "notification"
+    return _NOUNS.get(what, what)
 
 
-def addressed(channel: str | None, recipient: str | None) -> str:
-    """Names a notification by its channel and masked recipient, like "SMS to +49***67"."""
-    if callback := _CALLBACK_URL.match(recipient or ""):
-        return f"callback to {callback[1]}"
+def addressed(
+    kind: Kind, channel: str | None, recipient: str | None, labels: Mapping[str, str] | None
+) -> str:
+    """Names a notification with its masked recipient, like "SMS to +49***67"."""
+    what, to = noun(kind, channel), addressee(kind, recipient, labels)
     # The mask of a person's id says nothing.
-    return (
-        f"{noun(channel)} to {recipient}" if recipient and recipient.strip("*") else noun(channel)
-    )
+    return f"{what} to {to}" if to and to.strip("*") and kind is not Kind.BROADCAST else what
+
+
+def masked(recipient: str) -> str:
+    return url_in_words(recipient) or mask(recipient)
 
 
 def person_name(key: str) -> str:

@@ -1011,6 +1011,40 @@ export interface components {
          * @description The progress of a broadcast, and what has become of its runs.
          */
         BroadcastSummary: {
+            /**
+             * Kind
+             * @description `plain`, `run`, `message`, `digest`, `broadcast`, `event` or `delivery`; later versions may
+             *     add kinds. Null if it was sent, and the archive has no record of it.
+             */
+            kind?: string | null;
+            /**
+             * Parent
+             * @description The id of the run, digest, broadcast or event that has produced it.
+             */
+            parent?: string | null;
+            /**
+             * Descendants
+             * @description Its runs, digests, messages or deliveries, counted by state. Those without a record are
+             *     `queued`, or `unrecorded` if the archive would not have kept one.
+             * @example {
+             *       "routed": 2,
+             *       "sent": 2
+             *     }
+             */
+            descendants?: {
+                [key: string]: number;
+            };
+            /**
+             * Attention
+             * @description Up to 20 descendants that have failed, and were not cancelled, dismissed or replayed.
+             */
+            attention?: components["schemas"]["DescendantSummary"][];
+            /**
+             * Needs Attention
+             * @description Whether it or a descendant has failed, and nobody has dealt with that.
+             * @default false
+             */
+            needs_attention?: boolean;
             /** Id */
             id: string;
             /** @description `sending` until all its runs are published, and then `routed`. */
@@ -1054,7 +1088,7 @@ export interface components {
             };
             /**
              * Messages
-             * @description The same for their messages, by channel. Those of digests are not counted.
+             * @description The same for their messages, by channel, including those of their digests.
              * @example {
              *       "email": {
              *         "sent": 198
@@ -1065,6 +1099,13 @@ export interface components {
                 [key: string]: {
                     [key: string]: number;
                 };
+            };
+            /**
+             * Digests
+             * @description The digests that have one of its runs as an item, by state.
+             */
+            digests?: {
+                [key: string]: number;
             };
         };
         /**
@@ -1203,7 +1244,7 @@ export interface components {
         DeliveryPage: {
             /**
              * Deliveries
-             * @description Newest first.
+             * @description The last sent or resent comes first.
              */
             deliveries: components["schemas"]["DeliverySummary"][];
             /**
@@ -1229,12 +1270,15 @@ export interface components {
             state: components["schemas"]["State"];
             /**
              * Code
-             * @description The HTTP status of the response. While it is `waiting`, that of the first attempt.
+             * @description The HTTP status of the latest attempt, or null if that got no response.
              */
             code: number | null;
             /** Reason */
             reason: string | null;
-            /** Failed Attempts */
+            /**
+             * Failed Attempts
+             * @description Includes those before a resend.
+             */
             failed_attempts: number;
             /**
              * Created At
@@ -1246,6 +1290,28 @@ export interface components {
              * Format: date-time
              */
             changed_at: string;
+        };
+        /**
+         * DescendantSummary
+         * @description A descendant that needs attention.
+         */
+        DescendantSummary: {
+            /**
+             * Id
+             * @description With the reason `conflict`, an unrelated notification has this id.
+             */
+            id: string;
+            /**
+             * Kind
+             * @example run
+             * @example digest
+             * @example message
+             * @example delivery
+             */
+            kind: string;
+            state: components["schemas"]["State"];
+            /** Reason */
+            reason?: string | null;
         };
         /** DeviceAddress */
         DeviceAddress: {
@@ -2212,6 +2278,40 @@ export interface components {
             run?: string | null;
             /** Tenant */
             tenant?: string | null;
+            /**
+             * Kind
+             * @description `plain`, `run`, `message`, `digest`, `broadcast`, `event` or `delivery`; later versions may
+             *     add kinds. Null if it was sent, and the archive has no record of it.
+             */
+            kind?: string | null;
+            /**
+             * Parent
+             * @description The id of the run, digest, broadcast or event that has produced it.
+             */
+            parent?: string | null;
+            /**
+             * Descendants
+             * @description Its runs, digests, messages or deliveries, counted by state. Those without a record are
+             *     `queued`, or `unrecorded` if the archive would not have kept one.
+             * @example {
+             *       "routed": 2,
+             *       "sent": 2
+             *     }
+             */
+            descendants?: {
+                [key: string]: number;
+            };
+            /**
+             * Attention
+             * @description Up to 20 descendants that have failed, and were not cancelled, dismissed or replayed.
+             */
+            attention?: components["schemas"]["DescendantSummary"][];
+            /**
+             * Needs Attention
+             * @description Whether it or a descendant has failed, and nobody has dealt with that.
+             * @default false
+             */
+            needs_attention?: boolean;
             /**
              * Explanation
              * @description A human-readable explanation of the state.

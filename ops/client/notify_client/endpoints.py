@@ -117,7 +117,7 @@ class Endpoints:
         return Accepted.from_json(self._post(tenant, id, "test"))
 
     def deliveries(self, tenant: str | int, id: str, *, page_size: int = 50) -> Iterator[Delivery]:
-        """Iterates over its deliveries, newest first, and fetches pages as needed."""
+        """Iterates over its deliveries, the last sent or resent first, a page at a time."""
         path = f"{_path(tenant, id)}/deliveries"
         return map(Delivery.from_json, self._transport.items(path, "deliveries", limit=page_size))
 

@@ -85,7 +85,9 @@ class FakeEndpoints:
             self.events[id] = event
             wanting = [e for e in self._stored[tenant].values() if _wants(e, event["type"])]
             state, reason = ("routed", None) if wanting else ("skipped", "no_endpoint")
-            self._set_status(id, state=state, reason=reason, channel="webhook", tenant=tenant)
+            self._set_status(
+                id, kind="event", state=state, reason=reason, channel="webhook", tenant=tenant
+            )
             for each in wanting:
                 self._deliver(each, id, event["type"])
         return {"id": id, "state": "queued", "duplicate": earlier is not None}
@@ -95,7 +97,14 @@ class FakeEndpoints:
         delivery = {"id": id, "event": event, "type": type, "state": "sent", "code": 200}
         listed = self._deliveries.setdefault((endpoint["tenant"], endpoint["id"]), [])
         listed.append(delivery | {"created_at": now, "changed_at": now})
-        self._set_status(id, state="sent", channel="webhook", tenant=endpoint["tenant"])
+        self._set_status(
+            id,
+            kind="delivery",
+            parent=event,
+            state="sent",
+            channel="webhook",
+            tenant=endpoint["tenant"],
+        )
         return id
 
 

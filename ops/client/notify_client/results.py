@@ -49,8 +49,26 @@ class _Outcome(_Result):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Status(_Outcome):
-    """A notification's status. Only ``Client.status`` sets the fields from ``explanation`` on."""
+class FamilyStatus(JsonValue):
+    """What a notification is, and how its descendants stand."""
+
+    kind: str | None = None
+    """Such as "plain", "run", "message", "digest", "broadcast", "event" or "delivery"."""
+    parent: str | None = None
+    descendants: Mapping[str, int] = field(default_factory=dict)
+    """Its runs, digests, messages or deliveries, counted by state."""
+    attention: list[dict[str, Any]] = field(default_factory=list)
+    """The ``id``, ``kind``, ``state`` and ``reason`` of up to 20 descendants that need it."""
+    needs_attention: bool = False
+    """Whether it or a descendant has failed, and nobody has dealt with that."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Status(FamilyStatus, _Outcome):
+    """A notification's status.
+
+    Only ``Client.status`` sets the fields of its family, and those from ``explanation`` on.
+    """
 
     priority: str | None = None
     recipient: str | None = None

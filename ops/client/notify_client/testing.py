@@ -3,7 +3,6 @@
 import json
 import re
 import time
-from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -16,6 +15,7 @@ from notify_client.callbacks import sign
 from notify_client.client import Client
 from notify_client.errors import InvalidRequest, NotifyError, from_problem
 from notify_client.fake_endpoints import FakeEndpoints
+from notify_client.fake_families import with_family, without_family
 from notify_client.fake_inbox import FakeInbox
 from notify_client.fake_people import FakePeople
 from notify_client.fake_tenants import FakeTenants
@@ -96,7 +96,7 @@ class FakeClient(Client):
 
     def callback(self, id: str, secret: str) -> tuple[bytes, dict[str, str]]:
         """Returns the body and headers of a signed callback with a notification's state."""
-        status = self._server.find(id)
+        status = without_family(self._server.find(id))
         at, event_id, now = status["changed_at"], uuid4().hex, int(time.time())
         data = {name: value for name, value in status.items() if name != "recipient"} | {"at": at}
         event = {"type": f"notification.{status['state']}", "timestamp": at, "data": data}
@@ -151,8 +151,9 @@ class _FakeServer(Transport):
                 result = {"results": [self._accept(each) for each in content["notifications"]]}
             case ("POST", ["notifications", "search"]) | ("GET", ["notifications"]):
                 result = self._list(query or content)
+                result["notifications"] = [*map(without_family, result["notifications"])]
             case "GET", ["notifications", id]:
-                result = self.find(unquote(id))
+                result = with_family(self.find(unquote(id)), self._statuses.values())
             case "DELETE", ["notifications", id] if self._full(unquote(id)) in self._summaries:
                 self._summary(self._full(unquote(id)), cancel=True)
             case "DELETE", ["notifications", id] if (
@@ -274,6 +275,8 @@ class _FakeServer(Transport):
                 self._inbox.add(id, new)
             shown = {name: new.get(name) for name in ("channel", "recipient", "template", "labels")}
             shown |= {"send_at": new.get("send_at"), "tenant": tenant}
+            shown["kind"] = "run" if new["channel"] == "person" else "plain"
+            shown["parent"] = (new.get("labels") or {}).get(_BROADCAST)
             self.change(id, state=state, priority=new.get("priority", "normal"), **shown)
         elif self._statuses[id]["state"] == "cancelled":
             state = "cancelled"
@@ -304,6 +307,7 @@ class _FakeServer(Transport):
         self._summaries[id] = {
             **{name: new.get(name) for name in ("template", "send_at")},
             "id": id,
+            "kind": "broadcast",
             "state": "routed" if state == "queued" else state,
             "tenant": None if tenant is None else str(tenant),
             "audience": len(audience),
@@ -318,13 +322,17 @@ class _FakeServer(Transport):
         if cancel:
             self._summaries[id]["state"] = "cancelled"
             self._cancel_labelled(f"{_BROADCAST}={id}")
-        runs = Counter(each["state"] for each in self._labelled(f"{_BROADCAST}={id}"))
-        return self._summaries[id] | {"runs": dict(runs)}
+        summary = with_family(self._summaries[id], self._statuses.values())
+        return summary | {"runs": summary["descendants"]}
 
     def _labelled(self, label: str) -> list[dict[str, Any]]:
         return [each for each in self._statuses.values() if _matches(each, {"label": [label]})]
 
     def _cancel_labelled(self, label: str) -> None:
+        name, _, value = label.partition("=")
+        for id, broadcast in self.broadcasts.items():
+            if broadcast.get("labels", {}).get(name) == value:
+                self._summaries[id]["state"] = "cancelled"
         for each in self._labelled(label):
             if each["state"] in _CANCELLABLE:
                 self.change(each["id"], state="cancelled")

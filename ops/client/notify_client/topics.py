@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Any, Final, Literal, TypedDict
 
 from notify_client.people import path_segment, person_id, person_path
-from notify_client.results import JsonValue
+from notify_client.results import FamilyStatus
 from notify_client.transport import Transport
 
 _IDS_PER_REQUEST: Final = 1000
@@ -35,10 +35,10 @@ class BroadcastFields(TypedDict, total=False):
 
 
 @dataclass(frozen=True, kw_only=True)
-class BroadcastStatus(JsonValue):
+class BroadcastStatus(FamilyStatus):
     """``state`` is "sending" until all its runs are ``published``, and then "routed".
 
-    ``runs`` are counted by state, and ``messages`` by channel and state.
+    ``runs`` and ``digests`` are counted by state, and ``messages`` by channel and state.
     """
 
     id: str
@@ -51,6 +51,7 @@ class BroadcastStatus(JsonValue):
     published: int = 0
     excluded: int = 0
     runs: Mapping[str, int] = field(default_factory=dict)
+    digests: Mapping[str, int] = field(default_factory=dict)
     messages: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
 
 

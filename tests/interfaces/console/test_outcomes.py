@@ -4,7 +4,7 @@ import csv
 import html
 import json
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
 import httpx
@@ -266,6 +266,13 @@ def test_an_item_follows_the_part_of_a_split_digest_that_has_it(site):
         assert other not in status(site, own, f"item: {item}").text
 
     site.stores.redis.client.delete(f"{site.settings.redis.prefix}:digest-of:{old}")
+    found = status(site, old, f"its digest {part} has finished")
+    assert found.http["failed"] == [f"{part}:email"]
+
+    # An earlier release did not note which items it had moved.
+    record = site.until_archived(digest, "routed")
+    history = tuple(e | {"code": ""} if e["code"] == old else e for e in record.attempts)
+    site.stores.records.add([replace(record, attempts=history, changed_at=datetime.now(UTC))])
     found = status(site, old, "its digest was split, and one of these has it")
     assert found.http["failed"] == [f"{digest}:email", f"{part}:email"]
 

@@ -1,16 +1,20 @@
-"""The archive's link between digests and their items."""
+"""The archive's link between digests and their items, and a broadcast's counts through it."""
 
+import re
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from itertools import permutations
 
 import pytest
-from sqlalchemy import update
+from sqlalchemy import Engine, event, update
 
-from notify.archive.records import RecordStore
+from notify.archive import DeadLetterStore
+from notify.archive.records import RecordStore, descendants
 from notify.archive.records.digest_items import digests_of, digests_of_broadcast, items_of
 from notify.archive.schema import NOTIFICATIONS
+from notify.core.deadletter import DeadLetter
+from notify.core.family import left_out_note
 from notify.core.record import NotificationRecord, State
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -78,3 +82,48 @@ def test_what_an_earlier_release_has_written_is_linked_later(records: RecordStor
     assert not records.link_digest_items()
     assert digests_of_broadcast(records, "news") == ["d"]
     assert items_of(records, "e") == [withdrawn]
+
+
+def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: RecordStore) -> None:
+    of_digest, failed = DIGEST | {"notify.run": "d"}, State.FAILED
+    history = ("message", "sms", "d:sms"), left_out_note(["a"]), ("message", "email", "d:email")
+    records.add(
+        [
+            record("news", OF_NEWS),
+            record("a", OF_NEWS, ("digest", "", "d")),
+            record("b", OF_NEWS, ("digest", "", "queued")),
+            record("c", OF_NEWS, ("withdrawn", "", "other"), state=State.CANCELLED),
+            record("e", OF_NEWS, ("digest", "", "broken")),
+            record("broken", DIGEST, state=failed),
+            record("d", DIGEST, *history),
+            record("d:sms", of_digest, state=failed, channel="sms"),
+            record("d:email", of_digest, state=failed, channel="email"),
+            record("taken", {}),
+        ]
+    )
+    conflict = DeadLetter(reason="conflict", dead_at=NOW, channel="person", labels=OF_NEWS)
+    letters = [conflict.evolve(id=id) for id in ("taken", "a", "news")]
+    letters.append(conflict.evolve(id="d:inbox", channel="inbox", labels=of_digest))
+    DeadLetterStore(records).add(letters)
+    plans = []
+
+    def explain(connection, cursor, statement, parameters, *_):
+        if "FROM" in statement:
+            prefix = "EXPLAIN QUERY PLAN" if records.dialect == "sqlite" else "EXPLAIN"
+            plans.extend(row[-1] for row in cursor.execute(f"{prefix} {statement}", parameters))
+
+    event.listen(Engine, "before_cursor_execute", explain)
+    try:
+        counts = descendants.count_descendants(records, "news")
+        digests = descendants.count_digests(records, "news")
+        failures = descendants.open_failures(records, "news", limit=9)
+        conflicts = descendants.open_conflicts(records, "news", limit=9)
+    finally:
+        event.remove(Engine, "before_cursor_execute", explain)
+
+    runs = {("person", "routed"): 3, ("person", "cancelled"): 1, ("person", "failed"): 1}
+    assert counts == runs | {("sms", "failed"): 1, ("inbox", "failed"): 1}
+    assert digests == {"routed": 1, "failed": 1, None: 1}
+    assert [each.id for each in (*failures, *conflicts)] == ["broken", "d:sms", "taken", "d:inbox"]
+    unkeyed = re.compile(r"Seq Scan|SCAN (notif|dead)|AUTOMATIC|\(name=\?\)|s_(state|reason)")
+    assert plans and [*filter(unkeyed.search, plans)] == []

@@ -1,0 +1,177 @@
+"""Counts and finds the descendants of a broadcast or an event, also through digests.
+
+Every query starts from one range of an index, and reaches the rest by key. Its cost so grows with
+the family, and not with the archive. Functions raise ``StoreUnavailable``.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime
+from typing import Any, Final
+
+from sqlalchemy import ColumnElement, Connection, Select, case, false, func, select, union_all
+
+from notify.archive.columns import clean
+from notify.archive.database import Database
+from notify.archive.letters import OPEN, REPLAYED, from_row
+from notify.archive.records.digest_items import select_links
+from notify.archive.records.rows import label_key, record_from_row
+from notify.archive.schema import DEAD_LETTERS, LABELS, NOTIFICATION_LABELS, NOTIFICATIONS
+from notify.core.deadletter import DeadLetter
+from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
+from notify.core.outcomes import Reason
+from notify.core.record import NotificationRecord, State
+from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS
+from notify.core.times import micros
+
+StateCounts = Counter[tuple[str, str | None]]
+"""Numbers by channel and state. The state is None if the latest generation has no record."""
+
+_RECORDS: Final = NOTIFICATIONS.c
+_INDEX: Final = NOTIFICATION_LABELS.c
+_LETTERS: Final = DEAD_LETTERS.c
+# Written like this, they fit none of the indexes that span all families.
+_LATEST: Final = func.coalesce(_RECORDS.latest, false())
+_STATE: Final = _RECORDS.state + ""
+_IS_CONFLICT: Final = _LETTERS.reason + "" == str(Reason.CONFLICT)
+# For a large family, PostgreSQL would rather read whole tables.
+_BY_KEY_ONLY: Final = """
+SELECT set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true),
+       set_config('enable_seqscan', 'off', true), set_config('join_collapse_limit', '1', true)
+"""
+
+
+def count_descendants(archive: Database, id: str) -> StateCounts:
+    """Count all but the digests. One whose id was taken has no record, and counts as failed."""
+    counts, keys = StateCounts(), (_INDEX.state, _INDEX.channel)
+    letter = select(_letter_state()).select_from(NOTIFICATIONS).where(_RECORDS.seq == _INDEX.seq)
+    of_dead = case((_INDEX.state.in_(DEAD_STATES), letter.scalar_subquery()))
+    numbers = func.count(), func.count().filter(of_dead == REPLAYED)
+    with _reading(archive) as connection:
+        for members in _labelled(id), _digests_messages(id):
+            query = members.add_columns(*keys, *numbers).group_by(*keys)
+            for state, channel, number, replayed in connection.execute(query):
+                counts.update({(channel, state): number - replayed, (channel, None): replayed})
+        taken = _conflicts(id, _LETTERS.channel, _LETTERS.id).distinct().subquery().c.channel
+        for channel, number in connection.execute(select(taken, func.count()).group_by(taken)):
+            counts[channel, State.FAILED.value] += number
+    return +counts
+
+
+def count_digests(archive: Database, id: str) -> Counter[str | None]:
+    """Count by state the digests that have one of a broadcast's runs."""
+    links = _links(id)
+    state = select(_RECORDS.state).where(_RECORDS.id == links.c.digest, _LATEST).scalar_subquery()
+    states = select(state.label("state")).select_from(links).subquery().c.state
+    with _reading(archive) as connection:
+        rows = connection.execute(select(states, func.count()).group_by(states))
+        return Counter({row[0]: row[1] for row in rows})
+
+
+def descendant_ids(archive: Database, id: str) -> list[str]:
+    """Return the ids outside digests, also those that were taken. For a small family."""
+    recorded = _labelled(id).join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq)
+    queries = recorded.add_columns(_RECORDS.id), _conflicts(id, _LETTERS.id)
+    with _reading(archive) as connection:
+        return sorted({each for query in queries for each in connection.scalars(query)})
+
+
+def open_failures(
+    archive: Database, id: str, *, limit: int, cancelled_at: datetime | None = None
+) -> list[NotificationRecord]:
+    """Return descendants that have failed unintentionally, and whose dead letter is not closed.
+
+    Of a family that was cancelled, these are only the ones that were replayed afterwards.
+    """
+    reason, states = func.coalesce(_RECORDS.reason, ""), (*FAILED_STATES, State.SKIPPED)
+    is_open = (
+        _STATE.in_(FAILED_STATES) | (_STATE.in_(states) & (reason == str(Reason.UNREACHABLE))),
+        reason.not_in([*map(str, INTENDED_REASONS)]),
+        func.coalesce(_letter_state(), OPEN) == OPEN,
+    )
+    own, of_digests = (
+        each.join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq).where(_INDEX.state.in_(states))
+        for each in (_labelled(id), _digests_messages(id))
+    )
+    links = _links(id)
+    digests = select().select_from(links).join(NOTIFICATIONS, _RECORDS.id == links.c.digest)
+    sources = [own, digests.where(_LATEST, links.c.digest_missed == ""), of_digests]
+    if cancelled_at:
+        sources = [own.where(_INDEX.created_at >= micros(cancelled_at), _RECORDS.generation > 1)]
+    found: list[NotificationRecord] = []
+    with _reading(archive) as connection:
+        for source in sources:
+            query = source.add_columns(NOTIFICATIONS).where(*is_open).limit(limit - len(found))
+            found += map(record_from_row, connection.execute(query))
+    return found
+
+
+def open_conflicts(archive: Database, id: str, *, limit: int) -> list[DeadLetter]:
+    """Like ``open_failures``, for the descendants whose ids were taken."""
+    letters = _conflicts(id, *_LETTERS).subquery()
+    query = select(letters).where(letters.c.state + "" == OPEN).limit(limit)
+    with _reading(archive) as connection:
+        return [from_row(row._asdict()).letter for row in connection.execute(query)]
+
+
+@contextmanager
+def _reading(archive: Database) -> Iterator[Connection]:
+    with archive.reading() as connection:
+        if archive.dialect == "postgresql":
+            connection.exec_driver_sql(_BY_KEY_ONLY)
+        yield connection
+
+
+def _labelled(id: str) -> Select[Any]:
+    """The index's entries of the descendants outside digests. The parent has their label too."""
+    parent = NOTIFICATIONS.alias().c
+    is_other = _INDEX.seq.not_in(select(parent.seq).where(parent.id == clean(id)))
+    entries = select().select_from(NOTIFICATION_LABELS)
+    return entries.where(_INDEX.label == label_key(BROADCAST_LABEL, id), is_other)
+
+
+def _links(id: str) -> Any:
+    return select_links(id).where(_RECORDS.state != str(State.CANCELLED)).subquery()
+
+
+def _digests_messages(id: str) -> Select[Any]:
+    """The index's entries of the digests' messages that were rendered with the broadcast's item."""
+    links = _links(id)
+    entries = select().select_from(links)
+    entries = entries.join(NOTIFICATION_LABELS, _INDEX.label == links.c.digest_label)
+    missed = links.c.digest_missed
+    return entries.where(
+        (missed == "") | ~("," + missed + ",").contains("," + _INDEX.channel + ",")
+    )
+
+
+def _letter_state() -> ColumnElement[str]:
+    """The state of the dead letter of the enclosing query's record, or NULL."""
+    own = _LETTERS.id == _RECORDS.id, _LETTERS.generation == _RECORDS.generation, ~_IS_CONFLICT
+    return select(func.max(_LETTERS.state + "")).where(*own).scalar_subquery()
+
+
+def _conflicts(id: str, *columns: Any) -> Select[Any]:
+    """Select from the dead letters of the descendants whose ids unrelated notifications have."""
+    links = _links(id)
+    own = select(*columns).select_from(LABELS)
+    own = own.where(LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == clean(id))
+    of_digests = select(*columns).select_from(links)
+    # With a constant name, SQLite would start from the letters of all runs.
+    name = case((links.c.digest != "", RUN_LABEL))
+    named = (LABELS.c.name == name) & (LABELS.c.value == links.c.digest)
+    parts = []
+    for query, label in (
+        (own, label_key(BROADCAST_LABEL, id)),
+        (of_digests.join(LABELS, named), links.c.digest_label),
+    ):
+        # If the id's record is of this family, the letter is only a differing copy.
+        related = select(func.count()).select_from(NOTIFICATIONS)
+        related = related.join(NOTIFICATION_LABELS, _INDEX.seq == _RECORDS.seq)
+        related = related.where(_RECORDS.id == _LETTERS.id, _INDEX.label + 0 == label)
+        letters = query.join(DEAD_LETTERS, _LETTERS.seq == LABELS.c.dead_seq)
+        parts.append(
+            letters.where(_IS_CONFLICT, _LETTERS.id != clean(id), related.scalar_subquery() == 0)
+        )
+    return union_all(*parts).subquery().select()

@@ -1,0 +1,174 @@
+"""Counts a parent's descendants, and names those that need attention.
+
+A broadcast's are counted by the archive. Any other parent has few, which ``family`` has read.
+Functions raise ``LedgerUnavailable`` and ``StoreUnavailable``.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Final, assert_never
+
+from notify.archive import DeadLetterFilter
+from notify.archive.records import descendants as archived
+from notify.archive.records.descendants import StateCounts
+from notify.archive.records.rows import record_of_letter
+from notify.batches.cancelled_letters import letter_cancellations
+from notify.core.broadcasts import FanOutProgress
+from notify.core.family import parent_id
+from notify.core.kinds import Kind
+from notify.core.labels import DIGEST_LABEL, InternalLabels
+from notify.core.record import NotificationRecord, State
+from notify.core.runs import PERSON, HistoryKind
+from notify.core.status import FAILED_STATES
+from notify.ledger.cancellations import AcceptedAs
+from notify.operations.lookup.run_outcome import fan_out_remarks, wanted_failures
+from notify.operations.lookup.story import UNRECORDED, Descendant, Descendants, Story
+from notify.stores import Stores
+from notify.stores.cancellations import Candidate, covering_each, emptying, items_in
+
+MAX_ATTENTION: Final = 20
+# So many of a broadcast's failures are checked for cancellations of their own.
+_EXAMINED: Final = 100
+
+
+def with_descendants(story: Story, stores: Stores) -> Story:
+    """Takes a result of ``family.with_children``."""
+    match kind := story.kind:
+        case Kind.RUN | Kind.DIGEST:
+            return replace(story, descendants=_of_small_family(story, None, stores))
+        case Kind.EVENT:
+            found = _of_small_family(story, _recorded_progress(story), stores)
+        case Kind.BROADCAST:
+            found = _of_broadcast(story, stores)
+        case Kind.PLAIN | Kind.MESSAGE | Kind.DELIVERY | Kind.CALLBACK | Kind.HEARTBEAT:
+            return story
+        case _:
+            assert_never(kind)
+    story = replace(story, descendants=found)
+    return replace(story, headline="; ".join([story.headline, *fan_out_remarks(story)]))
+
+
+def _of_small_family(parent: Story, progress: FanOutProgress | None, stores: Stores) -> Descendants:
+    messages = [each for source in (parent, *parent.digests) for each in source.messages]
+    counts = StateCounts((each.details.channel or "", each.state) for each in messages)
+    if progress:
+        counts["webhook", None] += max(0, progress.published - len(messages))
+    settings = stores.settings
+    retentions = (each.send.retention for each in settings.channels.values())
+    kept = max(settings.archive.keep_sent, min(retentions, default=0))
+    digests = Counter[str | None](each.state for each in parent.digests)
+    attention = [
+        Descendant(id=each.id, kind=each.kind, state=each.state, reason=each.reason)
+        for each in wanted_failures(parent)
+        if each.state and each.is_open_failure
+    ]
+    return _summary(counts, digests, attention, progress, _without_record(parent, kept))
+
+
+def _of_broadcast(parent: Story, stores: Stores) -> Descendants:
+    progress = stores.fan_outs.get(parent.id) or _recorded_progress(parent)
+    if not (progress or parent.ledger or parent.record):  # no worker has begun it
+        return Descendants()
+    counts = archived.count_descendants(stores.database, parent.id)
+    digests = archived.count_digests(stores.database, parent.id)
+    if progress:
+        runs = sum(number for (channel, _), number in counts.items() if channel == PERSON)
+        counts[PERSON, None] += max(0, progress.published - runs)
+    kept, states = stores.settings.archive.keep_sent, {*digests, *(state for _, state in counts)}
+    is_well = kept and states.isdisjoint((*FAILED_STATES, State.SKIPPED))
+    attention = [] if is_well else [*_needing_attention(parent, stores)]
+    return _summary(counts, digests, attention, progress, _without_record(parent, kept))
+
+
+def _summary(
+    counts: StateCounts,
+    digests: Counter[str | None],
+    attention: Sequence[Descendant],
+    progress: FanOutProgress | None,
+    without_record: str,
+) -> Descendants:
+    by_state = Counter[str]()
+    by_channel: dict[str, dict[str, int]] = {}
+    for (channel, state), number in (+counts).items():
+        by_state[str(state or without_record)] += number
+        if state:
+            by_channel.setdefault(channel, {})[str(state)] = number
+    of_digests = Counter[str]()
+    for state, number in digests.items():
+        of_digests[str(state or without_record)] += number
+    return Descendants(
+        by_state=dict(sorted((by_state + of_digests).items())),
+        runs=by_channel.pop(PERSON, {}),
+        digests=dict(of_digests),
+        messages=by_channel,
+        attention=tuple(dict.fromkeys(attention))[:MAX_ATTENTION],
+        progress=progress,
+    )
+
+
+def _without_record(parent: Story, kept: float) -> str:
+    """A child without a record is still queued, unless its record may be gone by now."""
+    last = parent.ledger or parent.record
+    is_recent = kept and last and datetime.now(UTC) - last.changed_at < timedelta(seconds=kept)
+    return State.QUEUED if is_recent else UNRECORDED
+
+
+def _recorded_progress(story: Story) -> FanOutProgress | None:
+    """What the parent's last event says, which outlasts Redis's copy."""
+    for entry in reversed(story.history):
+        if entry.get("reason") == HistoryKind.BROADCAST:
+            with suppress(ValueError):
+                published, excluded, audience = map(int, str(entry.get("code")).split(","))
+                return FanOutProgress(published=published, excluded=excluded, audience=audience)
+    return None
+
+
+def _needing_attention(broadcast: Story, stores: Stores) -> Iterator[Descendant]:
+    archive, id, cancelled_at = stores.database, broadcast.id, broadcast.cancelled_at
+    failed = archived.open_failures(archive, id, limit=_EXAMINED + 1, cancelled_at=cancelled_at)
+    if not (stores.settings.archive.keep_sent or cancelled_at):
+        failed += _failures_of_unlinked_digests(id, stores)
+    # One that was not examined is rather named than hidden.
+    for each in (*_not_cancelled(failed[:_EXAMINED], stores), *failed[_EXAMINED:]):
+        yield Descendant(id=each.id, kind=each.kind, state=each.state, reason=each.reason)
+    letters = [] if cancelled_at else archived.open_conflicts(archive, id, limit=_EXAMINED)
+    for letter, cancellation in zip(letters, letter_cancellations(letters, stores), strict=True):
+        if letter.id and not cancellation:
+            yield Descendant(
+                id=letter.id, kind=letter.kind, state=State.FAILED, reason=letter.reason
+            )
+
+
+def _not_cancelled(
+    failed: Sequence[NotificationRecord], stores: Stores
+) -> list[NotificationRecord]:
+    candidates = [
+        Candidate(AcceptedAs(e.id, e.labels, e.created_at, e.created_at, e.generation), e.template)
+        for e in failed
+    ]
+    emptied = emptying({*filter(None, map(_digest_of, failed))}, stores)
+    return [
+        each
+        for each, cancellation in zip(failed, covering_each(candidates, stores), strict=True)
+        if not cancellation and _digest_of(each) not in emptied
+    ]
+
+
+def _failures_of_unlinked_digests(id: str, stores: Stores) -> Iterator[NotificationRecord]:
+    """If routed runs are not recorded, only Redis knows the items of the latest failed digests."""
+    wanted = DeadLetterFilter(
+        labels=((DIGEST_LABEL, "true"),), needs_attention=True, limit=_EXAMINED
+    )
+    for row in stores.dead_letters.find(wanted):
+        if record := record_of_letter(row.letter):
+            items = items_in(_digest_of(record) or "", stores)
+            if any(parent_id(each.id, each.labels) == id for each, _ in items):
+                yield record
+
+
+def _digest_of(record: NotificationRecord) -> str | None:
+    labels = InternalLabels(record.labels)
+    return labels.run or record.id if labels.of_digest else None

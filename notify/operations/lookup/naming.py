@@ -1,0 +1,53 @@
+"""What a notification and its recipient are called in prose. Pure.
+
+JSON keeps the stored values, placeholders included.
+"""
+
+from collections.abc import Mapping
+from typing import Any, assert_never
+
+from notify.core.kinds import Kind, kind_from_labels
+from notify.core.labels import BROADCAST_LABEL, InternalLabels, without_labels
+from notify.core.placeholders import address_of, url_in_words
+
+
+def addressee(kind: Kind, recipient: str | None, labels: Mapping[str, str] | None) -> str | None:
+    """Returns the recipient as it was given, or what it stands for if it is a placeholder."""
+    internal = InternalLabels(labels)
+    match kind:
+        case Kind.BROADCAST:
+            return "its audience"
+        case Kind.EVENT:
+            return url_in_words(address_of(internal.tenant or ""))
+        case Kind.DELIVERY:
+            return url_in_words(address_of(internal.tenant or "", internal.endpoint or ""))
+        case Kind.RUN | Kind.DIGEST:
+            return recipient
+        case Kind.PLAIN | Kind.MESSAGE | Kind.CALLBACK | Kind.HEARTBEAT:
+            return url_in_words(recipient or "") or recipient
+        case _:
+            assert_never(kind)
+
+
+def kind_or_channel(kind: Kind, channel: str | None) -> str | None:
+    """What goes to a provider is named by its channel, and anything else by its kind."""
+    match kind:
+        case Kind.PLAIN | Kind.MESSAGE | Kind.DELIVERY:
+            return channel
+        case Kind.RUN | Kind.DIGEST | Kind.BROADCAST | Kind.EVENT | Kind.CALLBACK | Kind.HEARTBEAT:
+            return kind.value
+        case _:
+            assert_never(kind)
+
+
+def shown_labels(kind: Kind, labels: Mapping[str, str] | None) -> dict[str, str]:
+    """An event and its deliveries only borrow the label of broadcasts."""
+    borrowed = [BROADCAST_LABEL] if kind in (Kind.EVENT, Kind.DELIVERY) else []
+    return without_labels(labels or {}, *borrowed)
+
+
+def in_prose(facts: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the JSON of a record or a letter with its ``addressee``, and with ``what`` it is."""
+    kind = kind_from_labels(facts["id"] or "", facts["channel"], facts["labels"] or {})
+    recipient = addressee(kind, facts["recipient"], facts["labels"])
+    return {**facts, "recipient": recipient, "what": kind_or_channel(kind, facts["channel"])}

@@ -235,14 +235,16 @@ def test_an_item_is_cancelled_only_while_its_digest_is_open(site):
     status(site, digest, f"cancelled item: {deleted}", f"UTC  item: {late}")
 
 
-def test_an_item_that_settles_in_a_closed_digest_is_not_called_cancelled(site):
+def test_an_item_is_taken_out_of_a_closed_digest_that_has_rendered_nothing(site):
     who, workflow = someone(site), write_digest(site, 'wait = "1h"')
     send_item(site, who, workflow, 1, id=who.run)
     digest = eventually(lambda: site.stores.digests.membership(who.run), "it joins").digest
     site.stores.digests.close(digest.id, retention=600)
-    assert site.shop.cancel(who.run).status_code == 409
-    story = look_up(who.run, site.stores, site.schedules)
-    assert story.state != "cancelled" or site.stores.digests.membership(who.run).withdrawn
+    assert site.shop.cancel(who.run).status_code == 204
+    assert site.stores.digests.membership(who.run).withdrawn
+    assert site.stores.digests.items(digest.id) == []
+    site.until_archived(who.run, "cancelled")
+    assert look_up(who.run, site.stores, site.schedules).state == "cancelled"
 
 
 def test_an_item_follows_the_part_of_a_split_digest_that_has_it(site):

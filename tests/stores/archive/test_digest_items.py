@@ -12,7 +12,7 @@ from sqlalchemy import Engine, event, update
 from notify.archive import DeadLetterStore
 from notify.archive.records import RecordStore, descendants
 from notify.archive.records.digest_items import digests_of, digests_of_broadcast, items_of
-from notify.archive.schema import NOTIFICATIONS
+from notify.archive.schema import DEAD_LETTERS, NOTIFICATIONS
 from notify.core.deadletter import DeadLetter
 from notify.core.family import left_out_note
 from notify.core.record import NotificationRecord, State
@@ -127,3 +127,15 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
     assert [each.id for each in (*failures, *conflicts)] == ["broken", "d:sms", "taken", "d:inbox"]
     unkeyed = re.compile(r"Seq Scan|SCAN (notif|dead)|AUTOMATIC|\(name=\?\)|s_(state|reason)")
     assert plans and [*filter(unkeyed.search, plans)] == []
+
+
+def test_a_replayed_run_is_no_longer_counted_as_failed(records: RecordStore) -> None:
+    letter = DeadLetter(reason="unreachable", dead_at=NOW, channel="person", labels=OF_NEWS)
+    DeadLetterStore(records).add([letter.evolve(id=id) for id in "abc"])
+    with records.writing() as connection:
+        for id, state in ("a", "replayed"), ("b", "dismissed"):
+            connection.execute(update(DEAD_LETTERS).filter_by(id=id).values(state=state))
+
+    counts = descendants.count_descendants(records, "news")
+    assert counts == {("person", "failed"): 2, ("person", None): 1}
+    assert [each.id for each in descendants.open_failures(records, "news", limit=9)] == ["c"]

@@ -1,7 +1,10 @@
 """How a run's timeline words what became of a message."""
 
+from dataclasses import replace
+
 import pytest
 
+from notify.core.family import message_ids
 from notify.core.record import State
 from notify.operations.lookup.run_timeline import run_timeline
 from notify.operations.lookup.story import Story
@@ -33,6 +36,7 @@ def test_the_end_of_a_step_is_told_with_its_own_messages(state, verdict, text):
     history = [event("message", "push", "r:push-1"), event("message", "push", "r:push-12")]
     history += [event(*verdict, "r:push-0,r:push-12")] if verdict else []
     run = Story(id="r", history=tuple(history))
-    other, message = run_timeline(run, lambda id: Story(id=id, state=state), stores=None)
+    messages = tuple(Story(id=id, state=state) for id in message_ids(run.history))
+    other, message = run_timeline(replace(run, messages=messages), stores=None)
     assert (message.id, message.state, message.text) == ("r:push-12", state, text)
     assert other.text == (state or text)

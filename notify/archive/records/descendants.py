@@ -91,8 +91,12 @@ def open_failures(
         func.coalesce(_letter_state(), OPEN) == OPEN,
     )
     own, of_digests = (
-        each.join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq).where(_INDEX.state.in_(states))
-        for each in (_labelled(id), _digests_messages(id))
+        each.join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq).where(state.in_(states))
+        for each, state in (
+            (_labelled(id), _INDEX.state),
+            # If PostgreSQL knew how rare failures are, it would start from all of them.
+            (_digests_messages(id), _INDEX.state + ""),
+        )
     )
     links = _links(id)
     digests = select().select_from(links).join(NOTIFICATIONS, _RECORDS.id == links.c.digest)

@@ -61,7 +61,12 @@ def digests_of_broadcast(
 
 def select_links(broadcast: str) -> Select[Any]:
     """Select the links of a broadcast's items from an index. No two of them share a digest."""
-    columns = _RECORDS["digest", "digest_label", "digest_missed", "state"]
+    # As expressions they fit no index, so that a join has to begin with the links.
+    columns = (
+        func.coalesce(_RECORDS.digest, "").label("digest"),
+        (_RECORDS.digest_label + 0).label("digest_label"),
+        _RECORDS.digest_missed,
+    )
     return select(*columns).where(_is_of_broadcast(broadcast))
 
 

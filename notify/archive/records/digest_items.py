@@ -40,7 +40,20 @@ def items_of(archive: Database, digest: str, limit: int | None = None) -> list[N
     query = select(NOTIFICATIONS).where(_RECORDS.digest == clean(digest))
     query = query.order_by(_RECORDS.created_at.desc()).limit(limit)
     with archive.reading() as connection:
-        return [*map(record_from_row, connection.execute(query))]
+        # In this order, one that is linked meanwhile is not missed.
+        found = {each.id: each for each in _unlinked_items(connection, digest)}
+        found |= {row.id: record_from_row(row) for row in connection.execute(query)}
+    return sorted(found.values(), key=lambda each: each.created_at, reverse=True)[:limit]
+
+
+def _unlinked_items(connection: Connection, digest: str) -> list[NotificationRecord]:
+    """Those that ``link_remaining`` has not reached yet are among the runs of the same person."""
+    if connection.execute(_select_unlinked(1)).first() is None:
+        return []
+    person = connection.scalar(select(_RECORDS.recipient_key).where(_RECORDS.id == clean(digest)))
+    query = select(NOTIFICATIONS).where(_RECORDS.recipient_key == (person or ""), UNLINKED)
+    runs = map(record_from_row, connection.execute(query))
+    return [each for each in runs if joined_digest(each.id, each.attempts) == digest]
 
 
 def digests_of(archive: Database, items: Collection[str]) -> dict[str, str]:

@@ -211,6 +211,11 @@ class RecordAccount:
     counts: Mapping[str, int]
     wrong: Mapping[str, Collection[str]]
 
+    def __or__(self, other: "RecordAccount") -> "RecordAccount":
+        return RecordAccount(
+            counts={**self.counts, **other.counts}, wrong={**self.wrong, **other.wrong}
+        )
+
 
 def take_record_account(evidence: Evidence, records: Iterable[tuple[str, State]]) -> RecordAccount:
     """Check the records of a drill without receipts, each given as its id and its state."""

@@ -9,6 +9,7 @@ It passes only if all of this holds:
 - **Nobody who was excluded gets any.**
 - **Cancelling stops the rest.** The last broadcast is cancelled while the mail server refuses
   everything. None of its emails may arrive when the server has recovered.
+- **Each status is true,** by the rules of ``status_account``.
 """
 
 import time
@@ -41,6 +42,7 @@ from notify.drills.report import (
 from notify.drills.run import open_letters
 from notify.drills.settling import DrillProgress, changed_records, wait_until_settled
 from notify.drills.site import DrillSite, start_site
+from notify.drills.status_evidence import compare_statuses
 from notify.errors import PublishError, Unavailable
 from notify.local.processes import count_consumers
 from notify.operations.cancel import cancel_id
@@ -128,6 +130,7 @@ class _BroadcastDrill:
         self._cancelled = f"{plan.application}:cancelled"
         self._endpoints = DrillEndpoints(stores, client)
         self._wanted: dict[str, str] = {}
+        self._parents: dict[str, float] = {}  # when each broadcast and event was first published
         self._faults: list[Fault] = []
         self._during_fan_outs = 0
         self._records: dict[str, NotificationRecord] = {}
@@ -155,7 +158,7 @@ class _BroadcastDrill:
                 self._wanted[message_id(run_id(id, person_key(person)), "email")] = _address(person)
             self._during_fan_outs += self._begin(id) < len(self._reached)
             for event in self._endpoints.plan(id):
-                self._until(event, "a confirm")
+                self._publish(event)
             victim = "normal" if planned.kind is FaultKind.WORKER_KILL else ""
             self._screen.announce(f"{planned.kind}: during broadcast {number}")
             self._faults.append(self._site.injector.inject(planned, victim))
@@ -173,11 +176,14 @@ class _BroadcastDrill:
     def _begin(self, id: str) -> int:
         """Sends a broadcast, and returns the number of its runs once there are some."""
         audience: dict[str, Any] = {"people": self._people[:20], "exclude": self._excluded}
-        self._until(
-            lambda: self._client.broadcast(ANNOUNCEMENT, id=id, topics=_TOPICS, **audience),
-            "a confirm",
+        self._publish(
+            lambda: self._client.broadcast(ANNOUNCEMENT, id=id, topics=_TOPICS, **audience)
         )
         return int(self._until(lambda: self._stores.fan_outs.get(id), "a first page").published)
+
+    def _publish(self, send: Callable[[], str]) -> None:
+        begun = time.time()
+        self._parents[self._until(send, "a confirm")] = begun
 
     def _until(self, reached: Callable[[], Any], what: str) -> Any:
         deadline = time.monotonic() + _TIMEOUT
@@ -205,9 +211,7 @@ class _BroadcastDrill:
         )
         people = take_broadcast_account(self._wanted, excluded, self._cancelled, emails)
         events = take_event_account(self._endpoints.wanted, webhooks)
-        account = RecordAccount(
-            counts={**people.counts, **events.counts}, wrong={**people.wrong, **events.wrong}
-        )
+        account = people | events | compare_statuses([*self._parents], evidence, self._stores)
         problems = [f"{len(ids)} {what}" for what, ids in account.wrong.items()]
         problems += [] if settled else ["not all messages left the queues"]
         arrivals = [each.at for each in evidence.received if each.accepted]
@@ -236,7 +240,7 @@ class _BroadcastDrill:
         self._records |= {each.id: each for each in changes}
         return PeopleEvidence(
             runs=(),
-            begun={},
+            begun=self._parents,
             opted_out={},
             received=self._site.gateways.received(),
             records=self._records,

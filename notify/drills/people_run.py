@@ -45,6 +45,7 @@ from notify.drills.settling import (
     wait_until_settled,
 )
 from notify.drills.site import DrillSite, start_site
+from notify.drills.status_evidence import compare_statuses
 from notify.drills.traffic import LONGEST_DELAY, TrafficItem, TrafficPublisher, delays
 from notify.errors import BrokerUnavailable, Unavailable
 from notify.local.processes import count_consumers
@@ -204,6 +205,7 @@ class _PeopleDrill:
         """Takes the account. All processes must have ended."""
         plan, evidence = self._plan, self._evidence()
         account = take_people_account(evidence)
+        account |= compare_statuses([run.id for run in self._runs], evidence, self._stores)
         problems = [f"{len(ids)} {what}" for what, ids in account.wrong.items()]
         if not settled:
             problems.append("not all messages left the queues")

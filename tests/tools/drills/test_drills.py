@@ -120,6 +120,7 @@ def test_runs_digests_and_opt_outs_survive_when_everything_is_killed(tmp_path: P
     assert set(correct.values()) == {15}
     assert account["edits of the templates"] > 4
     assert account["devices moved"] > 0
+    assert account["statuses compared"] > 330 >= account["families compared"] >= 200
     assert facts["recovery"].keys() == {
         FaultKind.WORKER_KILL,
         FaultKind.ARCHIVER_KILL,
@@ -147,6 +148,7 @@ def test_a_broadcast_reaches_each_person_once_when_everything_is_killed(tmp_path
     account = facts["account"]
     assert (account["emails wanted"], account["emails received"]) == (4 * 540, 4 * 540)
     assert (account["deliveries wanted"], account["deliveries received"]) == (400, 400)
+    assert (account["families compared"], account["untrue statuses"]) == (5 + 40, 0)
     assert (len(facts["recovery"]), facts["wrong ids"]) == (4, {})
 
 

@@ -1,0 +1,227 @@
+"""Each kind of notification against each operation, with a real worker, archiver and API.
+
+Each test is a column. It runs for every ``Kind`` for which it states no reason, so a new kind fails
+until it is in ``ROWS``. A retry waits for an hour, unless ``notify retry`` ends the wait, so no
+operation races with the worker.
+"""
+
+import re
+from collections import Counter
+
+import pytest
+
+from notify.core.kinds import Kind
+from tests.support.waiting import eventually
+from tests.support.workflows.families_site import families_site
+from tests.support.workflows.people_site import write_workflow
+from tests.workflows.families.kind_rows import CALLBACKS, ROWS
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise]
+
+NO_INBOX_ITEM = "it is a webhook, and never leads to an inbox item"
+NO_ENDPOINT = "a resend takes the deliveries to a tenant's endpoint, and it leads to none"
+NO_PERSON = "it goes to a tenant's endpoints, and an erasure is a person's"
+
+
+def for_each_kind(**not_applicable):
+    """The arguments say for which kinds the operation does not exist, and why."""
+    assert all(Kind(name) and reason for name, reason in not_applicable.items())
+    return pytest.mark.parametrize("kind", [each for each in Kind if each not in not_applicable])
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory, servers):
+    options = {"retry_delays": [1, 3600], "give_up_after": "1d"}
+    with families_site(tmp_path_factory.mktemp("kinds"), servers, CALLBACKS, **options) as site:
+        for name in ("email", "webhook"):
+            path = site.config / f"channels/{name}.toml"
+            path.write_text(re.sub(r"(?m)^(first|cap) = .*", r'\1 = "1h"', path.read_text()))
+        for channel in ("email", "inbox"):
+            for name, rule in (("single", ""), ("digest", 'digest = { wait = "1s" }')):
+                text = f'{rule}\nsteps = [{{ send = ["{channel}"] }}]'
+                write_workflow(site.config, f"{name}-{channel}", text, files={"inbox.txt": "Hello"})
+        site.unused_callbacks = [*CALLBACKS]
+        site.deployment.api()
+        site.start_worker()
+        site.deployment.archiver()
+        yield site
+
+
+@pytest.fixture
+def families(site, kind):
+    """Makes a family of the kind for each state that a leaf is to have."""
+
+    def make(*states, **options):
+        made = [ROWS[kind](site, state, **options) for state in states]
+        for each in made:
+            each.send()
+        for each in made:
+            each.settle()
+        return made
+
+    return make
+
+
+def retry(*families):
+    """Lets the providers accept, ends the waits, and returns each leaf's final status."""
+    for each in families:
+        each.respond("sent")
+    families[0].command("retry", "--yes")
+    for each in families:
+        each.site.until_state(each.leaf, "sent", "dead", "skipped")
+    return [each.status(each.leaf) for each in families]
+
+
+def until_sent_once(family):
+    family.site.until_archived(family.leaf, "sent")
+    assert family.arrivals() == 1
+    assert not family.status(family.id)["needs_attention"]
+
+
+def failed_and_cancelled(families):
+    """A family whose leaf is a dead letter, and others that have been cancelled since."""
+    failed, by_label, by_id = made = families("failed", "failed", "failed")
+    for each in made:
+        each.recover()
+    by_label.cancel_by_label()
+    if by_id.id == by_id.leaf:  # it has ended, and has no descendants
+        return failed, [by_label]
+    by_id.cancel_by_id()
+    return failed, [by_label, by_id]
+
+
+@for_each_kind(heartbeat="only the exporter knows its id, and reports its result as a metric")
+def test_status(kind, families):
+    for family in families("sent", "failed"):
+        failed, is_parent = family.state == "failed", family.id != family.leaf
+        descendants = Counter({"routed": family.routed_descendants, family.state: int(is_parent)})
+        printed = family.printed_status(family.id)
+        for status in (family.status(family.id), printed):
+            assert (status["kind"], status["parent"]) == (kind, family.parent)
+            assert status["state"] == ("routed" if is_parent else family.state)
+            assert Counter(status["descendants"]) == descendants
+            assert status["needs_attention"] == failed
+            named = [(e["id"], e["state"], bool(e["reason"])) for e in status["attention"]]
+            assert named == ([(family.leaf, "failed", True)] if failed and is_parent else [])
+        assert printed["advice"]["text"].startswith("nothing") != failed
+        assert family.arrivals() == (0 if failed else 1)
+
+
+@for_each_kind(heartbeat="it has no record")
+def test_find(kind, families):
+    family, other = families("sent", "sent")
+
+    def found(words):
+        return {e["id"]: e["state"] for e in family.command("find", words)["notifications"]}
+
+    assert found(family.id)[family.id] == family.status(family.id)["state"]
+    # A digest is shared by its items, and has none of their labels.
+    members = found(f"person:{family.who.id}" if kind is Kind.DIGEST else family.label)
+    assert {family.id, family.leaf} <= members.keys()
+    assert members.keys().isdisjoint({other.id, other.leaf})
+
+
+@for_each_kind(heartbeat="it reaches no provider, so there is nothing to stop")
+def test_cancel_by_id(families):
+    family, other = families("waiting", "waiting")
+    family.cancel_by_id()
+    assert [each["state"] for each in retry(family, other)] == ["cancelled", "sent"]
+    assert (family.arrivals(), other.arrivals()) == (0, 1)
+    family.letter(family.leaf)
+    assert not family.status(family.id)["needs_attention"]
+
+
+@for_each_kind(heartbeat="it has no labels")
+def test_cancel_by_label(kind, families):
+    family, other = families("waiting", "waiting")
+    family.cancel_by_label()
+    stopped = "skipped" if kind is Kind.DIGEST else "cancelled"  # only its item was cancelled
+    assert [each["state"] for each in retry(family, other)] == [stopped, "sent"]
+    assert (family.arrivals(), other.arrivals()) == (0, 1)
+
+
+@for_each_kind(
+    event=NO_INBOX_ITEM,
+    delivery=NO_INBOX_ITEM,
+    callback=NO_INBOX_ITEM,
+    heartbeat="it stores no item, even on the channel inbox",
+)
+def test_withdraw(families):
+    over_http, by_command, other = made = families("sent", "sent", "sent", channel="inbox")
+    eventually(lambda: all(each.inbox() == [each.leaf] for each in made), "the items")
+    over_http.call("DELETE", f"notifications/{over_http.id}?withdraw=true")
+    by_command.command("cancel", by_command.id, "--withdraw", "--yes")
+    eventually(lambda: not over_http.inbox() and not by_command.inbox(), "empty inboxes")
+    assert other.inbox() == [other.leaf]
+
+
+@for_each_kind(heartbeat="one that fails is dropped, and never waits in a delay queue")
+def test_retry(families):
+    (family,) = families("waiting")
+    assert not family.status(family.id)["needs_attention"]
+    retry(family)
+    until_sent_once(family)
+
+
+@for_each_kind(heartbeat="the archiver drops its dead letter")
+def test_replay(families):
+    failed, cancelled = failed_and_cancelled(families)
+    for each in (failed, *cancelled):
+        recipient = each.letter(each.leaf).letter.recipient
+        each.site.deployment.cli("dead", "replay", "--recipient", recipient, "--yes")
+    until_sent_once(failed)
+    for each in cancelled:
+        assert (each.site.ledger.record(each.leaf).generation, each.arrivals()) == (1, 0)
+        each.command("dead", "replay", each.leaf, "--yes")  # naming it is deliberate
+        until_sent_once(each)
+
+
+@pytest.mark.parametrize("kind", [kind for kind, row in ROWS.items() if row.is_request])
+def test_replay_of_a_request_that_was_cancelled_before_it_had_a_family(site, kind):
+    family = ROWS[kind](site, "sent")
+    family.command("cancel", "--label", family.label, "--for", "1h", "--yes")
+    family.send()
+    assert (family.letter(family.id).letter.reason, family.arrivals()) == ("cancelled", 0)
+    family.command("cancel", "--label", family.label, "--lift", "--yes")
+    family.command("dead", "replay", family.id, "--yes")
+    family.settle()
+    until_sent_once(family)
+
+
+@for_each_kind(
+    plain=NO_ENDPOINT,
+    run=NO_ENDPOINT,
+    message=NO_ENDPOINT,
+    digest=NO_ENDPOINT,
+    broadcast=NO_ENDPOINT,
+    callback=NO_ENDPOINT,
+    heartbeat=NO_ENDPOINT,
+)
+def test_resend(families):
+    def resend(family):
+        path = f"tenants/{family.name}/endpoints/main/resend"
+        return family.call("POST", path, {"since": "2020-01-01T00:00:00Z"})["resent"]
+
+    failed, cancelled = failed_and_cancelled(families)
+    assert not any(map(resend, cancelled))
+    assert resend(failed) == 1
+    until_sent_once(failed)
+    assert not any(each.arrivals() for each in cancelled)
+
+
+@for_each_kind(
+    event=NO_PERSON,
+    delivery=NO_PERSON,
+    callback="it goes to an application, and has neither a recipient's address nor content",
+    heartbeat="its recipient cannot exist",
+)
+def test_erasure(site, families):
+    waiting, failed, other = families("waiting", "failed", "waiting")
+    for each in (waiting, failed):
+        each.call("DELETE", f"people/{each.who.id}")
+    dropped, sent = retry(waiting, other)
+    assert (dropped["state"], dropped["reason"]) == ("skipped", "erased"), dropped
+    assert sent["state"] == "sent"
+    assert (waiting.arrivals(), other.arrivals()) == (0, 1)
+    assert not any(row.letter.notification for row in site.stores.dead_letters.get(failed.leaf))
+    assert not failed.command("find", failed.who.email, codes=(1,))["notifications"]

@@ -1,0 +1,151 @@
+"""Compares the statuses and inboxes at the end of a history with its model."""
+
+from collections import Counter, defaultdict
+
+from notify.core.family import parent_id
+from notify.core.kinds import Kind
+from notify.core.outcomes import Reason
+from notify.core.person import person_key
+from notify.core.record import State
+from notify.core.runs import HistoryKind
+from notify.core.status import SENT_STATES
+from notify.drills.status_account import ObservedStatus, take_status_account
+from notify.drills.status_evidence import family_ids, observe_family
+from notify.operations.lookup.status import look_up
+
+UNSENT = {State.SKIPPED, State.CANCELLED, State.FAILED}
+LEAVES = (Kind.MESSAGE, Kind.DELIVERY)
+
+
+class Comparison:
+    """The families consist of what was published, whatever a status says of them."""
+
+    def __init__(self, history):
+        self.model = model = history.model
+        self.stores, self.people = history.notify.stores, history.people
+        self.stories = {
+            id: look_up(id, self.stores, history.notify.schedules)
+            for id in {*model.published, *model.taken}
+        }
+        self.children, self.arrivals = defaultdict(set), defaultdict(list)
+        for id, each in model.published.items():
+            self.children[parent_id(id, each.labels)].add(id)
+            if (joined := self.stores.digests.membership(id)) and not joined.withdrawn:
+                self.children[id].add(joined.digest.id)
+        for arrival in model.arrivals:
+            for target in arrival.targets:
+                self.arrivals[target.id].append(arrival)
+        self.arrived = {each.id for each in model.arrivals if each.targets}
+        self.statuses = {id: self._observe(id) for id in model.published}
+
+    def problems(self):
+        """Includes those that the model has found on the way."""
+        for target in self.model.targets.values():
+            self._check_sent_once(target)
+            self._check_explained(target)
+        for id in self.model.published.keys() - self.model.taken:
+            self._check_status(id)
+        for id in self.model.taken:
+            self.model.expect(
+                self.stories[id].state is State.SENT, "lost its status to a child", id
+            )
+        self._check_inboxes()
+        families = [
+            observe_family(self.stories[id], self._members(id))
+            for id, each in self.model.published.items()
+            if each.kind not in LEAVES and id not in self.model.taken
+        ]
+        for family in families:
+            self._check_count(family)
+        wrong = take_status_account(self.statuses.values(), families).wrong
+        return self.model.problems + [f"{what}: {id}" for what, ids in wrong.items() for id in ids]
+
+    def _observe(self, id):
+        story, arrived = self.stories[id], id in self.arrived
+        if id in self.model.taken:
+            return ObservedStatus(
+                id=id, state=State.FAILED, reason=Reason.CONFLICT, arrived=arrived
+            )
+        listed = any(not each.id.startswith(id) for each in self.arrivals[id])
+        return ObservedStatus(
+            id=id, state=story.state, reason=story.reason, arrived=arrived, listed=listed
+        )
+
+    def _targets(self, id):
+        """The targets that a notification is for, or has been for."""
+        own = self.model.published[id]
+        if own.kind in LEAVES:
+            return self.model.targets_of(own)
+        targets = self.model.targets.values()
+        return [e for e in targets if id in (e.id, e.request, *self.children[e.id])]
+
+    def _members(self, parent):
+        """Leaves out what is unsent and has nothing of this parent that is still wanted."""
+        own = self._targets(parent)
+        return [
+            self.statuses[id]
+            for id in family_ids(parent, self.children)
+            if id in self.arrived
+            or any(each in own and not self._is_given_up(id, each) for each in self._targets(id))
+        ]
+
+    def _is_given_up(self, id, target):
+        """A cancellation that came too late to stop anything still says that it is not wanted."""
+        model = self.model
+        return target.id in model.left or model.cancelled_at(id, target, or_asked=True)
+
+    def _check_count(self, family):
+        ids = family_ids(family.id, self.children)
+        arrived = {e.id for target in self._targets(family.id) for e in self.arrivals[target.id]}
+        self.model.expect(family.counted_as_sent >= len(arrived & ids), "counts too few", family.id)
+
+    def _check_sent_once(self, target):
+        arrivals = self.arrivals[target.id]
+        channels = Counter(each.channel for each in arrivals)
+        self.model.expect({*channels.values()} <= {1}, "sent twice on a channel", target.id)
+        steps = [e for e in arrivals if e.channel != "inbox" and e.id not in self.model.replayed]
+        self.model.expect(target.sends_every_step or len(steps) <= 1, "sent twice", target.id)
+
+    def _check_explained(self, target):
+        """What has not arrived has a status that says why not."""
+        model, arrivals = self.model, self.arrivals[target.id]
+        if any(target.sends_every_step or each.channel != "inbox" for each in arrivals):
+            return
+        if target.id in model.published:
+            explained = UNSENT & {
+                self.statuses[e].state for e in family_ids(target.id, self.children)
+            }
+        else:
+            explained = self.statuses[target.request].state in UNSENT or target.id in model.left
+            explained = explained or (target.request, target.path) in model.passed_over
+        model.expect(explained, "missing without a reason", target.id)
+
+    def _check_status(self, id):
+        model, story = self.model, self.stories[id]
+        final = SENT_STATES if id in self.arrived else (*UNSENT, State.ROUTED)
+        model.expect(story.state in final, f"ended as {story.state}", id)
+        model.expect(story.reason != Reason.INVALID, "could not be rendered", id)
+        for event in story.run:
+            if event.kind == HistoryKind.MESSAGE and event.state in SENT_STATES:
+                model.expect(event.id in self.arrived, "its timeline says sent", event.id)
+        if story.state is State.CANCELLED or story.reason in (Reason.CANCELLED, Reason.LEFT_TOPIC):
+            for target in self._targets(id):
+                asked = model.lineage(id, target) & {*model.asked_to_cancel, *model.left}
+                model.expect(asked, "stopped although nobody asked", f"{target.id} in {id}")
+
+    def _check_inboxes(self):
+        model, inbox = self.model, self.stores.inbox
+        stored = {item.id for each in self.people for item in inbox.all_items(person_key(each.id))}
+        for id, channel, targets in model.arrivals:
+            if channel != "inbox":
+                continue
+            lineages = [model.lineage(id, each) for each in targets]
+            if id in stored:
+                withdrawn = all(
+                    e & model.withdrawn and not e & {*model.overruled} for e in lineages
+                )
+                model.expect(not withdrawn, "still in the inbox after its withdrawal", id)
+            else:
+                asked = any(each & model.asked_to_withdraw for each in lineages)
+                emptied = all(each & {*model.asked_to_cancel, *model.left} for each in lineages)
+                model.expect(asked and emptied, "missing from the inbox", id)

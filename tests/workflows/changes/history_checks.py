@@ -86,13 +86,19 @@ class Comparison:
             self.statuses[id]
             for id in family_ids(parent, self.children)
             if id in self.arrived
-            or any(each in own and not self._is_given_up(id, each) for each in self._targets(id))
+            or any(
+                each in own and not self._is_given_up(id, each, parent)
+                for each in self._targets(id)
+            )
         ]
 
-    def _is_given_up(self, id, target):
+    def _is_given_up(self, id, target, parent):
         """A cancellation that came too late to stop anything still says that it is not wanted."""
         model = self.model
-        return target.id in model.left or model.cancelled_at(id, target, or_asked=True)
+        # Replaying a shared digest's message does not make a cancelled item wanted again.
+        ids = {id, id if id.startswith(parent) else target.id}
+        cancelled = any(model.cancelled_at(each, target, or_asked=True) for each in ids)
+        return cancelled or target.id in model.left
 
     def _check_count(self, family):
         ids = family_ids(family.id, self.children)
@@ -115,6 +121,8 @@ class Comparison:
             explained = UNSENT & {
                 self.statuses[e].state for e in family_ids(target.id, self.children)
             }
+            # With its inbox item sent, a run is routed even if no step had a usable channel.
+            explained = explained or (arrivals and self.stories[target.id].passed)
         else:
             explained = self.statuses[target.request].state in UNSENT or target.id in model.left
             explained = explained or (target.request, target.path) in model.passed_over

@@ -4,7 +4,7 @@ The router asks before each step, and a worker before it sends one of the digest
 Functions raise ``LedgerUnavailable``.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 from itertools import chain
 
@@ -23,10 +23,14 @@ def unwanted_items(
 
     Whoever has replayed a message has overruled the cancellations before ``replayed_at``.
     """
+
+    def counts(at: datetime) -> bool:
+        return replayed_at is None or replayed_at < at
+
     found: dict[str, Reason] = {}
     for page in _members(digest, stores):
         found |= dict.fromkeys(_left(page, person, stores), Reason.LEFT_TOPIC)
-        found |= dict.fromkeys(_cancelled(page, digest, stores, replayed_at), Reason.CANCELLED)
+        found |= dict.fromkeys(_cancelled(page, digest, stores, counts), Reason.CANCELLED)
     withdrawn = stores.digests.withdrawn(digest.id) if found else ()
     return {id: reason for id, reason in found.items() if id not in withdrawn}
 
@@ -37,10 +41,18 @@ def why_emptied(
     """Returns why no item of a digest remains; None if one does, or Redis has forgotten them."""
     if (digest := stores.digests.get(id)) is None:
         return None
-    unwanted = unwanted_items(digest, person, stores, replayed_at=replayed_at)
+    unwanted = unwanted_items(digest, person, stores)
+    # A message that still had an item was replayed for that one, which overrules nothing.
+    if replayed_at and unwanted.keys() <= _cancelled_by(replayed_at, digest, stores):
+        unwanted = unwanted_items(digest, person, stores, replayed_at=replayed_at)
     if len(unwanted) < digest.count:
         return None
     return Reason.LEFT_TOPIC if Reason.LEFT_TOPIC in unwanted.values() else Reason.CANCELLED
+
+
+def _cancelled_by(time: datetime, digest: Digest, stores: Stores) -> set[str]:
+    pages = _members(digest, stores)
+    return {id for page in pages for id in _cancelled(page, digest, stores, lambda at: at <= time)}
 
 
 def _members(digest: Digest, stores: Stores) -> Iterator[Mapping[str, Member]]:
@@ -64,13 +76,16 @@ def _left(members: Mapping[str, Member], person: Person, stores: Stores) -> list
 
 
 def _cancelled(
-    members: Mapping[str, Member], digest: Digest, stores: Stores, replayed_at: datetime | None
+    members: Mapping[str, Member],
+    digest: Digest,
+    stores: Stores,
+    counts: Callable[[datetime], bool],
 ) -> Iterator[str]:
+    """``counts`` selects the cancellations by their times."""
     own = {id: selectors(id, digest.workflow, each.labels) for id, each in members.items()}
     wanted = set(chain.from_iterable(own.values()))
     in_force = stores.ledger.cancellations(*wanted) if wanted else {}
-    if replayed_at is not None:
-        in_force = {name: each for name, each in in_force.items() if replayed_at < each.before}
+    in_force = {name: each for name, each in in_force.items() if counts(each.before)}
     for id, member in members.items():
         if found := [in_force[each] for each in own[id] if each in in_force]:
             accepted = AcceptedAs(

@@ -10,6 +10,7 @@ import pytest
 
 from notify.loop import on_loop
 from notify.templates import Template
+from notify.testing.sandbox import Answer
 from tests.support.looping import results
 from tests.support.workflows.families_site import families_site
 from tests.workflows.changes.history import History
@@ -122,3 +123,37 @@ def test_a_digest_is_not_rendered_on_the_event_loop(history, loop):
         results(loop, history.finish)
     assert (arrived(history), history.model.problems) == ([*history.model.requests], [])
     assert set(on_the_loop) == {False}
+
+
+@pytest.mark.parametrize(
+    ("history", "steps", "is_sent"),
+    [
+        (1000002, ["cancel", "replay"], True),
+        (1000003, ["cancel", "replay", "cancel"], False),
+        (1000004, ["cancel", "leave", "replay"], False),
+        (1000005, ["cancel", "cancel", "replay_deliberately"], True),
+    ],
+    indirect=["history"],
+)
+def test_a_replay_for_one_item_of_a_digest_does_not_overrule_anothers_cancellation(
+    history, steps, is_sent
+):
+    site, person = history.site, history.people[0]
+    workflow = site.workflow('digest = { wait = "1m" }\nsteps = [{ send = ["sms"] }]')
+    ids = [f"shop:{workflow}-{number}" for number in range(2)]
+    history.topics.change(workflow, add=[person.id])
+    history.notify.client().send_to(person.id, workflow, {"code": "1"}, id=ids[0])
+    history.notify.client().broadcast(workflow, {"code": "2"}, id=ids[1], topics=[workflow])
+    site.sandbox.script(person.sms, Answer(status=400))
+    history.finish()
+    history.archive()
+    for step in steps:
+        if step == "cancel":
+            assert site.deployment.cli("cancel", ids.pop(0), "--yes").returncode == 0
+        elif step == "leave":
+            history.topics.change(workflow, remove=[person.id])
+        else:
+            getattr(history, step)()
+    assert history.model.replayed
+    history.finish()
+    assert len(history.model.arrivals) == is_sent

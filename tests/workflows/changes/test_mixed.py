@@ -53,7 +53,7 @@ AFTERWARDS = (
 
 
 def seeds():
-    first, _, last = os.environ.get("HISTORY_SEEDS", "0-7").partition("-")
+    first, _, last = os.environ.get("HISTORY_SEEDS", "0-11").partition("-")
     return range(int(first), int(last or first) + 1)
 
 

@@ -95,6 +95,13 @@ class Digests:
         membership = self._store.membership(run.id)
         return membership is None or self._ledger.withdraw(run.id, membership.digest)
 
+    def publish_parts(self, skipped: Notification) -> None:
+        """Publishes what a skipped digest has just split off, so that it ends in the same way."""
+        digest = self._store.get(skipped.id)
+        if digest is not None and digest.person == person_key(skipped.recipient):
+            for part in filter(None, map(self._store.get, digest.parts)):
+                self._publish_once(part, skipped)
+
     def _predates_the_digest(self, evaluation: Evaluation) -> bool:
         """Whether a run was accepted with another version, and cannot be an item."""
         if evaluation.run.template_version in (None, evaluation.template.version):

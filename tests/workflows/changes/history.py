@@ -57,7 +57,7 @@ class History:
         self.people = [self._create_person(f"person{seed}-{number}") for number in range(3)]
         self.workflows = dict.fromkeys((f"plain{seed}", f"digest{seed}", f"digest-steps{seed}"))
         for name in self.workflows:
-            self._write(name)
+            self.write(name)
 
     # Requests
 
@@ -97,7 +97,7 @@ class History:
 
     def edit(self):
         name = self.random.choice([*self.workflows])
-        self._write(name)
+        self.write(name)
         damage = self.random.random()
         if damage < 0.3:
             folder, self.workflows[name] = self.site.config / "templates" / name, None
@@ -284,8 +284,8 @@ class History:
         (self.model.disabled.discard if enabled else self.model.disabled.add)(self._path(name))
         self._note("enabled" if enabled else "disabled", name)
 
-    def _write(self, name):
-        variables = self.workflows[name] = self.random.choice(VARIABLES)
+    def write(self, name, variables=None):
+        variables = self.workflows[name] = variables or self.random.choice(VARIABLES)
         declared = "".join(
             f'variables.{each} = {{ type = "line", sample = "1" }}\n' for each in variables
         )

@@ -31,7 +31,11 @@ class Comparison:
         for id, each in model.published.items():
             self.children[parent_id(id, each.labels)].add(id)
             if (joined := self.stores.digests.membership(id)) and not joined.withdrawn:
-                self.children[id].add(joined.digest.id)
+                digest = {joined.digest.id} & model.published.keys()
+                model.expect(
+                    digest, "its digest was never published", f"{id} in {joined.digest.id}"
+                )
+                self.children[id] |= digest
         for arrival in model.arrivals:
             for target in arrival.targets:
                 self.arrivals[target.id].append(arrival)

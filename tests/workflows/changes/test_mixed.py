@@ -157,3 +157,23 @@ def test_a_replay_for_one_item_of_a_digest_does_not_overrule_anothers_cancellati
     assert history.model.replayed
     history.finish()
     assert len(history.model.arrivals) == is_sent
+
+
+@pytest.mark.parametrize("history", [1000006], indirect=True)
+def test_both_parts_of_a_digest_end_if_its_tenant_is_deleted_right_after_the_split(history):
+    name, digests = f"digest{history.seed}", history.notify.stores.digests
+    del history.people[1:]
+    history.tenant_share, history.collision_share = 1, 0
+    for variables in (("code", "who"), ("code", "where")):
+        history.write(name, variables)
+        history.send(name)
+    for _ in range(100):
+        history.queues.time = min(due for due, _ in history.queues.waiting)
+        history.work()
+        joined = filter(None, map(digests.membership, history.model.requests))
+        if any(each.digest.parts for each in joined):
+            break
+    history.replace_tenant()
+    history.finish()
+    history.archive()
+    assert (arrived(history), Comparison(history).problems()) == ([], [])

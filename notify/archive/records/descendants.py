@@ -16,8 +16,9 @@ from notify.archive.columns import clean
 from notify.archive.database import Database
 from notify.archive.letters import OPEN, REPLAYED, from_row
 from notify.archive.records.digest_items import select_links
+from notify.archive.records.gaps import has_gap
 from notify.archive.records.rows import label_key, record_from_row
-from notify.archive.schema import DEAD_LETTERS, LABELS, NOTIFICATION_LABELS, NOTIFICATIONS
+from notify.archive.schema import DEAD_LETTERS, ERASURES, LABELS, NOTIFICATION_LABELS, NOTIFICATIONS
 from notify.core.deadletter import DeadLetter
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
 from notify.core.outcomes import Reason
@@ -98,15 +99,27 @@ def open_failures(
             (_digests_messages(id), _INDEX.state + ""),
         )
     )
-    links = _links(id)
-    digests = select().select_from(links).join(NOTIFICATIONS, _RECORDS.id == links.c.digest)
-    sources = [own, digests.where(_LATEST, links.c.digest_missed == ""), of_digests]
+    sources = [own, _carrying_digests(id), of_digests]
     if cancelled_at:
         sources = [own.where(_INDEX.created_at >= micros(cancelled_at), _RECORDS.generation > 1)]
+    return _first_records(archive, [each.where(*is_open) for each in sources], limit)
+
+
+def routed_with_gaps(archive: Database, id: str, *, limit: int) -> list[NotificationRecord]:
+    """Return runs and digests with a message that could not be built, or was not confirmed."""
+    routed = str(State.ROUTED)
+    runs = _labelled(id).join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq)
+    sources = runs.where(_INDEX.state == routed), _carrying_digests(id).where(_STATE.in_([routed]))
+    return _first_records(archive, [each.where(has_gap()) for each in sources], limit)
+
+
+def _first_records(
+    archive: Database, sources: list[Select[Any]], limit: int
+) -> list[NotificationRecord]:
     found: list[NotificationRecord] = []
     with _reading(archive) as connection:
         for source in sources:
-            query = source.add_columns(NOTIFICATIONS).where(*is_open).limit(limit - len(found))
+            query = source.add_columns(NOTIFICATIONS).limit(limit - len(found))
             found += map(record_from_row, connection.execute(query))
     return found
 
@@ -117,6 +130,13 @@ def open_conflicts(archive: Database, id: str, *, limit: int) -> list[DeadLetter
     query = select(letters).where(letters.c.state + "" == OPEN).limit(limit)
     with _reading(archive) as connection:
         return [from_row(row._asdict()).letter for row in connection.execute(query)]
+
+
+def erased_since(archive: Database, time: datetime) -> bool:
+    """Whether anybody has been erased since then, which deletes their records."""
+    with archive.reading() as connection:
+        last = connection.scalar(select(ERASURES.c.at).order_by(ERASURES.c.seq.desc()).limit(1))
+    return last is not None and last >= micros(time)
 
 
 @contextmanager
@@ -137,6 +157,13 @@ def _labelled(id: str) -> Select[Any]:
 
 def _links(id: str) -> Any:
     return select_links(id).where(_RECORDS.state != str(State.CANCELLED)).subquery()
+
+
+def _carrying_digests(id: str) -> Select[Any]:
+    """The records of the digests that have kept the broadcast's item to their end."""
+    links = _links(id)
+    digests = select().select_from(links).join(NOTIFICATIONS, _RECORDS.id == links.c.digest)
+    return digests.where(_LATEST, links.c.digest_missed == "")
 
 
 def _digests_messages(id: str) -> Select[Any]:

@@ -95,7 +95,11 @@ def _advise_broadcast(first: Descendant, *others: Descendant) -> Advice:
 
 
 def _failure(state: State | None) -> str:
-    words = {State.UNDELIVERED: "did not arrive", State.UNKNOWN: "may not have arrived"}
+    words = {
+        State.UNDELIVERED: "did not arrive",
+        State.UNKNOWN: "may not have arrived",
+        State.ROUTED: "has a message that could not be built, or was not confirmed",
+    }
     return words.get(state or State.FAILED, "was not sent")
 
 

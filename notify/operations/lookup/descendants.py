@@ -80,6 +80,11 @@ def _of_broadcast(parent: Story, stores: Stores) -> Descendants:
     kept, states = stores.settings.archive.keep_sent, {*digests, *(state for _, state in counts)}
     is_well = kept and states.isdisjoint((*FAILED_STATES, State.SKIPPED))
     attention = [] if is_well else [*_needing_attention(parent, stores)]
+    if len(attention) < MAX_ATTENTION and not parent.cancelled_at:
+        incomplete = archived.routed_with_gaps(stores.database, parent.id, limit=_EXAMINED + 1)
+        attention += _named(incomplete, stores)
+    if parent.records and archived.erased_since(stores.database, parent.records[0].created_at):
+        kept = 0
     return _summary(counts, digests, attention, progress, _without_record(parent, kept))
 
 
@@ -131,15 +136,19 @@ def _needing_attention(broadcast: Story, stores: Stores) -> Iterator[Descendant]
     failed = archived.open_failures(archive, id, limit=_EXAMINED + 1, cancelled_at=cancelled_at)
     if not (stores.settings.archive.keep_sent or cancelled_at):
         failed += _failures_of_unlinked_digests(id, stores)
-    # One that was not examined is rather named than hidden.
-    for each in (*_not_cancelled(failed[:_EXAMINED], stores), *failed[_EXAMINED:]):
-        yield Descendant(id=each.id, kind=each.kind, state=each.state, reason=each.reason)
+    yield from _named(failed, stores)
     letters = [] if cancelled_at else archived.open_conflicts(archive, id, limit=_EXAMINED)
     for letter, cancellation in zip(letters, letter_cancellations(letters, stores), strict=True):
         if letter.id and not cancellation:
             yield Descendant(
                 id=letter.id, kind=letter.kind, state=State.FAILED, reason=letter.reason
             )
+
+
+def _named(records: Sequence[NotificationRecord], stores: Stores) -> Iterator[Descendant]:
+    """Leaves out the cancelled ones. One that was not examined is rather named than hidden."""
+    for each in (*_not_cancelled(records[:_EXAMINED], stores), *records[_EXAMINED:]):
+        yield Descendant(id=each.id, kind=each.kind, state=each.state, reason=each.reason)
 
 
 def _not_cancelled(

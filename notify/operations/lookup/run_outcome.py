@@ -8,19 +8,12 @@ from typing import Final
 
 from notify.core.kinds import Kind
 from notify.core.record import State
-from notify.core.runs import HistoryKind
+from notify.core.runs import ORDINARY_OBSTACLES, UNCONFIRMED, HistoryKind
 from notify.core.status import FAILED_STATES, PENDING_STATES, SENT_STATES
 from notify.ledger.cancellations import ID, LABEL
 from notify.operations.lookup.story import UNRECORDED, RunEvent, Story
 from notify.operations.lookup.waits import Wait, WaitReason
 
-# How the router's reasons to pass over a channel begin, unless the message could not be built.
-_ORDINARY_OBSTACLES: Final = (
-    "no address",
-    "opted out",
-    "has not opted in",
-    "the address is suppressed",
-)
 _PUBLISHED: Final = {
     Kind.BROADCAST: "all its runs were published",
     Kind.EVENT: "all its deliveries were published",
@@ -114,7 +107,7 @@ def wanted_failures(run: Story) -> list[Story]:
 def unbuilt(run: Story) -> Iterator[RunEvent]:
     """Yields the events of the channels whose message could not be built."""
     for event in run.passed:
-        if not event.text.partition(" skipped: ")[2].startswith(_ORDINARY_OBSTACLES):
+        if not event.text.partition(" skipped: ")[2].startswith(ORDINARY_OBSTACLES):
             yield event
 
 
@@ -124,7 +117,7 @@ def unconfirmed(run: Story) -> list[Story]:
         kinds = (HistoryKind.FALLBACK, HistoryKind.MESSAGE, HistoryKind.REACHED)
         steps = [entry for entry in each.history if entry.get("reason") in kinds]
         last = steps[-1] if steps and each.state is State.ROUTED else {}
-        if str(last.get("detail")).startswith(("not delivered", "not sent")):
+        if str(last.get("detail")).startswith(UNCONFIRMED):
             ids = str(last.get("code")).split(",")
             messages = [message for message in each.messages if message.id in ids]
             if all(message.state is not State.DELIVERED for message in messages):

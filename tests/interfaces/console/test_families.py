@@ -296,3 +296,31 @@ def test_the_fake_reports_a_family():
     assert fake.status(run).parent == id
     fake.cancel_broadcast(id)
     assert not fake.broadcast_status(id).needs_attention
+
+
+def test_a_broadcast_names_a_run_whose_message_could_not_be_built(site):
+    who, without_sms = site.someone(), site.someone("email")
+    workflow = site.workflow(sms_then_email(), files={"sms.txt": "{{ code }}" * 200})
+    id = site.light.broadcast(workflow, {"code": "7" * 50}, people=[who.id, without_sms.id]).id
+    assert [each["id"] for each in counted(site, id, routed=2, sent=2).attention] == [
+        run_of(id, who)
+    ]
+    assert "which has a message that could not be built" in cli(site, "status", id)
+
+
+def test_a_broadcast_names_a_run_whose_last_step_was_not_confirmed(site):
+    who, with_email = site.someone("sms"), site.someone()
+    workflow = site.workflow(sms_then_email("delivered", "5s"))
+    id = site.light.broadcast(workflow, CODE, people=[who.id, with_email.id]).id
+    for each in (who, with_email):
+        site.until_archived(run_of(id, each), "routed")
+    assert [each["id"] for each in site.light.status(id).attention] == [run_of(id, who)]
+
+
+def test_the_run_of_an_erased_person_is_not_counted_as_queued(site):
+    who = site.someone()
+    id = site.light.broadcast(site.email, CODE, people=[who.id]).id
+    counted(site, id, routed=1, sent=1)
+    site.until_archived(id, "routed")
+    site.people.erase(who.id)
+    assert site.light.status(id).descendants == {"unrecorded": 1}

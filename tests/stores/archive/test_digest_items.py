@@ -118,6 +118,7 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
         digests = descendants.count_digests(records, "news")
         failures = descendants.open_failures(records, "news", limit=9)
         conflicts = descendants.open_conflicts(records, "news", limit=9)
+        assert descendants.routed_with_gaps(records, "news", limit=9) == []
     finally:
         event.remove(Engine, "before_cursor_execute", explain)
 

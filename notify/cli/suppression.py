@@ -18,6 +18,7 @@ from notify.core.times import instant, utc
 from notify.errors import NotFound
 from notify.operations.directory import consent
 from notify.operations.directory.consent import listed_recipient
+from notify.operations.lookup.naming import masked_in_prose
 from notify.recipients import canonical, hash_recipient, mask, read_recipient
 
 _COLUMNS = ("since", "channel", "recipient", "key", "reason", "scope", "source", "by")
@@ -56,7 +57,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
     rows = [
         {
             "channel": each.channel,
-            "recipient": each.recipient if reveal else mask(each.recipient),
+            "recipient": _shown(each.recipient, reveal=reveal, as_json=as_json),
             "key": each.recipient_key[:12],
             "reason": each.reason,
             "scope": each.scope,
@@ -92,7 +93,8 @@ def add(context: Context, channel: str, recipient: str, reason: str, scope: Scop
     new = context.stores.suppressions.add(
         channel, recipient, reason=reason, source="operator", by=context.by, scope=scope
     )
-    echo(f"{channel} {mask(recipient)}: {'suppressed' if new else 'was suppressed before'}")
+    result = "suppressed" if new else "was suppressed before"
+    echo(f"{channel} {masked_in_prose(recipient)}: {result}")
 
 
 @suppression.command()
@@ -108,8 +110,8 @@ def remove(context: Context, channel: str, recipient: str) -> None:
     """
     recipient = listed_recipient(channel, recipient, context.settings.texts.default_region)
     if not context.stores.suppressions.remove(channel, recipient, by=context.by):
-        raise NotFound(f"{channel} {mask(recipient)} is not suppressed")
-    echo(f"{channel} {mask(recipient)}: no longer suppressed")
+        raise NotFound(f"{channel} {masked_in_prose(recipient)} is not suppressed")
+    echo(f"{channel} {masked_in_prose(recipient)}: no longer suppressed")
 
 
 @suppression.command()
@@ -156,7 +158,7 @@ def failing(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
     rows = [
         {
             "since": utc(each.since),
-            "recipient": each.recipient if reveal else mask(each.recipient),
+            "recipient": _shown(each.recipient, reveal=reveal, as_json=as_json),
             "key": each.recipient_key[:12],
             "failures": each.failures,
             "left_alone_for": round(seconds) if seconds else None,
@@ -164,3 +166,9 @@ def failing(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
         for each, seconds in zip(found, held, strict=True)
     ]
     show_rows(rows, ("since", "recipient", "key", "failures", "left_alone_for"), as_json=as_json)
+
+
+def _shown(recipient: str, *, reveal: bool, as_json: bool) -> str:
+    if reveal:
+        return recipient
+    return mask(recipient) if as_json else masked_in_prose(recipient)

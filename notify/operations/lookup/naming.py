@@ -9,6 +9,7 @@ from typing import Any, assert_never
 from notify.core.kinds import Kind, kind_from_labels
 from notify.core.labels import BROADCAST_LABEL, InternalLabels, without_labels
 from notify.core.placeholders import address_of, url_in_words
+from notify.recipients import mask
 
 
 def addressee(kind: Kind, recipient: str | None, labels: Mapping[str, str] | None) -> str | None:
@@ -27,6 +28,10 @@ def addressee(kind: Kind, recipient: str | None, labels: Mapping[str, str] | Non
             return url_in_words(recipient or "") or recipient
         case _:
             assert_never(kind)
+
+
+def masked_in_prose(recipient: str) -> str:
+    return url_in_words(recipient) or mask(recipient)
 
 
 def kind_or_channel(kind: Kind, channel: str | None) -> str | None:

@@ -19,7 +19,7 @@ from notify.core.labels import (
     is_personal_label,
 )
 from notify.core.times import micros
-from notify.operations.lookup.naming import addressee, shown_labels
+from notify.operations.lookup.naming import addressee, masked_in_prose, shown_labels
 from notify.providers.explanations import explain
 from notify.telemetry.audit import log_action
 from notify.telemetry.logs import legible
@@ -139,7 +139,7 @@ _TEMPLATES.filters.update(
     latency=wording.latency,
     local=times.local,
     local_times=times.local_times,
-    mask=wording.masked,
+    mask=masked_in_prose,
     micros=micros,
     noun=wording.noun,
     number="{:,.0f}".format,

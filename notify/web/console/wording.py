@@ -5,9 +5,7 @@ from typing import Final
 
 from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
-from notify.core.placeholders import url_in_words
 from notify.operations.lookup.naming import addressee, kind_or_channel
-from notify.recipients import mask
 from notify.web.console.times import duration
 
 # Any other reason is shown with spaces for its underscores.
@@ -61,10 +59,6 @@ def addressed(
     what, to = noun(kind, channel), addressee(kind, recipient, labels)
     # The mask of a person's id says nothing.
     return f"{what} to {to}" if to and to.strip("*") and kind is not Kind.BROADCAST else what
-
-
-def masked(recipient: str) -> str:
-    return url_in_words(recipient) or mask(recipient)
 
 
 def person_name(key: str) -> str:

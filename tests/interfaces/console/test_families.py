@@ -324,3 +324,10 @@ def test_the_run_of_an_erased_person_is_not_counted_as_queued(site):
     site.until_archived(id, "routed")
     site.people.erase(who.id)
     assert site.light.status(id).descendants == {"unrecorded": 1}
+
+
+def test_the_suppression_list_says_what_a_placeholder_stands_for(site):
+    address = "https://endpoint.notify.invalid/acme/a"
+    site.stores.suppressions.add("webhook", address, reason="asked", source="operator")
+    assert "the endpoint a of acme" in cli(site, "suppression", "list")
+    assert "endpoint.notify.invalid" in cli(site, "suppression", "list", "--json")

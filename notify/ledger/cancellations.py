@@ -36,6 +36,7 @@ from notify.directory.cancellations import (
 from notify.directory.changes import log_key
 from notify.errors import LedgerUnavailable
 from notify.ledger.base import LedgerBase
+from notify.ledger.digests import Member
 from notify.redis_client.connection import (
     Command,
     Script,
@@ -57,6 +58,12 @@ class AcceptedAs(NamedTuple):
     created_at: datetime
     first_queued: datetime
     generation: int
+
+    @classmethod
+    def of_item(cls, id: str, item: Member) -> "AcceptedAs":
+        created_at = datetime.fromtimestamp(item.created_at, UTC)
+        first_queued = datetime.fromtimestamp(item.first_queued, UTC)
+        return cls(id, item.labels, created_at, first_queued, item.generation)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -136,10 +136,6 @@ class DigestStore:
         """Returns the variables of a digest's items, oldest first."""
         return [each.variables for each in self.contents(id)]
 
-    def shown_ids(self, id: str) -> list[str]:
-        """Like ``items``, for their ids."""
-        return [*self._entries(f"{self._prefix}:digest-items:{id}")]
-
     def spare_items(self, id: str) -> list[dict[str, Any]]:
         """Like ``items``, for the older ones that are kept to replace withdrawn items."""
         return [
@@ -170,6 +166,18 @@ class DigestStore:
             self._redis.execute(page)
             cursor, found = page.reply
             yield {item: Member.from_json(text) for item, text in found.items()}
+
+    def all_members(self, digest: Digest) -> Iterator[Mapping[str, Member]]:
+        """Like ``members``, also for the items of an earlier release, which kept only their ids."""
+        known = set[str]()
+        for page in self.members(digest.id):
+            known.update(page)
+            yield page
+        shown, opened = (
+            self._entries(f"{self._prefix}:digest-items:{digest.id}"),
+            digest.opened_at.timestamp(),
+        )
+        yield dict.fromkeys(shown.keys() - known, Member(created_at=opened, first_queued=opened))
 
     def withdrawn(self, id: str) -> set[str]:
         """Returns the ids of the items that were taken out. They are still among its members."""

@@ -5,7 +5,7 @@ Functions raise ``Unavailable``.
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import datetime
 from itertools import chain, pairwise, takewhile
 from typing import NamedTuple
 
@@ -16,7 +16,6 @@ from notify.core.consent import Change
 from notify.core.record import State
 from notify.directory.cancellations import cancellation_subject
 from notify.ledger.cancellations import AcceptedAs, Cancellation, selectors
-from notify.ledger.digests import Member
 from notify.stores.stores import Stores
 
 
@@ -61,15 +60,12 @@ def covering_each(candidates: Sequence[Candidate], stores: Stores) -> list[Cance
 def items_in(digest_id: str, stores: Stores, *, taken_out: bool = False) -> list[Candidate]:
     """Returns a digest's items, if they are known. ``taken_out`` includes its former ones."""
     if digest := stores.digests.get(digest_id):
-        # An earlier release has kept nothing of its items that could tell more.
-        opened = digest.opened_at.timestamp()
-        unknown = Member(created_at=opened, first_queued=opened)
-        members = dict.fromkeys(stores.digests.shown_ids(digest_id), unknown)
-        for page in stores.digests.members(digest_id):
-            members |= page
+        members = {
+            id: each for page in stores.digests.all_members(digest) for id, each in page.items()
+        }
         ids = members.keys() - (set() if taken_out else stores.digests.withdrawn(digest_id))
         if len(ids) >= digest.count:
-            return [Candidate(_accepted(id, members[id]), digest.workflow) for id in ids]
+            return [Candidate(AcceptedAs.of_item(id, members[id]), digest.workflow) for id in ids]
     return [
         Candidate(
             AcceptedAs(each.id, each.labels, each.created_at, each.created_at, each.generation),
@@ -119,9 +115,3 @@ def _combined(selector: str, changes: Sequence[Change]) -> Cancellation:
         for later, earlier in pairwise(newest_first)
     )
     return replace(latest, before=max([latest.before, *reached]))
-
-
-def _accepted(id: str, member: Member) -> AcceptedAs:
-    created_at = datetime.fromtimestamp(member.created_at, UTC)
-    first_queued = datetime.fromtimestamp(member.first_queued, UTC)
-    return AcceptedAs(id, member.labels, created_at, first_queued, member.generation)

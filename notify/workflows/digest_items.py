@@ -5,7 +5,7 @@ Functions raise ``LedgerUnavailable``.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from datetime import UTC, datetime
+from datetime import datetime
 from itertools import chain
 
 from notify.core.broadcasts import BroadcastOrigin
@@ -28,7 +28,7 @@ def unwanted_items(
         return replayed_at is None or replayed_at < at
 
     found: dict[str, Reason] = {}
-    for page in _members(digest, stores):
+    for page in stores.digests.all_members(digest):
         found |= dict.fromkeys(_left(page, person, stores), Reason.LEFT_TOPIC)
         found |= dict.fromkeys(_cancelled(page, digest, stores, counts), Reason.CANCELLED)
     withdrawn = stores.digests.withdrawn(digest.id) if found else ()
@@ -51,19 +51,8 @@ def why_emptied(
 
 
 def _cancelled_by(time: datetime, digest: Digest, stores: Stores) -> set[str]:
-    pages = _members(digest, stores)
+    pages = stores.digests.all_members(digest)
     return {id for page in pages for id in _cancelled(page, digest, stores, lambda at: at <= time)}
-
-
-def _members(digest: Digest, stores: Stores) -> Iterator[Mapping[str, Member]]:
-    known = set[str]()
-    for page in stores.digests.members(digest.id):
-        known.update(page)
-        yield page
-    # An earlier release has kept nothing of its items that could tell more.
-    opened = digest.opened_at.timestamp()
-    unknown = (each for each in stores.digests.shown_ids(digest.id) if each not in known)
-    yield dict.fromkeys(unknown, Member(created_at=opened, first_queued=opened))
 
 
 def _left(members: Mapping[str, Member], person: Person, stores: Stores) -> list[str]:
@@ -88,12 +77,6 @@ def _cancelled(
     in_force = {name: each for name, each in in_force.items() if counts(each.before)}
     for id, member in members.items():
         if found := [in_force[each] for each in own[id] if each in in_force]:
-            accepted = AcceptedAs(
-                id,
-                member.labels,
-                datetime.fromtimestamp(member.created_at, UTC),
-                datetime.fromtimestamp(member.first_queued, UTC),
-                member.generation,
-            )
+            accepted = AcceptedAs.of_item(id, member)
             if any(each.covers_accepted(accepted) for each in found):
                 yield id

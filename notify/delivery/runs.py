@@ -85,8 +85,10 @@ class RunPipeline(EvaluatingPipeline):
             outcome, events = self.until_durable(lambda: self._evaluate(envelope, reads))
         elif isinstance(verdict, PermanentFailure):
             outcome, events = verdict, ()
-            if isinstance(verdict, Skipped) and envelope.kind is Kind.DIGEST:
-                self.until_durable(lambda: self.router.digests.publish_parts(envelope.notification))
+            if envelope.kind is Kind.DIGEST:
+                self.until_durable(
+                    partial(self.router.digests.end_parts, envelope.notification, verdict)
+                )
         else:
             outcome, events = Waiting(started), ()
         if isinstance(outcome, Waiting) and self._is_overdue(envelope, started):

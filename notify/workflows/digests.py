@@ -20,6 +20,7 @@ import json
 import secrets
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta, tzinfo
+from itertools import chain
 from typing import Any, Final
 
 from notify.config import cron
@@ -95,12 +96,20 @@ class Digests:
         membership = self._store.membership(run.id)
         return membership is None or self._ledger.withdraw(run.id, membership.digest)
 
-    def publish_parts(self, skipped: Notification) -> None:
-        """Publishes what a skipped digest has just split off, so that it ends in the same way."""
-        digest = self._store.get(skipped.id)
-        if digest is not None and digest.person == person_key(skipped.recipient):
-            for part in filter(None, map(self._store.get, digest.parts)):
-                self._publish_once(part, skipped)
+    def end_parts(self, run: Notification, ending: PermanentFailure) -> None:
+        """Gives a result to the parts that a digest has split off, and has not published yet.
+
+        A part meets the same obstacle as its digest, but no cancellation of that covers it.
+        """
+        digest = self._store.get(run.id)
+        if digest is None or digest.person != person_key(run.recipient):
+            return
+        for part in filter(None, map(self._store.get, digest.parts)):
+            if ending.reason != Reason.CANCELLED:
+                self._publish_once(part, run)
+            elif not part.published:
+                for id in chain.from_iterable(self._store.all_members(part)):
+                    self._ledger.withdraw(id, part, even_if_closed=True)
 
     def _predates_the_digest(self, evaluation: Evaluation) -> bool:
         """Whether a run was accepted with another version, and cannot be an item."""

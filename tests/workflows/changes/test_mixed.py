@@ -9,6 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from notify.loop import on_loop
+from notify.operations.cancel import cancel_id
 from notify.templates import Template
 from notify.testing.sandbox import Answer
 from tests.support.looping import results
@@ -159,8 +160,8 @@ def test_a_replay_for_one_item_of_a_digest_does_not_overrule_anothers_cancellati
     assert len(history.model.arrivals) == is_sent
 
 
-@pytest.mark.parametrize("history", [1000006], indirect=True)
-def test_both_parts_of_a_digest_end_if_its_tenant_is_deleted_right_after_the_split(history):
+def split_a_digest(history):
+    """Returns a digest that has just been split."""
     name, digests = f"digest{history.seed}", history.notify.stores.digests
     del history.people[1:]
     history.tenant_share, history.collision_share = 1, 0
@@ -171,9 +172,24 @@ def test_both_parts_of_a_digest_end_if_its_tenant_is_deleted_right_after_the_spl
         history.queues.time = min(due for due, _ in history.queues.waiting)
         history.work()
         joined = filter(None, map(digests.membership, history.model.requests))
-        if any(each.digest.parts for each in joined):
-            break
+        if split := [each.digest for each in joined if each.digest.parts]:
+            return split[0]
+    pytest.fail("no digest was split")
+
+
+@pytest.mark.parametrize("history", [1000006], indirect=True)
+def test_both_parts_of_a_digest_end_if_its_tenant_is_deleted_right_after_the_split(history):
+    split_a_digest(history)
     history.replace_tenant()
     history.finish()
     history.archive()
     assert (arrived(history), Comparison(history).problems()) == ([], [])
+
+
+@pytest.mark.parametrize("history", [1000007], indirect=True)
+def test_cancelling_a_digest_right_after_its_split_cancels_the_items_of_its_part(history):
+    digest, stores = split_a_digest(history), history.notify.stores
+    (item,) = stores.digests.contents(digest.parts[0])
+    cancel_id(digest.id, stores.ledger, stores.settings, by="test")
+    history.finish()
+    assert (arrived(history), stores.ledger.record(item.id).state) == ([], "cancelled")

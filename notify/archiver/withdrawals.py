@@ -132,8 +132,10 @@ def _is_empty(digest: str, withdrawn: str, stores: Stores) -> bool:
     items = items_in(digest, stores)
     others = [each for each in items if withdrawn not in family(each)]
     times = stores.inbox_deletions.withdrawn_at({id for each in others for id in family(each)})
+    # A cancellation that follows the withdrawal deletes nothing, however late this pass is.
+    at = stores.inbox_deletions.withdrawn_at([withdrawn]).get(withdrawn)
     return len(others) < len(items) and all(
-        cancellation
+        (cancellation and (at is None or cancellation.before <= at))
         or any(each.accepted.created_at <= times[id] for id in times.keys() & family(each))
         for each, cancellation in zip(others, covering_each(others, stores), strict=True)
     )

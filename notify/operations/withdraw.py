@@ -30,18 +30,22 @@ class Withdrawal(Enum):
     DELETED = auto()
     BEGUN = auto()
     """The archiver deletes the rest."""
+    EXCEPT_SHARED = auto()
+    """Digests have runs of this broadcast, and their inbox items may stay."""
     SHARED = auto()
     """It is an item of a digest, whose inbox item stays."""
 
     @property
     def took_effect(self) -> bool:
-        return self in (Withdrawal.DELETED, Withdrawal.BEGUN)
+        return self in (Withdrawal.DELETED, Withdrawal.BEGUN, Withdrawal.EXCEPT_SHARED)
 
     def describe(self, *, done: bool) -> str:
         return {
             Withdrawal.NO_ITEM: "It has no inbox item of its own.",
             Withdrawal.DELETED: f"Each inbox item {'is' if done else 'would be'} deleted.",
             Withdrawal.BEGUN: f"The archiver {'will' if done else 'would'} delete its inbox items.",
+            Withdrawal.EXCEPT_SHARED: f"Its inbox items {'are' if done else 'would be'} withdrawn,"
+            " except those of digests that have other items, which stay unchanged.",
             Withdrawal.SHARED: "Its digest has other items, so the digest's inbox item stays.",
         }[self]
 
@@ -68,7 +72,7 @@ def withdraw_items(stores: Stores, schedules: Schedules, id: str, *, dry_run: bo
             shared = (with_inbox_item(page, stores) for page in digest_pages(id, stores))
             return Withdrawal.SHARED if not result.took_effect and any(shared) else result
         case Kind.BROADCAST:
-            return _withdraw_descendants(id, stores, dry_run)
+            return _withdraw_runs(id, stores, dry_run)
         case Kind.EVENT | Kind.DELIVERY | Kind.CALLBACK | Kind.HEARTBEAT:
             return Withdrawal.NO_ITEM
         case _:
@@ -84,7 +88,13 @@ def withdraw_broadcast(
     except NotFound:  # Its items may be all that is left of it.
         if not (any(broadcast_items(id, stores)) or stores.inbox_deletions.withdrawn_at([id])):
             raise
-    return _withdraw_descendants(id, stores, dry_run)
+    return _withdraw_runs(id, stores, dry_run)
+
+
+def _withdraw_runs(broadcast: str, stores: Stores, dry_run: bool) -> Withdrawal:
+    result = _withdraw_descendants(broadcast, stores, dry_run)
+    in_digests = with_inbox_item(next(digest_pages(broadcast, stores), ()), stores)
+    return Withdrawal.EXCEPT_SHARED if in_digests else result
 
 
 def _withdraw_own(id: str, stores: Stores, dry_run: bool) -> Withdrawal:

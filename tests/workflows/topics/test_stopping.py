@@ -184,3 +184,15 @@ def test_the_fake_cancels_a_broadcast_and_an_event_by_their_ids():
     fake.cancel_broadcast(id, withdraw=True)
     fake.tenants.put("acme")
     fake.cancel(fake.send_event("acme", "invoice.paid").id)
+
+
+@pytest.mark.slow
+def test_a_shared_inbox_item_stays_after_a_withdrawal_and_a_later_cancellation(site):
+    who = site.someone()
+    workflow = site.workflow(f'{DIGEST}\nsteps = [{{ send = ["inbox"] }}]', files=INBOX)
+    first, second, digest = digest_of_two(site, who, workflow)
+    eventually(lambda: inbox(site, who.id), "the item", 60)
+    assert "stay unchanged" in cli(site, "broadcast", "cancel", first, "--withdraw", "--yes")
+    site.light.cancel_broadcast(second)
+    assert not any(withdrawals.withdraw_pages(first, site.stores))
+    assert inbox(site, who.id) == [f"{digest}:inbox"]

@@ -354,7 +354,8 @@ class BasePipeline(ABC):
             history=reads.history.reply if reads.history else (),
         )
         if reads.digest and facts.person:
-            replayed_at = envelope.first_queued if claim.generation > 1 else None
+            # A message is as old as the generation of its digest, which may be a replay too.
+            replayed_at = envelope.first_queued if claim.generation > 1 else notification.created_at
             read = partial(
                 why_emptied, reads.digest, facts.person, self.stores, replayed_at=replayed_at
             )

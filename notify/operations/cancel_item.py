@@ -47,7 +47,8 @@ def stop_item(id: str, digest: str, stores: Stores, *, dry_run: bool) -> str | N
         letters = stores.dead_letters.find(DeadLetterFilter(labels=((RUN_LABEL, digest),)))
         state, rendered = State.ROUTED, {each.letter.id or "" for each in letters}
     if not rendered and not is_busy and state is not State.ROUTED:
-        if joined and not dry_run:
+        # A dead letter keeps its items for a deliberate replay. Any other replay drops this one.
+        if joined and not dry_run and state is not State.FAILED:
             ledger.withdraw(id, joined.digest, even_if_closed=True)
         return None
 

@@ -21,12 +21,19 @@ def unwanted_items(
 ) -> dict[str, Reason]:
     """Returns ``CANCELLED`` or ``LEFT_TOPIC`` for each such item that ``digest.count`` includes.
 
-    Whoever has replayed a message has overruled the cancellations before ``replayed_at``.
+    A replay overrules the cancellations before ``replayed_at`` if they covered every item, because
+    it must then have been deliberate. Otherwise it was made for the remaining items.
     """
+    found = _unwanted(digest, person, stores, lambda _: True)
+    is_empty = len(found) >= digest.count
+    if replayed_at and is_empty and found.keys() <= _cancelled_by(replayed_at, digest, stores):
+        return _unwanted(digest, person, stores, lambda at: replayed_at < at)
+    return found
 
-    def counts(at: datetime) -> bool:
-        return replayed_at is None or replayed_at < at
 
+def _unwanted(
+    digest: Digest, person: Person, stores: Stores, counts: Callable[[datetime], bool]
+) -> dict[str, Reason]:
     found: dict[str, Reason] = {}
     for page in stores.digests.all_members(digest):
         found |= dict.fromkeys(_left(page, person, stores), Reason.LEFT_TOPIC)
@@ -41,10 +48,7 @@ def why_emptied(
     """Returns why no item of a digest remains; None if one does, or Redis has forgotten them."""
     if (digest := stores.digests.get(id)) is None:
         return None
-    unwanted = unwanted_items(digest, person, stores)
-    # A message that still had an item was replayed for that one, which overrules nothing.
-    if replayed_at and unwanted.keys() <= _cancelled_by(replayed_at, digest, stores):
-        unwanted = unwanted_items(digest, person, stores, replayed_at=replayed_at)
+    unwanted = unwanted_items(digest, person, stores, replayed_at=replayed_at)
     if len(unwanted) < digest.count:
         return None
     return Reason.LEFT_TOPIC if Reason.LEFT_TOPIC in unwanted.values() else Reason.CANCELLED

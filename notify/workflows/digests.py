@@ -212,7 +212,9 @@ class Digests:
             moved = ",".join(sorted({id for page in self._store.members(part.id) for id in page}))
             detail = "some items need another version of the template, and have their own digest"
             evaluation.note(HistoryKind.NOTE, f"{detail}: {part.id}", moved)
-        unwanted = unwanted_items(digest, evaluation.person, self._stores)
+        envelope = evaluation.envelope
+        replayed_at = envelope.first_queued if envelope.generation > 1 else None
+        unwanted = unwanted_items(digest, evaluation.person, self._stores, replayed_at=replayed_at)
         if Reason.LEFT_TOPIC in unwanted.values() and self._ledger.consent.waiting:
             return Waiting(evaluation.now)  # Redis has lost subscriptions, for now
         has_begun, left_out = evaluation.state.current is not None, set[str]()

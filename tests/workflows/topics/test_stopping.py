@@ -196,3 +196,16 @@ def test_a_shared_inbox_item_stays_after_a_withdrawal_and_a_later_cancellation(s
     site.light.cancel_broadcast(second)
     assert not any(withdrawals.withdraw_pages(first, site.stores))
     assert inbox(site, who.id) == [f"{digest}:inbox"]
+
+
+@pytest.mark.slow
+def test_a_failed_digest_whose_items_are_cancelled_can_be_replayed_deliberately(site):
+    who = site.someone("email")
+    first, second, digest = digest_of_two(site, who, site.workflow(f"{DIGEST}\n{SMS_ONLY}"))
+    (row,) = eventually(lambda: site.stores.dead_letters.get(digest), "the letter", 60)
+    site.light.cancel(first)
+    site.light.cancel(run_of(second, who.id))
+    assert all(letter_cancellations([row.letter], site.stores))
+    site.people.update(who.id, sms=who.sms)
+    cli(site, "dead", "replay", digest, "--yes")
+    assert eventually(lambda: site.accepted(who.sms), "the SMS", 60)[0].body == "Code b"

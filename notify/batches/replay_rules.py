@@ -66,7 +66,7 @@ class LeftOutReason(StrEnum):
     SUPPRESSED = "suppressed", "its recipient is suppressed, so it would be archived again"
     DELIVERED = "delivered", "it has been delivered since then"
     ON_ITS_WAY = "on its way", "it is already queued or being sent"
-    UNWANTED = "unwanted", "it was cancelled (name the letter, or use --reason cancelled)"
+    UNWANTED = "unwanted", "it was cancelled (name the letter to send it anyway)"
     UNKNOWN = (
         "unknown outcome",
         "it may have arrived, so a replay could send a duplicate (--unknown)",

@@ -210,5 +210,7 @@ def _lifted_lines(lifted: Cancellation, done: bool) -> Iterator[str]:
     option = f"--label {REPLAY}={value}" if lifted.kind == REPLAY else f"--{lifted.kind} {value}"
     letters = value if lifted.kind == ID else f"--reason cancelled {option}"
     yield f"To send what is archived already: notify dead replay {letters}"
+    if lifted.kind != ID:
+        yield "What had failed before it was cancelled keeps its own reason."
     if lifted.kind in (BATCH, SCHEDULE):
         yield f"To let it go on publishing: notify {lifted.kind} resume {value}"

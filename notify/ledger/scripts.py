@@ -59,7 +59,7 @@ class RecordField(StrEnum):
     UNPUBLISHED = "u"  # "1" until the next step is known to be published
     QUEUE = "k"  # channel.priority
     FIRST_QUEUED = "q"  # ISO 8601
-    TAGS = "y"  # hashes of the template and the labels, see ``ledger.tag``
+    TAGS = "y"  # hashes of the template and the labels, see ``cancellations.tag``
     DETAILS = "m"  # JSON: the masked recipient, the template and the labels, for lookups
     CREATED_AT = "c"
     CHANGED_AT = "t"
@@ -172,8 +172,8 @@ def _group_script(body: str) -> GroupScript:
 
 
 # Grants the exclusive right to send for the duration of a lease, or says why it is refused.
-# Shared keys: the marker and the hash of ``consent.watch``. A member's: the record and the note's.
-# A shard does not have that hash, and ``consent_seen`` then says whether a loss is known.
+# Shared keys: the marker and the hash of ``directory.watch``. A member's: the record and the
+# note's. A shard does not have that hash, and ``consent_seen`` then says whether a loss is known.
 CLAIM: Final = _group_script(
     WATCH_FUNCTIONS
     + """
@@ -603,7 +603,7 @@ READ_HOME: Final = _script(_HOME + "return since")
 
 # Home's part of a claim on a cluster. It writes, so that the replicas' confirmation proves that
 # what is read with it comes from the current primary. It fails like READ_HOME.
-# KEYS: home's marker, a key used only for this, and the hash of ``consent.watch``
+# KEYS: home's marker, a key used only for this, and the hash of ``directory.watch``
 CHECK_HOME: Final = _script(
     WATCH_FUNCTIONS
     + _HOME

@@ -14,7 +14,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.runs import joined_a_digest
 from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES
-from notify.operations.lookup.run_outcome import unbuilt, unconfirmed, wanted_failures
+from notify.operations.lookup.run_outcome import failures, unbuilt, unconfirmed, wanted_failures
 from notify.operations.lookup.story import Descendant, Story
 from notify.operations.lookup.timeline import next_attempt_at
 from notify.operations.lookup.waits import WaitReason, channel_name
@@ -72,7 +72,7 @@ def advise(story: Story, now: datetime) -> Advice:
         return own
     if story.kind is Kind.BROADCAST and story.descendants.attention:
         return _advise_broadcast(*story.descendants.attention)
-    return _advise_failures(story, now) or _advise_gaps(story) or own
+    return _advise_failures(story, now) or _advise_gaps(story) or _advise_given_up(story) or own
 
 
 def needs_attention(story: Story, now: datetime) -> bool:
@@ -122,6 +122,14 @@ def _advise_failures(run: Story, now: datetime) -> Advice | None:
     # The status of an id that is taken is that of the other notification.
     show = "notify dead show" if failed.id_is_taken else "notify status"
     return Advice(text, advice.command or f"{show} {failed.id}", advice.runbook)
+
+
+def _advise_given_up(run: Story) -> Advice | None:
+    """A cancellation that came too late to stop anything still says that it is no longer wanted."""
+    if not (run.cancelled_at and (failed := failures(run))):
+        return None
+    last = f"{_name(failed[-1])} {_failure(failed[-1].state)}"
+    return Advice(f"nothing: {last}, but somebody has asked to cancel the {run.kind}")
 
 
 def _advise_gaps(run: Story) -> Advice | None:

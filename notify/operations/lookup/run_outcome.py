@@ -9,7 +9,7 @@ from typing import Final
 from notify.core.kinds import Kind
 from notify.core.record import State
 from notify.core.runs import ORDINARY_OBSTACLES, UNCONFIRMED, HistoryKind
-from notify.core.status import FAILED_STATES, PENDING_STATES, SENT_STATES
+from notify.core.status import DEAD_STATES, FAILED_STATES, PENDING_STATES, SENT_STATES
 from notify.ledger.cancellations import ID, LABEL
 from notify.operations.lookup.story import UNRECORDED, RunEvent, Story
 from notify.operations.lookup.waits import Wait, WaitReason
@@ -62,13 +62,15 @@ def unwanted_remarks(item: Story) -> Iterator[str]:
 def was_stopped(parent: Story) -> bool:
     """Whether a broadcast or an event was cancelled after it had published all its children.
 
-    Cancelling a template or a schedule says nothing about those that it had completed.
+    Cancelling a label, a template or a schedule says nothing about those that it had completed.
     """
     cancellation = parent.late_cancellation
     if parent.state is not State.ROUTED or cancellation is None:
         return False
-    unsent = parent.descendants.by_state.keys() & {State.CANCELLED, *PENDING_STATES}
-    return cancellation.kind in (ID, LABEL) or bool(unsent)
+    states = parent.descendants.by_state.keys()
+    if cancellation.kind == ID or (cancellation.kind == LABEL and UNRECORDED in states):
+        return True
+    return not states.isdisjoint((*DEAD_STATES, *PENDING_STATES))
 
 
 def fan_out_remarks(parent: Story) -> Iterator[str]:

@@ -331,3 +331,21 @@ def test_the_suppression_list_says_what_a_placeholder_stands_for(site):
     site.stores.suppressions.add("webhook", address, reason="asked", source="operator")
     assert "the endpoint a of acme" in cli(site, "suppression", "list")
     assert "endpoint.notify.invalid" in cli(site, "suppression", "list", "--json")
+
+
+def test_cancelling_a_label_leaves_a_completed_broadcast_routed(site):
+    who = site.someone()
+    id = site.light.broadcast(site.email, CODE, people=[who.id], labels={"doc": who.id}).id
+    counted(site, id, routed=1, sent=1)
+    site.until_archived(id, "routed")
+    site.light.cancel_labelled("doc", who.id)
+    assert site.light.broadcast_status(id).state == "routed"
+
+
+def test_a_cancelled_run_says_why_its_failure_needs_nothing(site):
+    who = site.someone()
+    site.sandbox.script(who.email, REFUSED)
+    id = site.light.send_to(who.id, site.email, CODE).id
+    counted(site, id, failed=1)
+    site.light.cancel(id)
+    assert "was not sent, but somebody has asked to cancel the run" in cli(site, "status", id)

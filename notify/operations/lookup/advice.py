@@ -168,6 +168,8 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         return Advice(text, f"notify schedule show {story.id}", "schedules")
 
     runbook = explain(record.reason).runbook if record and record.reason else ""
+    if story.letter_is_erased:
+        return Advice(_CLOSED[ERASED])
     if story.awaits_letter:
         text = "it can be replayed once it is a dead letter. If none appears, tell an operator"
         return Advice(text, runbook="archiver-late")

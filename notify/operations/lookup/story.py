@@ -243,7 +243,15 @@ class Story:
         """Whether it has failed, and nobody has dealt with that. ``open_failures`` is the SQL."""
         if self.letter and (self.letter["state"] != OPEN or self.letter["cancelled"]):
             return False
-        return self.has_failed and self.reason not in INTENDED_REASONS
+        return self.has_failed and self.reason not in INTENDED_REASONS and not self.letter_is_erased
+
+    @property
+    def letter_is_erased(self) -> bool:
+        """An erasure leaves a failed notification's entry without history, tags and details."""
+        entry = self.ledger
+        if entry is None or self.state not in DEAD_STATES or self.letter or self.record:
+            return False
+        return not (entry.attempts or entry.tags or entry.details)
 
     @property
     def outcome(self) -> str:
@@ -294,6 +302,8 @@ class Story:
         A ``send_at`` that is cancelled before any attempt leaves none.
         """
         if self.state not in DEAD_STATES or self.letter or not self.ledger or self.cancellation:
+            return False
+        if self.letter_is_erased:
             return False
         return self.state is not State.CANCELLED or bool(self.ledger.attempts)
 

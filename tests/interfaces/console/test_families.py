@@ -349,3 +349,12 @@ def test_a_cancelled_run_says_why_its_failure_needs_nothing(site):
     counted(site, id, failed=1)
     site.light.cancel(id)
     assert "was not sent, but somebody has asked to cancel the run" in cli(site, "status", id)
+
+
+def test_the_failed_run_of_an_erased_person_needs_no_attention(site):
+    who = site.someone("sms")
+    id = site.light.send_to(who.id, site.email, CODE).id
+    letter_of(site, id)
+    site.people.erase(who.id)
+    assert not site.light.status(id).needs_attention
+    assert "the recipient's data has been erased" in cli(site, "status", id)

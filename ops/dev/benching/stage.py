@@ -30,6 +30,8 @@ from notify.redis_client.connection import online_replicas
 VHOST: Final = "bench"
 PEERS: Final = "peers"
 QUEUE: Final = "notify.sms.normal"
+# Without a worker there is a backlog, so the API puts most SMS into the second queue.
+POSTED_TO: Final = (QUEUE, "notify.sms.bulk")
 MAILS: Final = "notify.email.normal"
 # Processes count on from their first port; a second of a kind is 20 further on.
 _PORTS: Final = 40

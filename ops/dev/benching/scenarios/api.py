@@ -12,7 +12,7 @@ from benching.meters import cpu_seconds
 from benching.ours import READY, Ours
 from benching.posting import CONNECTIONS, post_all, request, sms_body
 from benching.rounds import Contestant, alternate
-from benching.stage import QUEUE, Stage
+from benching.stage import POSTED_TO, Stage
 from benching.values import Aim, Figure, Findings, Run
 from benching.work import ids
 from notify.local.servers.ports import choose
@@ -21,8 +21,6 @@ from notify.operations.api_keys import create_key
 OURS: Final = "`notify api`"
 BARE: Final = "FastAPI handler that only validates"
 PATH: Final = "/v1/notifications"
-# Without a worker there is a backlog, so most are moved to the second.
-_QUEUES: Final = (QUEUE, "notify.sms.bulk")
 
 
 def run(stage: Stage) -> Findings:
@@ -76,14 +74,16 @@ def measure_sending(
     own = list(ids(count, first=number * count))
     bodies = [sms_body(id) for id in own]
     requests = [request(path, body, key) for body in bodies]
-    purge(stage.url, *_QUEUES)
+    purge(stage.url, *POSTED_TO)
     cpu, began = cpu_seconds([server.pid]), time.monotonic()
     answers = post_all(port, requests, 202)
     seconds, cpu = time.monotonic() - began, cpu_seconds([server.pid]) - cpu
     answered = [json.loads(answer)["id"] for answer in answers]
     each_once(answered, (f"shop:{id}" for id in own), "in the answers")
     if path.startswith("/v1"):
-        queued = (each.notification["id"] for name in _QUEUES for each in take_all(stage.url, name))
+        queued = (
+            each.notification["id"] for name in POSTED_TO for each in take_all(stage.url, name)
+        )
         each_once(queued, answered, "in the queue")
     facts = {"ids": digest(own), "payload": digest(bodies), "counted at": "the client"}
     return Run(

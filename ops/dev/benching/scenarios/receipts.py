@@ -12,7 +12,7 @@ from benching.ours import READY
 from benching.posting import post_all
 from benching.rounds import Contestant, alternate
 from benching.site import Site
-from benching.stage import QUEUE, Stage
+from benching.stage import POSTED_TO, Stage
 from benching.values import Aim, Figure, Findings, Run
 from benching.waiting import until
 from benching.work import ids
@@ -26,14 +26,20 @@ _SECONDS: Final = 30.0
 def run(stage: Stage) -> Findings:
     site, count = Site(stage), stage.sizes.posted
 
-    def measure(api: Child, make: Callable[[str], bytes], status: int, queue: str, n: int) -> Run:
+    def measure(
+        api: Child, make: Callable[[str], bytes], status: int, queues: tuple[str, ...], n: int
+    ) -> Run:
         requests = [*map(make, ids(count, first=n * count))]
-        purge(stage.url, queue)
+        purge(stage.url, *queues)
         cpu, began = cpu_seconds([api.pid]), time.monotonic()
         post_all(site.port, requests, status)
         seconds, cpu = time.monotonic() - began, cpu_seconds([api.pid]) - cpu
-        until(lambda: depth(stage.url, queue) == count, f"{count} messages in {queue}", _SECONDS)
-        purge(stage.url, queue)
+        until(
+            lambda: sum(depth(stage.url, each) for each in queues) == count,
+            f"{count} messages in {' and '.join(queues)}",
+            _SECONDS,
+        )
+        purge(stage.url, *queues)
         return Run(
             figures=(
                 Figure(name="Rate", unit="per second", value=count / seconds),
@@ -41,7 +47,7 @@ def run(stage: Stage) -> Findings:
             )
         )
 
-    kinds = {RECEIPT: (site.receipt, 200, RECEIPTS), SEND: (site.sms, 202, QUEUE)}
+    kinds = {RECEIPT: (site.receipt, 200, (RECEIPTS,)), SEND: (site.sms, 202, POSTED_TO)}
     with ending([site.start("api")]) as (api,):
         api.until_said(READY)
         contestants = [

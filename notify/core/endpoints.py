@@ -19,6 +19,7 @@ from datetime import datetime, timedelta
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
+from notify.core.deadletter import DeadLetter
 from notify.core.exact_json import readable_json
 from notify.core.family import child_request_hash, delivery_id
 from notify.core.kinds import Kind
@@ -146,8 +147,8 @@ def as_probe(delivery: Notification) -> Notification:
     return delivery.evolve(id=delivery.id + _PROBE_SUFFIX)
 
 
-def is_probe(notification: Notification) -> bool:
-    return notification.id.endswith(_PROBE_SUFFIX) and notification.kind is Kind.DELIVERY
+def is_probe(item: Notification | DeadLetter) -> bool:
+    return (item.id or "").endswith(_PROBE_SUFFIX) and item.kind is Kind.DELIVERY
 
 
 def chat_text(content: Mapping[str, Any]) -> str:

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from datetime import datetime
 from typing import Any, Final
 
-from sqlalchemy import ColumnElement, Connection, Select, case, false, func, select, union_all
+from sqlalchemy import ColumnElement, Connection, Row, Select, case, false, func, select, union_all
 
 from notify.archive.columns import clean
 from notify.archive.database import Database
@@ -101,12 +101,28 @@ def missed(
     archive: Database, id: str, states: Collection[State], *, limit: int
 ) -> list[NotificationRecord]:
     """Return descendants in these states, unless they were replayed, or read in the inbox."""
-    is_missed = (
-        func.coalesce(_RECORDS.reason, "") != str(Reason.ALREADY_READ),
-        func.coalesce(_letter_state(), OPEN) != REPLAYED,
-    )
-    sources = [each.where(*is_missed) for each in _in_states(id, states)]
+    sources = [each.where(_is_missed()) for each in _in_states(id, states)]
     return _first_records(archive, sources, limit)
+
+
+def missed_in_digests(
+    archive: Database, id: str, states: Collection[State], *, after: int, limit: int
+) -> tuple[list[NotificationRecord], int | None]:
+    """Return a page of the ``missed`` digests and their messages, and the next ``after``."""
+    _, *sources = _in_states(id, states)
+    seq = _RECORDS.seq + 0
+    rows: list[Row[Any]] = []
+    with _reading(archive) as connection:
+        for source in sources:
+            query = source.add_columns(NOTIFICATIONS).where(_is_missed(), seq > after)
+            rows += connection.execute(query.order_by(seq).limit(limit + 1))
+    page = sorted(rows, key=lambda row: row.seq)[:limit]
+    return [*map(record_from_row, page)], page[-1].seq if len(rows) > limit else None
+
+
+def _is_missed() -> ColumnElement[bool]:
+    is_unread = func.coalesce(_RECORDS.reason, "") != str(Reason.ALREADY_READ)
+    return is_unread & (func.coalesce(_letter_state(), OPEN) != REPLAYED)
 
 
 def _in_states(id: str, states: Collection[State]) -> list[Select[Any]]:

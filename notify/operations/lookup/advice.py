@@ -258,12 +258,12 @@ def advise_letter(
     may_have_arrived: bool,
     unsuppressed: bool,
     cancelled: bool,
-    endpoint_deleted: bool = False,
+    obstacle: str | None = None,
 ) -> Advice:
     """Advises on a dead letter whose notification is now in ``state``.
 
     ``unsuppressed`` says that the suppression that stopped it has been removed since, and
-    ``cancelled`` that a cancellation covers it.
+    ``cancelled`` that a cancellation covers it. ``obstacle`` is why no replay can deliver it.
     """
     letter = row.letter
     explained = explain_letter(letter)
@@ -286,6 +286,8 @@ def advise_letter(
 
     if cancelled and letter.reason != Reason.CANCELLED and row.state in (OPEN, DISMISSED):
         return Advice("nothing: it was cancelled, and is no longer wanted", runbook=runbook)
+    if row.state == DISMISSED and obstacle:
+        return Advice("nothing: an operator has dismissed it", runbook=runbook)
     if row.state in _CLOSED:
         return Advice(_CLOSED[row.state], replay if row.state == DISMISSED else "", runbook)
     if row.state == REPLAYED:
@@ -293,8 +295,8 @@ def advise_letter(
     if state in (State.SENT, State.DELIVERED):
         text = "nothing: another copy of it was sent, so this dead letter can be dismissed"
         return Advice(text, f"notify dead dismiss {row.seq}", runbook)
-    if endpoint_deleted:
-        text = "its endpoint was deleted, so it cannot be sent again; dismiss this dead letter"
+    if obstacle:
+        text = f"{obstacle}, so it cannot be sent again; dismiss this dead letter"
         return Advice(text, f"notify dead dismiss {row.seq}", runbook)
     if may_have_arrived and letter.reason not in (Reason.CANCELLED, Reason.POISON):
         _, text, runbook = explain_for(letter.kind, Reason.UNKNOWN_OUTCOME)

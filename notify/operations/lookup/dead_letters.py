@@ -23,6 +23,7 @@ from notify.config import Settings
 from notify.config.types import parse_duration
 from notify.core.conditions import without_conditions
 from notify.core.email_fields import EMAIL_FIELDS
+from notify.core.endpoints import is_probe
 from notify.core.exact_json import parse_json, readable_json
 from notify.core.family import parent_id
 from notify.core.kinds import Kind
@@ -125,7 +126,7 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
     attempts = without_holds(history, letter.channel)
     is_same = attempts and attempts[-1]["reason"] == letter.reason == Reason.EXPIRED
     content, ledger, unsuppressed = letter.notification or {}, None, False
-    endpoint_deleted = False
+    obstacle = "it was a test of a disabled endpoint" if is_probe(letter) else None
     cancelled = False
     try:
         ledger = stores.ledger.record(letter.id) if letter.id else None
@@ -133,7 +134,8 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
             unsuppressed = stores.suppressions.get(letter.channel, letter.recipient) is None
         if letter.kind is Kind.DELIVERY and (named := read_address(letter.recipient or "")):
             endpoint = stores.endpoints.get(*named)
-            endpoint_deleted = endpoint is None or endpoint.created_at > letter.dead_at
+            if endpoint is None or endpoint.created_at > letter.dead_at:
+                obstacle = "its endpoint was deleted"
         cancelled = any(letter_cancellations([letter], stores))
         became = _later_outcome(row, ledger)
     except LedgerUnavailable:
@@ -146,7 +148,7 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
         may_have_arrived=arrived,
         unsuppressed=unsuppressed,
         cancelled=cancelled,
-        endpoint_deleted=endpoint_deleted,
+        obstacle=obstacle,
     )
     facts = list_facts(row, reveal) | {
         "labels": dict(without_conditions(letter.labels)),
@@ -162,6 +164,7 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
         "may_have_arrived": arrived,
         "became": became,
         "cancelled": cancelled,
+        "obstacle": obstacle,
         "advice": asdict(advice),
         "runbook": explained.runbook,
         "trace": letter.trace,

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from notify.archive.records.descendants import missed
+from notify.archive.records.descendants import missed, missed_in_digests
 from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
@@ -68,6 +68,16 @@ def family_tree(story: Story, stores: Stores, schedules: Schedules) -> Relative 
             id=story.parent, kind=Kind.BROADCAST, details=details, state=None, children=(root,)
         )
     return root if root.children else None
+
+
+def digest_misses(
+    broadcast_id: str, stores: Stores, *, after: int, limit: int
+) -> tuple[list[Relative], int | None]:
+    """A page of what a broadcast missed in digests, and the next ``after``."""
+    records, next = missed_in_digests(
+        stores.database, broadcast_id, MISSED_STATES, after=after, limit=limit
+    )
+    return [*map(_of_record, records)], next
 
 
 def _of_story(story: Story) -> Relative:

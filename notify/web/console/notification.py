@@ -5,7 +5,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
-from fastapi import APIRouter, Form, Request, Response
+from fastapi import APIRouter, Form, Query, Request, Response
 from pydantic import BaseModel
 
 from notify.archive import ArchivedLetter
@@ -38,11 +38,11 @@ from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.timeline import timeline
-from notify.operations.lookup.tree import MISSED_STATES, family_tree
+from notify.operations.lookup.tree import MISSED_STATES, digest_misses, family_tree
 from notify.recipients import read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.names import read_names
-from notify.web.console.pages import record_action, record_reveal, redirect, render, url
+from notify.web.console.pages import PAGE_SIZE, record_action, record_reveal, redirect, render, url
 from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/notifications/{id}")
@@ -109,6 +109,20 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         names=read_names(services.stores, people, [story.details.labels]),
         cancellable=_is_cancellable(story, broadcast),
     )
+
+
+@router.get("/missed")
+def missed_in_digests(
+    request: Request,
+    services: ServicesDep,
+    user: Viewer,
+    id: str,
+    after: Annotated[int, Query(ge=0, lt=2**63)] = 0,
+) -> Response:
+    """Activity cannot list these, because a digest lacks the labels of its items' broadcasts."""
+    nodes, next = digest_misses(id, services.stores, after=after, limit=PAGE_SIZE)
+    names = read_names(services.stores, [each.person for each in nodes], [])
+    return render(request, "missed.html", id=id, nodes=nodes, next=next, names=names)
 
 
 @router.post("/letters/{seq}/reveal")

@@ -169,6 +169,9 @@ def test_a_broadcast_names_the_person_whose_digest_was_skipped(site, page):
     page.goto(f"/notifications/{id}")
     says(page, "Who it missed", "Digest to h***@example.com skipped")
     assert "There are more" not in page.inner_text("main")
+    press(page, "List all in digests")
+    expect(page.locator(".tree div")).to_contain_text(["Digest to h***@example.com skipped"])
+    check(page, "missed")
 
 
 def test_why_did_a_customers_webhooks_stop_and_how_do_they_get_them_now(site, page):
@@ -231,6 +234,26 @@ def test_an_endpoint_is_enabled_alone_and_gets_one_delivery(site, page):
     press(page, "Send now")
     says(page, "1 delivery is queued again")
     eventually(lambda: site.accepted("/hook/one"), "it arrives")
+
+
+def test_no_page_offers_to_resend_a_test_or_to_a_deleted_endpoint(site, page):
+    site.tenants.put("t-21")
+    site.endpoints.create("t-21", f"{site.sandbox.http_url}/hook/gone", id="main")
+    site.endpoints.update("t-21", "main", enabled=False)
+    id = f"{site.app.send_event('t-21', 'invoice.paid', {}).id}:main"
+    (row,) = eventually(lambda: site.stores.dead_letters.get(id), "its dead letter")
+    site.sandbox.script("/hook/gone", then=Answer(status=400))
+    test = site.endpoints.test("t-21", "main")
+    eventually(lambda: site.stores.dead_letters.get(test), "the test's dead letter")
+    page.goto(f"/notifications/{test}")
+    says(page, "test of a disabled endpoint, so it cannot be sent again")
+    assert "Send again" not in page.inner_text("main")
+
+    site.endpoints.delete("t-21", "main")
+    for path in f"/notifications/{id}", f"/dead/{row.seq}":
+        page.goto(path)
+        says(page, "endpoint was deleted", "Dismiss")
+        assert not re.search("Send again|Replay…|enable it", page.inner_text("main"))
 
 
 def test_activity_lists_a_run_only_if_its_messages_do_not_say_everything(site, page):

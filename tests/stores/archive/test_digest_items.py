@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import permutations
 
 import pytest
@@ -122,6 +123,9 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
         digests = descendants.count_digests(records, "news")
         failures = descendants.open_failures(records, "news", limit=9)
         missed = descendants.missed(records, "news", {each.state for each in failures}, limit=9)
+        page = partial(descendants.missed_in_digests, records, "news", [failed], limit=1)
+        (first,), after = page(after=0)
+        (second,), end = page(after=after)
         conflicts = descendants.open_conflicts(records, "news", limit=9)
         assert descendants.routed_with_gaps(records, "news", limit=9) == []
     finally:
@@ -132,6 +136,7 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
     assert digests == {"routed": 1, "failed": 1, None: 1}
     assert [each.id for each in (*failures, *conflicts)] == ["broken", "d:sms", "taken", "d:inbox"]
     assert {"broken", "d:sms"} <= {each.id for each in missed}
+    assert ({first.id, second.id}, end) == ({"broken", "d:sms"}, None)
     unkeyed = re.compile(r"Seq Scan|SCAN (notif|dead)|AUTOMATIC|\(name=\?\)|s_(state|reason)")
     assert plans and [*filter(unkeyed.search, plans)] == []
 

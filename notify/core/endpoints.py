@@ -28,6 +28,7 @@ from notify.core.labels import (
 )
 from notify.core.notification import Notification
 from notify.core.placeholders import address_of
+from notify.core.record import NotificationRecord
 from notify.errors import InvalidNotification
 
 ENDPOINTS_PROVIDER: Final = "endpoints"
@@ -147,7 +148,7 @@ def as_probe(delivery: Notification) -> Notification:
     return delivery.evolve(id=delivery.id + _PROBE_SUFFIX)
 
 
-def is_probe(item: Notification | DeadLetter) -> bool:
+def is_probe(item: Notification | DeadLetter | NotificationRecord) -> bool:
     return (item.id or "").endswith(_PROBE_SUFFIX) and item.kind is Kind.DELIVERY
 
 

@@ -13,7 +13,7 @@ from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
 from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.runs import joined_a_digest
-from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES
+from notify.core.status import CLOSED_STATES, DEAD_STATES, FAILED_STATES, SENT_STATES
 from notify.operations.lookup.causes import explain_for
 from notify.operations.lookup.run_outcome import failures, unbuilt, unconfirmed, wanted_failures
 from notify.operations.lookup.story import Descendant, Story
@@ -130,9 +130,14 @@ def _advise_failures(run: Story, now: datetime) -> Advice | None:
 
 def _advise_given_up(run: Story) -> Advice | None:
     """A cancellation that came too late to stop anything still says that it is no longer wanted."""
-    if not (run.cancelled_at and (failed := failures(run))):
+    if not run.cancelled_at:
         return None
-    last = f"{_name(failed[-1])} {_failure(failed[-1].state)}"
+    if failed := failures(run):
+        last = f"{_name(failed[-1])} {_failure(failed[-1].state)}"
+    elif run.kind is Kind.BROADCAST and run.descendants.by_state.keys() & FAILED_STATES:
+        last = "some of it has failed"
+    else:
+        return None
     return Advice(f"nothing: {last}, but somebody has asked to cancel the {run.kind}")
 
 

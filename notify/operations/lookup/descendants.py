@@ -20,6 +20,7 @@ from notify.core.broadcasts import FanOutProgress
 from notify.core.family import digest_in_family, parent_id
 from notify.core.kinds import Kind
 from notify.core.labels import DIGEST_LABEL
+from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import PERSON, HistoryKind
 from notify.core.status import FAILED_STATES
@@ -47,6 +48,8 @@ def with_descendants(story: Story, stores: Stores) -> Story:
         case _:
             assert_never(kind)
     story = replace(story, descendants=found)
+    if story.state is State.SKIPPED and story.reason == Reason.NO_ENDPOINT and story.messages:
+        story = replace(story, headline="skipped at first: its endpoints were disabled")
     return replace(story, headline="; ".join([story.headline, *fan_out_remarks(story)]))
 
 

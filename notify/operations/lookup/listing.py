@@ -13,6 +13,7 @@ from notify.archive import RecordFilter, RecordStore
 from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
 from notify.errors import InvalidInput
+from notify.schedules.recipient_index import recipient_key
 from notify.schedules.store import Entry, Schedules
 from notify.schedules.upcoming import list_upcoming
 
@@ -127,7 +128,7 @@ def _upcoming(entry: Entry, schedules: Schedules) -> Upcoming:
         channel=schedule.channel or "",
         priority=schedule.priority,
         recipient=schedule.audience,
-        recipient_key="",
+        recipient_key=recipient_key(schedule),
         created_at=accepted,
         changed_at=accepted,
         template=schedule.template,

@@ -72,7 +72,9 @@ def was_stopped(parent: Story) -> bool:
         cancellation.kind in (LABEL, APPLICATION) and UNRECORDED in states
     ):
         return True
-    return not states.isdisjoint((*DEAD_STATES, *PENDING_STATES))
+    # Once something has gone out, a failure is no sign that the cancellation stopped anything.
+    unsent = DEAD_STATES if states.isdisjoint(SENT_STATES) else (State.CANCELLED,)
+    return not states.isdisjoint((*unsent, *PENDING_STATES))
 
 
 def fan_out_remarks(parent: Story) -> Iterator[str]:
@@ -85,6 +87,8 @@ def fan_out_remarks(parent: Story) -> Iterator[str]:
             "a digest's message that was already rendered is or was sent unchanged,"
             " unless none of its items remains"
         )
+    if parent.state is State.SKIPPED and (resent := found.by_state.get(State.SENT)):
+        yield f"resent since: {resent}"
     if failed := sum(found.by_state.get(each, 0) for each in FAILED_STATES):
         yield f"failed: {failed}"
     if unrecorded := found.by_state.get(UNRECORDED):

@@ -37,6 +37,7 @@ from notify.operations.lookup.family import digest_items, kind_of_routed, with_c
 from notify.operations.lookup.story import Details, Reader, Story
 from notify.operations.lookup.waits import wait_of
 from notify.recipients import mask
+from notify.schedules.recipient_index import recipient_key
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
 from notify.stores.cancellations import Candidate, covering_each
@@ -104,6 +105,7 @@ def look_up_scheduled(
             id=id,
             state=derive_state(replace(evidence, cancelled=cancellation is not None)),
             details=_details(None, None, note, entry, None),
+            accepted_for=_accepted_for(note, entry),
             admission=note,
             scheduled=statuses[id],
             cancellation=cancellation,
@@ -204,6 +206,7 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
         records=tuple(records),
         record=record,
         ledger=ledger,
+        accepted_for=_accepted_for(admission, entry),
         admission=admission,
         hold=hold,
         attempts=tuple(each for each in explained if each["outcome"] != EVENT),
@@ -286,6 +289,12 @@ def _details(
     if "labels" in known:  # A worker of an earlier release records every label.
         known["labels"] = without_conditions(known["labels"])
     return Details(**known)
+
+
+def _accepted_for(note: Admission | None, entry: Entry | None) -> str:
+    if entry and entry.schedule:
+        return recipient_key(entry.schedule)
+    return note.recipient_key if note else ""
 
 
 def _headline(story: Story, settings: Settings, now: datetime) -> str:

@@ -122,6 +122,8 @@ class Story:
     ledger: Record | None = None
     admission: Admission | None = None
     """The note that it was accepted, until a worker has claimed it."""
+    accepted_for: str = ""
+    """The hash of its recipient according to its schedule or admission, which precede a record."""
     hold: ThrottleHold | None = None
     """The latest hold by its recipient's throttle, unless a worker has claimed it since."""
     attempts: tuple[dict[str, Any], ...] = ()
@@ -294,6 +296,8 @@ class Story:
         """The hash of the id of the person whom this run or message is for, if it is known."""
         if self.record and self.record.kind in (Kind.RUN, Kind.DIGEST):
             return self.record.recipient_key
+        if self.kind is Kind.RUN and self.accepted_for:
+            return self.accepted_for
         return InternalLabels(self.details.labels).person
 
     @property

@@ -90,7 +90,7 @@ def results(
         errors=errors,
         text=text,
         page=found.page,
-        **row_values(found.page.records, stores, found.directory.subscribers),
+        **row_values(found.page.records, stores, found.directory.subscribers, found.unrecorded),
         directory=found.directory,
         unrecorded=found.unrecorded,
         people=found.people,

@@ -10,6 +10,7 @@ from notify.core.record import NotificationRecord
 from notify.core.tenant import Tenant
 from notify.errors import LedgerUnavailable
 from notify.operations.lookup.naming import person_of
+from notify.operations.lookup.story import Story
 from notify.operations.lookup.waits import waits_of
 from notify.recipients import mask
 from notify.stores import Stores
@@ -45,9 +46,13 @@ def read_names(
 
 
 def row_values(
-    records: Sequence[NotificationRecord], stores: Stores, people: Iterable[str] = ()
+    records: Sequence[NotificationRecord],
+    stores: Stores,
+    people: Iterable[str] = (),
+    unrecorded: Sequence[Story] = (),
 ) -> dict[str, Any]:
-    """What ``rows.html`` needs for these records. ``people`` are others whom the page names."""
-    labels = (each.labels for each in records)
-    names = read_names(stores, [*map(person_of, records), *people], labels)
+    """What ``rows.html`` needs for these rows. ``people`` are others whom the page names."""
+    labels = [*(each.labels for each in records), *(each.details.labels for each in unrecorded)]
+    keys = [*map(person_of, records), *(each.person_key for each in unrecorded), *people]
+    names = read_names(stores, keys, labels)
     return {"waits": waits_of(records, stores), "names": names}

@@ -1,5 +1,6 @@
 """Tenants: their settings, their endpoints, and the latest deliveries to each."""
 
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
 from typing import Final
@@ -7,14 +8,17 @@ from typing import Final
 from fastapi import APIRouter, Request, Response
 
 from notify.archive.records.search import cursor_before
-from notify.core.endpoints import StoredEndpoint
+from notify.core.endpoints import StoredEndpoint, is_probe
 from notify.core.kinds import Kind
 from notify.core.labels import ENDPOINT_LABEL
+from notify.core.outcomes import Reason
+from notify.core.record import State
 from notify.errors import ConfigError, StoreUnavailable
-from notify.operations.deliveries import DeliveryAttempt, list_deliveries
+from notify.operations.deliveries import Delivery, DeliveryAttempt, list_deliveries
 from notify.operations.directory.endpoints import Endpoints
 from notify.operations.directory.tenants import Tenants
 from notify.stores import Stores
+from notify.stores.cancellations import not_cancelled
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, render
 from notify.web.services import ServicesDep
@@ -22,6 +26,7 @@ from notify.web.services import ServicesDep
 router = APIRouter(prefix="/tenants")
 
 _LISTED_DELIVERIES: Final = 5
+_UNSENT: Final = (State.FAILED, State.UNKNOWN, State.WAITING)
 
 
 @router.get("")
@@ -39,13 +44,14 @@ def show_tenant(request: Request, services: ServicesDep, user: Viewer, id: str) 
     tenant = Tenants.on(stores, by="console").get(id)
     with suppress(ConfigError):
         endpoints = Endpoints.on(stores, by="console").list(id)
-    causes = {}
+    causes, sendable = {}, set[str]()
     with suppress(StoreUnavailable):
         stored = {each.id: each for each in stores.endpoints.of_tenant(tenant.id)}
         deliveries = {
             id: list_deliveries(each, stores, limit=_LISTED_DELIVERIES)[0]
             for id, each in stored.items()
         }
+        sendable = _sendable([each for listed in deliveries.values() for each in listed], stores)
         causes = {
             each.id: _last_failure(stored[each.id], each.disabled_at, stores)
             for each in endpoints or ()
@@ -58,9 +64,19 @@ def show_tenant(request: Request, services: ServicesDep, user: Viewer, id: str) 
         endpoints=endpoints,
         deliveries=deliveries,
         causes=causes,
+        sendable=sendable,
         kind=Kind.DELIVERY,
         label=ENDPOINT_LABEL,
     )
+
+
+def _sendable(deliveries: Iterable[Delivery], stores: Stores) -> set[str]:
+    """The ids of those for which "Send now" has an effect."""
+    ids = [e.id for e in deliveries if e.state in _UNSENT and e.reason != Reason.CONFLICT]
+    if not ids:
+        return set()
+    latest = [records[-1] for records in stores.records.get_many(ids).values() if records]
+    return {each.id for each in not_cancelled(latest, stores) if not is_probe(each)}
 
 
 def _last_failure(

@@ -342,6 +342,18 @@ def test_cancelling_a_label_leaves_a_completed_broadcast_routed(site):
     assert site.light.broadcast_status(id).state == "routed"
 
 
+def test_an_earlier_failure_does_not_make_a_completed_broadcast_cancelled(site):
+    who = site.someone()
+    site.sandbox.script(who.email, REFUSED)
+    people = [who.id, site.someone().id]
+    id = site.light.broadcast(site.email, CODE, people=people, labels={"doc": who.id}).id
+    counted(site, id, routed=2, sent=1, failed=1)
+    site.until_archived(id, "routed")
+    site.light.cancel_labelled("doc", who.id)
+    assert site.light.broadcast_status(id).state == "routed"
+    assert "has failed, but somebody has asked to cancel the broadcast" in cli(site, "status", id)
+
+
 def test_a_cancelled_run_says_why_its_failure_needs_nothing(site):
     who = site.someone()
     site.sandbox.script(who.email, REFUSED)

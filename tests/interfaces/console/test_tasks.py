@@ -221,7 +221,8 @@ def test_an_endpoint_is_enabled_alone_and_gets_one_delivery(site, page):
     site.tenants.put("t-19")
     site.endpoints.create("t-19", f"{site.sandbox.http_url}/hook/one", id="main")
     site.endpoints.update("t-19", "main", enabled=False)
-    site.until_archived(f"{site.app.send_event('t-19', 'invoice.paid', {}).id}:main", "failed")
+    event = site.app.send_event("t-19", "invoice.paid", {}).id
+    site.until_archived(f"{event}:main", "failed")
     search(page, "t-19")
     press(page, "t-19")
     press(page, "Enable and resend")
@@ -234,20 +235,33 @@ def test_an_endpoint_is_enabled_alone_and_gets_one_delivery(site, page):
     press(page, "Send now")
     says(page, "1 delivery is queued again")
     eventually(lambda: site.accepted("/hook/one"), "it arrives")
+    site.until_archived(f"{event}:main", "sent")
+    page.goto(f"/notifications/{event}")
+    says(page, "came while its endpoints were disabled", "Resent since: 1")
+    explanation = "skipped at first: its endpoints were disabled; resent since: 1"
+    assert site.app.status(event).explanation == explanation
 
 
-def test_no_page_offers_to_resend_a_test_or_to_a_deleted_endpoint(site, page):
+def test_no_page_offers_a_resend_that_would_send_nothing(site, page):
     site.tenants.put("t-21")
     site.endpoints.create("t-21", f"{site.sandbox.http_url}/hook/gone", id="main")
     site.endpoints.update("t-21", "main", enabled=False)
     id = f"{site.app.send_event('t-21', 'invoice.paid', {}).id}:main"
     (row,) = eventually(lambda: site.stores.dead_letters.get(id), "its dead letter")
-    site.sandbox.script("/hook/gone", then=Answer(status=400))
+    site.sandbox.script("/hook/gone", then=Answer(status=500))
     test = site.endpoints.test("t-21", "main")
     eventually(lambda: site.stores.dead_letters.get(test), "the test's dead letter")
     page.goto(f"/notifications/{test}")
     says(page, "test of a disabled endpoint, so it cannot be sent again")
     assert "Send again" not in page.inner_text("main")
+
+    cancelled = site.app.send_event("t-21", "invoice.void", {}).id
+    site.until_archived(f"{cancelled}:main", "failed")
+    site.app.cancel(cancelled)
+    site.endpoints.update("t-21", "main", enabled=True)
+    page.goto("/tenants/t-21")
+    expect(page.locator("tr", has_text="Send now").locator("th")).to_have_text(["invoice.paid"])
+    assert "All retries" not in page.inner_text("main")
 
     site.endpoints.delete("t-21", "main")
     for path in f"/notifications/{id}", f"/dead/{row.seq}":
@@ -290,10 +304,14 @@ def test_on_a_phone_the_navigation_is_one_row_that_shows_the_current_page(page):
 
 def test_what_one_application_has_waiting_is_cancelled_after_a_confirmation(site, page):
     own, other = (e.send_to("ada", "comment", CODE, send_at=LATER).id for e in (site.crm, site.app))
+    page.goto("/activity?state=scheduled")
+    says(page, f"Workflow run to a***@example.com {own}")
+    search(page, "ada@example.com")
+    says(page, f"Workflow run to a***@example.com {own}")
     page.goto("/applications")
     with page.expect_navigation():
         page.locator("tr", has_text="crm").get_by_text("Cancel what waits").click()
-    says(page, "cancelled too: 1")
+    says(page, "cancelled too: 1", "already failed counts as no longer wanted")
     check(page, "cancel")
     assert site.crm.status(own).state == "scheduled"
     press(page, "Yes, cancel all of it")

@@ -22,6 +22,7 @@ from notify.archive.schema import DEAD_LETTERS, ERASURES, LABELS, NOTIFICATION_L
 from notify.core.deadletter import DeadLetter
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
 from notify.core.outcomes import Reason
+from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
 from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS
 from notify.core.times import micros
@@ -107,7 +108,7 @@ def missed(
 
 def missed_in_digests(
     archive: Database, id: str, states: Collection[State], *, after: int, limit: int
-) -> tuple[list[NotificationRecord], int | None]:
+) -> Page[NotificationRecord, int]:
     """Return a page of the ``missed`` digests and their messages, and the next ``after``."""
     _, *sources = _in_states(id, states)
     seq = _RECORDS.seq + 0
@@ -117,7 +118,7 @@ def missed_in_digests(
             query = source.add_columns(NOTIFICATIONS).where(_is_missed(), seq > after)
             rows += connection.execute(query.order_by(seq).limit(limit + 1))
     page = sorted(rows, key=lambda row: row.seq)[:limit]
-    return [*map(record_from_row, page)], page[-1].seq if len(rows) > limit else None
+    return Page([*map(record_from_row, page)], page[-1].seq if len(rows) > limit else None)
 
 
 def _is_missed() -> ColumnElement[bool]:

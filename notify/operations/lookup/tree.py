@@ -10,6 +10,7 @@ from typing import Final
 from notify.archive.records.descendants import missed, missed_in_digests
 from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
+from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
 from notify.core.status import FAILED_STATES, PENDING_STATES
 from notify.operations.lookup.causes import explain_for
@@ -72,12 +73,12 @@ def family_tree(story: Story, stores: Stores, schedules: Schedules) -> Relative 
 
 def digest_misses(
     broadcast_id: str, stores: Stores, *, after: int, limit: int
-) -> tuple[list[Relative], int | None]:
+) -> Page[Relative, int]:
     """A page of what a broadcast missed in digests, and the next ``after``."""
     records, next = missed_in_digests(
         stores.database, broadcast_id, MISSED_STATES, after=after, limit=limit
     )
-    return [*map(_of_record, records)], next
+    return Page([*map(_of_record, records)], next)
 
 
 def _of_story(story: Story) -> Relative:

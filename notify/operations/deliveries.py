@@ -15,9 +15,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.endpoints import StoredEndpoint
 from notify.core.family import parent_id
 from notify.core.kinds import Kind
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.outcomes import Reason
 from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
@@ -70,14 +68,11 @@ def list_deliveries(
     page, conflicts = _page_with_conflicts(endpoint, wanted, stores)
     # An earlier release accepted the endpoint's placeholder as a person's address.
     records = [each for each in page.records if each.kind is not Kind.MESSAGE]
-    replayed = [each.id for each in records if each.generation > 1]
-    archived = stores.records.get_many([*replayed, *(each.id or "" for each in conflicts)])
     # The archive learns only of a first retry, and of the end.
     live = stores.ledger.records([each.id for each in records if each.state not in SENT_STATES])
-    found = [
-        (each.created_at, _delivery(archived.get(each.id) or [each], live.get(each.id), stores))
-        for each in records
-    ]
+    generations = _generations(records, live, stores)
+    found = [(e.created_at, _delivery(generations[e.id], live.get(e.id))) for e in records]
+    archived = stores.records.get_many([each.id or "" for each in conflicts]) if conflicts else {}
     found += (
         (letter.dead_at, _conflict(letter))
         for letter in conflicts
@@ -112,12 +107,28 @@ def _page_with_conflicts(
     return replace(page, next=page.next or cursor_before(last)), letters
 
 
-def _delivery(
-    generations: Sequence[NotificationRecord], ledger: Record | None, stores: Stores
-) -> Delivery:
-    created_at = generations[0].created_at
-    if ledger and (newer := stores.stream.find(ledger.id, ledger.changed_at)):
-        generations = [*(e for e in generations if e.generation < newer.generation), newer]
+def _generations(
+    records: Sequence[NotificationRecord], live: Mapping[str, Record], stores: Stores
+) -> dict[str, Sequence[NotificationRecord]]:
+    """Returns each id's records, oldest first, including results that are newer than the page."""
+    # The stream is read before the archive, so that a record on the move is not missed.
+    unarchived = {id: stores.stream.find(id, each.changed_at) for id, each in live.items()}
+    incomplete = [
+        each.id
+        for each in records
+        if each.generation > 1 or (each.id in live and live[each.id].changed_at > each.changed_at)
+    ]
+    archived = stores.records.get_many(incomplete)
+    found: dict[str, Sequence[NotificationRecord]] = {}
+    for record in records:
+        known = archived.get(record.id) or [record]
+        if newer := unarchived.get(record.id):
+            known = [*(each for each in known if each.generation < newer.generation), newer]
+        found[record.id] = known
+    return found
+
+
+def _delivery(generations: Sequence[NotificationRecord], ledger: Record | None) -> Delivery:
     record = generations[-1]
     progress = ledger.progress if ledger else None
     state = derive_state(StatusEvidence(ledger=progress, record=record)) or record.state
@@ -139,7 +150,7 @@ def _delivery(
         code=_status(code),
         reason=reason,
         failed_attempts=len(made),
-        created_at=created_at,
+        created_at=generations[0].created_at,
         changed_at=max(each.changed_at for each in (record, ledger) if each),
         attempts=shown,
         next_attempt_at=ledger.next_attempt_at if ledger and state is State.WAITING else None,

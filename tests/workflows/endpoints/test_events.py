@@ -13,6 +13,7 @@ from notify.core.placeholders import address_of
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event
 from notify.operations import resending
+from notify.operations.deliveries import list_deliveries
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
 from tests.support.web.api_client import problem
@@ -227,6 +228,27 @@ def test_the_webhook_id_is_the_same_on_each_attempt_and_resend(site, customer):
     attempts = site.sandbox.received(customer.path())
     assert [each.id for each in attempts] == [failed.id] * 3
     assert json.loads(attempts[2].body) == json.loads(attempts[0].body)
+
+
+def test_a_delivery_that_is_sent_while_the_list_is_read_has_its_code(site, customer, monkeypatch):
+    customer.add()
+    since = datetime.now(UTC)
+    site.sandbox.script(customer.path(), Answer(status=301))
+    site.light.send_event(customer.id, "invoice.paid")
+    id, stores = listed(site, customer, "failed").id, site.stores
+    eventually(lambda: stores.dead_letters.get(id), "the dead letter")
+    read_ledger = stores.ledger.records
+
+    def resend_first(ids):
+        assert site.light.endpoints.resend(customer.id, "main", since=since) == 1
+        eventually(lambda: stores.records.get(id)[-1].state == "sent", "it is archived")
+        eventually(lambda: all(each.id != id for each in stores.stream), "it leaves the stream")
+        return read_ledger(ids)
+
+    monkeypatch.setattr(stores.ledger, "records", resend_first)
+    (delivery,), _ = list_deliveries(stores.endpoints.get(customer.id, "main"), stores, limit=5)
+    assert (delivery.state, delivery.code) == ("sent", 200)
+    assert [each.code for each in delivery.attempts] == [301, 200]
 
 
 @pytest.mark.parametrize(("status", "reason"), [(410, "endpoint_gone"), (500, "endpoint_failing")])

@@ -264,3 +264,8 @@ def test_nothing_advises_a_replay_to_a_deleted_endpoint(site, customer):
     shown = site.deployment.cli("status", id).stdout
     assert "its endpoint was deleted" in shown
     assert "dead replay" not in shown
+
+    site.deployment.cli("dead", "dismiss", id, "--yes")
+    shown = site.deployment.cli("status", id).stdout
+    assert "an operator has dismissed it" in shown
+    assert "dead replay" not in shown

@@ -35,11 +35,12 @@ class State(StrEnum):
     CANCELLED = "cancelled"
     """It was cancelled before a provider accepted it."""
     ROUTED = "routed"
-    """It is a run that has finished or has joined a digest. Its messages and its digest each have a
-    status of their own, and may have failed."""
+    """It is a run, digest or event that has finished, or a run that has joined a digest. Its
+    messages, deliveries or digest each have a status of their own, and may have failed."""
     SKIPPED = "skipped"
-    """It was not sent, on purpose: the person opted out or was erased, the address is no longer
-    theirs, or its step had ended. A digest is skipped if all its items were cancelled."""
+    """It was not sent, on purpose: the person opted out or was erased, or its step had ended. A
+    digest is skipped if all its items were cancelled. With the reason `unreachable`, the address
+    was no longer the person's, which counts as a failure."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -74,6 +74,7 @@ _URL_SAFE: Final = "!#$%&'()*+,/:;=?@[]~"
 _TLS_ERROR: Final = re.compile(r"::([a-z0-9 ]+)$")
 
 _DEFAULT_HEADERS: Final = {
+    # The same in every release, because the firewall of a webhook's receiver may match it.
     "User-Agent": "notify/0.1",
     "Accept": "application/json, */*;q=0.1",
     "Accept-Encoding": "identity",

@@ -272,8 +272,16 @@ def test_the_requests_of_the_other_guides(up):
         if "$API" in script and page.stem not in with_own_tests
     ]
     assert len(found) > 10
-    start = '. var/up/env; curl() { command curl --silent --fail-with-body "$@"; }\n'
+    start = '. var/up/env; curl() { command curl --silent --fail-with-body "$@" && echo; }\n'
+    sent = []
     for script in found:
         command = ["sh", "-ec", start + script]
         ran = subprocess.run(command, cwd=up.directory, capture_output=True, text=True, check=False)
         assert ran.returncode == 0, script + ran.stdout
+        may_wait = "send_at" in script or '"person"' in script
+        if "$API/notifications " in script and not may_wait:
+            sent.append(json.loads(ran.stdout.splitlines()[-1])["id"])
+
+    assert len(sent) > 5
+    for id in sent:
+        until_recorded(up, id, "sent", "delivered")

@@ -19,7 +19,7 @@ jobs:
       options: --privileged --init --shm-size 4g
     steps:
       - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The tests of compatibility run earlier releases from the history.
           fetch-depth: 0

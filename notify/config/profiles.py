@@ -15,6 +15,7 @@ from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, mo
 
 from notify.config.email_placeholders import EMAIL_PLACEHOLDERS
 from notify.config.limits import Zone
+from notify.config.profile_keys import Choice, ProfileSecret, ProfileValue
 from notify.config.provider_templates import TEMPLATE_PLACEHOLDERS, TemplateSpec
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import Duration, Strict, Whole
@@ -59,7 +60,7 @@ OF_KEY = "key."
 # The placeholder for the URL to which the provider sends receipts about this notification.
 RECEIPT_URL = "receipt_url"
 _BODIES = ("content", "form", "multipart", "plain")
-_WITH_PLACEHOLDERS = {"url", "headers", "basic", "bearer", "query", *_BODIES}
+_WITH_PLACEHOLDERS = {"url", "headers", "basic", "basic_otherwise", "bearer", "query", *_BODIES}
 _START = re.compile(r"https?://[^/?#{}]+|\{(?:recipient|value\.[a-z0-9_]+|secret\.[a-z0-9_]+)\}")
 _FOLDER = files("notify").joinpath("providers", "profiles")
 _MAIL_FOLDER = _FOLDER.joinpath("email", "receipts")
@@ -169,21 +170,6 @@ class Match(Strict):
         )
 
 
-class ProfileValue(Strict):
-    """Declares a public value that a provider's configuration supplies, such as a sender."""
-
-    about: str
-    default: str | None = None
-    optional: bool = False
-
-
-class ProfileSecret(Strict):
-    """Declares a secret that a provider's configuration supplies as a file, such as a token."""
-
-    about: str
-    optional: bool = False
-
-
 class RequestSpec(Strict):
     """The HTTP request. Any text may hold placeholders, which are encoded for their context."""
 
@@ -192,6 +178,8 @@ class RequestSpec(Strict):
     headers: dict[HeaderName, str] = Field(default_factory=dict)
     # User name and password.
     basic: tuple[str, str] | None = None
+    # Used instead if the configuration lacks a value or secret of ``basic``.
+    basic_otherwise: tuple[str, str] | None = None
     bearer: str | None = None
     # Values other than text are sent as JSON.
     query: dict[str, Any] = Field(default_factory=dict)
@@ -222,6 +210,8 @@ class RequestSpec(Strict):
             raise ValueError("json, form and plain exclude each other")
         if sum(getattr(self, name) is not None for name in _BODIES) > 1:
             raise ValueError("multipart and the other bodies exclude each other")
+        if self.basic_otherwise and not self.basic:
+            raise ValueError("basic_otherwise: needs basic")
         for key in ("query", "form", "content"):
             _check_tables("json" if key == "content" else key, getattr(self, key))
         if not _START.match(self.url):
@@ -232,6 +222,12 @@ class RequestSpec(Strict):
     def to_recipient(self) -> bool:
         """Whether the recipient of the notification is where the request goes."""
         return self.url.startswith("{recipient}")
+
+    def login(self, given: Collection[str]) -> tuple[str, str] | None:
+        """The user name and password for a provider that has these values and secrets."""
+        names = PLACEHOLDER.findall("".join(self.basic or ()))
+        complete = all(name in given for name in names if name.startswith(("value.", "secret.")))
+        return self.basic if complete else self.basic_otherwise or self.basic
 
     def texts(self) -> Iterator[tuple[str, str]]:
         """Every text with placeholders, by its key."""
@@ -606,6 +602,7 @@ class Profile(Strict):
     ascii_copies: bool = False
     values: dict[Named, ProfileValue] = Field(default_factory=dict)
     secrets: dict[Named, ProfileSecret] = Field(default_factory=dict)
+    choices: tuple[Choice, ...] = ()
     # What {priority} and {encoding} stand for.
     priorities: dict[Literal["urgent", "normal", "bulk"], str | Whole] = Field(default_factory=dict)
     encodings: dict[Literal["gsm-7", "ucs-2"], str | Whole] = Field(default_factory=dict)
@@ -680,6 +677,17 @@ class Profile(Strict):
                 raise ValueError("token.jwt.key: must be the name of a secret")
 
     @model_validator(mode="after")
+    def _check_choices(self) -> Self:
+        for number, choice in enumerate(self.choices):
+            for key in (key for option in choice.options for key in option.needs):
+                if self.declared_keys.get(key, True):
+                    raise ValueError(
+                        f"choices.{number}: {key} must be an optional values.NAME or"
+                        " secrets.NAME_file of this profile"
+                    )
+        return self
+
+    @model_validator(mode="after")
     def _check_email(self) -> Self:
         if not self.composes_email:
             return self
@@ -718,6 +726,14 @@ class Profile(Strict):
         if self.replies is not None and self.channels != ("sms",):
             raise ValueError('replies: needs channels = ["sms"]')
         return self
+
+    @cached_property
+    def declared_keys(self) -> dict[str, bool]:
+        """The keys of a provider's values and secrets, each with whether it is required."""
+        return {
+            **{f"values.{n}": not v.optional and v.default is None for n, v in self.values.items()},
+            **{f"secrets.{name}_file": not each.optional for name, each in self.secrets.items()},
+        }
 
     @cached_property
     def composes_email(self) -> bool:

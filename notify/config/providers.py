@@ -2,7 +2,7 @@
 
 import inspect
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 from importlib import import_module
 from importlib.metadata import entry_points
@@ -16,7 +16,9 @@ from pydantic import (
     BeforeValidator,
     Field,
     InstanceOf,
+    ModelWrapValidatorHandler,
     SecretStr,
+    ValidationError,
     ValidationInfo,
     model_validator,
 )
@@ -24,6 +26,7 @@ from pydantic import (
 from notify.config.dkim import DkimSettings
 from notify.config.email_placeholders import carried_by, has_mistyped_attachment
 from notify.config.limits import BreakerSettings, LimitSettings
+from notify.config.profile_keys import keys_of, unknown_keys
 from notify.config.profiles import (
     PLACEHOLDER,
     TOKEN,
@@ -274,17 +277,43 @@ class ProfileProvider(AnyProvider):
                 found["schemes"] = ("https",)
         return found | values
 
+    @model_validator(mode="wrap")
+    @classmethod
+    def _add_unknown_keys(
+        cls, values: Any, validate: ModelWrapValidatorHandler[Self], info: ValidationInfo
+    ) -> Self:
+        """An invalid field ends the validation before ``_check_names``, but must not hide these."""
+        try:
+            return validate(values)
+        except ValidationError as error:
+            errors = error.errors()
+            invalid = {".".join(map(str, each["loc"])) for each in errors}
+            if invalid & {"", "profile", "values", "secrets"}:
+                raise
+        given = keys_of(values.get("values", ()), values.get("secrets", ()))
+        known = profile_named(values["profile"], info).declared_keys
+        raise _all_of(unknown_keys((key for key in given if key not in invalid), known), errors)
+
+    def _key_problems(self) -> Iterator[str]:
+        profile, given = self.profile, keys_of(self.values, self.secrets)
+        yield from unknown_keys(given, profile.declared_keys)
+        spared = ("values.key_id", "secrets.secret_file") if self.aws_role else ()
+        for key, required in profile.declared_keys.items():
+            unused = key in spared or (self.is_push_sandbox and key.startswith("secrets."))
+            if required and key not in given and not unused:
+                yield f"{key}: is required by the profile"
+        for choice in profile.choices:
+            yield from choice.problems(given)
+        for name, text in self.values.items():
+            if name in profile.values and (problem := profile.values[name].problem(text)):
+                yield f"values.{name}: {problem}"
+
     @model_validator(mode="after")
     def _check_names(self) -> Self:
-        values = {n: v.optional or v.default is not None for n, v in self.profile.values.items()}
-        secrets = {f"{name}_file": each.optional for name, each in self.profile.secrets.items()}
-        if self.is_push_sandbox:
-            secrets = dict.fromkeys(secrets, True)
         if self.aws_role:
             self._check_aws_role()
-            values["key_id"] = secrets["secret_file"] = True
-        _require("values", self.values, values)
-        _require("secrets", self.secrets, secrets)
+        if problems := list(self._key_problems()):
+            raise _all_of(problems)
         if self.profile.request.signer == "standard-webhooks":
             for name in self.secrets.keys() & {"secret_file", "previous_file"}:
                 try:
@@ -500,14 +529,13 @@ class EndpointProvider(ProfileProvider):
         return cls.model_validate(own).model_copy(update=shared)
 
 
-def _require(key: str, given: Mapping[str, Any], known: Mapping[str, bool]) -> None:
-    """Refuses unknown and missing names. ``known`` maps each name to whether it is optional."""
-    for name in sorted(given.keys() - known.keys()):
-        names = ", ".join(sorted(known)) or "none"
-        raise ValueError(f"{key}.{name}: unknown key; the profile has {names}")
-    for name in sorted(known.keys() - given.keys()):
-        if not known[name]:
-            raise ValueError(f"{key}.{name}: is required by the profile")
+def _all_of(problems: Iterable[str], earlier: Iterable[Any] = ()) -> ValidationError:
+    """An error that a validator raises to report several problems, after pydantic's own."""
+    errors: list[Any] = [
+        {"type": "value_error", "input": None, "ctx": {"error": ValueError(each)}}
+        for each in problems
+    ]
+    return ValidationError.from_exception_data("provider", [*earlier, *errors])
 
 
 class OAuth2Settings(Strict):

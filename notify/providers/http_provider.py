@@ -321,6 +321,7 @@ class RequestComposer:
         self._status_decides = not _reads_body(settings.all_answers)
         self._clock = clock
         self._configured = settings.given
+        self._login = settings.profile.request.login(self._configured)
         self._used_placeholders = settings.profile.placeholders()
         url = settings.url_file
         self._url = url.get_secret_value() if url else settings.profile.request.url
@@ -432,7 +433,7 @@ class RequestComposer:
 
     def credentials(self, token: str) -> str:
         """Return the encoded credentials for basic authentication, or "" if there are none."""
-        pair = self._profile.request.basic
+        pair = self._login
         return _basic_credentials(pair, {**self._configured, TOKEN: token}) if pair else ""
 
     def _headers(self, values: Placeholders) -> dict[str, str]:
@@ -447,8 +448,8 @@ class RequestComposer:
                 raise PermanentFailure(Reason.INVALID, f"header {name}: cannot carry such a text")
         if bearer is not None:
             headers["Authorization"] = f"Bearer {bearer}"
-        elif request.basic is not None:
-            headers["Authorization"] = f"Basic {_basic_credentials(request.basic, values)}"
+        elif self._login is not None:
+            headers["Authorization"] = f"Basic {_basic_credentials(self._login, values)}"
         return headers
 
     def _notification_values(self, notification: Notification, now: float) -> dict[str, Any]:

@@ -9,14 +9,13 @@ from typing import Annotated, Any, Final, Literal, Self, TypeVar
 
 from pydantic import Field, SecretStr, ValidationError, model_validator
 
+from notify.config.profile_keys import ProfileSecret, ProfileValue
 from notify.config.profiles import (
     PLACEHOLDER,
     HeaderName,
     MailProfile,
     OutcomeRule,
     Profile,
-    ProfileSecret,
-    ProfileValue,
     RequestSpec,
     ResponseSpec,
     Scalar,

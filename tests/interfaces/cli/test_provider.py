@@ -122,14 +122,14 @@ def test_a_recipient_of_somebody_else(hooked: Callable[..., Ran]) -> None:
 def test_what_profiles_there_are_and_what_one_needs(offline: Callable[..., Ran]) -> None:
     listed = json.loads(offline("providers", "profiles", "--json").out)
     assert {each["profile"] for each in listed} == shipped_names()
-    needs = json.loads(offline("providers", "profiles", "twilio", "--json").out)
+    needs = json.loads(offline("providers", "profiles", "plivo", "--json").out)
     assert {each["key"]: each["needed"] for each in needs} == {
-        "values.account": True,
+        "values.auth_id": True,
         "values.sender": True,
         "values.api": False,
         "secrets.auth_token_file": True,
     }
-    assert "The auth token of the account" in offline("providers", "profiles", "twilio").out
+    assert "The account's auth token" in offline("providers", "profiles", "twilio").out
     unknown = offline("providers", "profiles", "pigeon")
     assert (unknown.code, unknown.err) == (1, "notify: there is no profile pigeon\n")
 

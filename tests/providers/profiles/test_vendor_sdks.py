@@ -16,12 +16,13 @@ import pytest
 
 from notify.config.profiles import shipped
 from notify.core.outcomes import DeliveryFailure
+from notify.providers import build_provider
 from notify.providers.http.answers import ParsedBody, lookup
 from notify.templates import Template
 from tests.support.intake.folders import declared
-from tests.support.providers.contracts import answer_of, contract, localised
+from tests.support.providers.contracts import answer_of, contract, localised, settings_of
 from tests.support.providers.peers import Peer, read_request
-from tests.support.providers.values import failure
+from tests.support.providers.values import failure, sms
 
 # The SDKs use deprecated functions, and leave their connections open.
 pytestmark = pytest.mark.filterwarnings(
@@ -104,6 +105,27 @@ def test_twilio():
     names = ("authorization", "content-type")
     assert ours.picked(*names) == theirs.picked(*names)
     assert receipt.provider_id == message.sid
+
+
+@pytest.mark.parametrize("sender", [None, "+15005550006"])
+@pytest.mark.parametrize("token", [{}, {"auth_token": "only-for-receipts"}])
+def test_twilio_with_an_api_key_and_a_messaging_service(sender, token):
+    from twilio.rest import Client
+
+    account, key, service = (kind + "0" * 32 for kind in ("AC", "SK", "MG"))
+    with Vendor("twilio") as vendor:
+        values = {"account": account, "api_key": key, "messaging_service": service}
+        values |= {"api": f"http://{vendor.host}"} | ({"sender": sender} if sender else {})
+        fixture = {"values": values, "secrets": {"api_secret": "s3cret"} | token}
+        build_provider(settings_of("twilio", fixture)).send(sent := sms(body=TEXT), deadline=10)
+        client = Client(key, "s3cret", account)
+        client.api.base_url = values["api"]
+        origin = {"messaging_service_sid": service} | ({"from_": sender} if sender else {})
+        client.messages.create(to=sent.recipient, body=TEXT, **origin)
+    ours, theirs = vendor.seen
+    assert (ours.path, ours.form) == (theirs.path, theirs.form)
+    assert (b"From=" in ours.body) == bool(sender)
+    assert ours.headers["authorization"] == theirs.headers["authorization"]
 
 
 def vonage_sdk(vendor):

@@ -12,8 +12,10 @@ import requests
 from benching.checkouts import HERE, Checkout, export
 from tests.support.deployment import Deployment, Process
 
-PREVIOUS = "f73721ff"
+PREVIOUS = "e0a0585f"
 """The commit of the latest release. Change it when a release is made."""
+BEFORE_RECOVERY = "f73721ff"
+"""The last release whose workers ignore endpoints' headers and an application's cancellation."""
 BEFORE_TENANTS = "f1eb9325"
 """The oldest release with today's schema. It knows no tenants, topics or endpoints."""
 

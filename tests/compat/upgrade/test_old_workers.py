@@ -1,8 +1,8 @@
-"""A command that workers of the previous release ignore says so."""
+"""A command that workers of an earlier release ignore says so."""
 
 import pytest
 
-from tests.compat.upgrade.releases import PREVIOUS, release
+from tests.compat.upgrade.releases import BEFORE_RECOVERY, release
 from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import Customer, endpoints_site
 
@@ -15,7 +15,7 @@ def test_cancelling_an_application_warns_while_an_old_worker_runs(deployment):
 
     deployment.worker()
     assert deployment.cli("providers", "disable", "sms", "texts").returncode == 0
-    paused = release(PREVIOUS).start(deployment, "worker", "sms", "normal")
+    paused = release(BEFORE_RECOVERY).start(deployment, "worker", "sms", "normal")
     eventually(warns, "the warning")
     paused.stop()
     eventually(lambda: not warns(), "no warning")
@@ -29,7 +29,7 @@ def test_an_endpoints_headers_are_refused_while_an_old_worker_runs(tmp_path, ser
         def set_header():
             return site.deployment.cli("endpoints", "set", customer.id, "main", "--header", "A: b")
 
-        old = release(PREVIOUS).start(site.deployment, "worker", "webhook", "normal")
+        old = release(BEFORE_RECOVERY).start(site.deployment, "worker", "webhook", "normal")
         customer.send()
         customer.requests()
         eventually(lambda: "earlier release" in set_header().stderr, "the refusal")

@@ -1,4 +1,7 @@
-"""Everything that release f73721ff has stored is still read, and means the same."""
+"""Everything that the releases since f73721ff have stored is still read, and means the same.
+
+Each of their samples has the contents of the one before it, and what its release added.
+"""
 
 import json
 import re
@@ -12,24 +15,31 @@ from tests.support.workflows.endpoints_site import verifies
 
 pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis]
 
-RELEASE = "f73721ff"
-GIVEN = given(RELEASE)
-DIGEST = "digest-bb9ee91f74db8e4af8ca0f19"
+DIGESTS = {
+    "f73721ff": "digest-bb9ee91f74db8e4af8ca0f19",
+    "e0a0585f": "digest-c8d3eb42c481b9235edff3d6",
+}
+COMMANDS = {"f73721ff": 84, "e0a0585f": 86}
 DAY = 24 * 3600
 
 
+@pytest.fixture(params=DIGESTS)
+def release(request):
+    return request.param
+
+
 @pytest.fixture
-def site(request):
+def site(request, release):
     """The sample as it was taken, or as many seconds later as the parameter says."""
-    now = GIVEN["made"] + getattr(request, "param", 0)
-    with load(request, RELEASE, "sqlite", now=now) as loaded:
+    now = given(release)["made"] + getattr(request, "param", 0)
+    with load(request, release, "sqlite", now=now) as loaded:
         yield loaded
 
 
 @pytest.fixture
-def due_site(request):
+def due_site(request, release):
     """All waits are over, including the five minutes for which a 429 has paused SMS."""
-    with load(request, RELEASE, "sqlite", now=GIVEN["due"] + 300) as loaded:
+    with load(request, release, "sqlite", now=given(release)["due"] + 300) as loaded:
         yield loaded
 
 
@@ -43,12 +53,12 @@ def until_received(site, ids):
     eventually(lambda: site.received().keys() >= {*ids}, f"all have arrived: {ids}", 60)
 
 
-def signers(request):
+def signers(request, release):
     """The names of the secrets with which the Standard Webhooks library accepts a request."""
-    return {name for name, secret in GIVEN["secrets"].items() if verifies(request, secret)}
+    return {name for name, secret in given(release)["secrets"].items() if verifies(request, secret)}
 
 
-def test_every_command_and_route_shows_what_the_release_showed(site):
+def test_every_command_and_route_shows_what_the_release_showed(site, release):
     site.deployment.api()
     groups = json.loads(site.read("expected.json")).values()
     expected = {asked: shown for group in groups for asked, shown in group.items()}
@@ -56,7 +66,7 @@ def test_every_command_and_route_shows_what_the_release_showed(site):
     callers = {"GET": ("shop", ""), "portal": ("portal", "/v1")}
     routes = [asked for asked in expected if asked.split()[0] in callers]
     commands = {asked: shown for asked, shown in expected.items() if asked not in routes}
-    assert (len(commands), len(routes)) == (84, 31)
+    assert (len(commands), len(routes)) == (COMMANDS[release], 31)
     site.compare(commands)
     for route in routes:
         word, path = route.split()
@@ -66,7 +76,7 @@ def test_every_command_and_route_shows_what_the_release_showed(site):
         assert not [*missing(expected[route], answer.json(), route)]
 
 
-def test_the_runs_and_notifications_that_waited_finish_once(due_site):
+def test_the_runs_and_notifications_that_waited_finish_once(due_site, release):
     site = due_site
     for message in site.messages():
         if "notify.broadcast" not in message["body"]:  # Broadcasts and events have their own tests.
@@ -77,18 +87,21 @@ def test_the_runs_and_notifications_that_waited_finish_once(due_site):
     site.start_worker("normal")
     site.start_worker("urgent")
     # The workflow of retired-1 is no longer in the configuration, only in Redis.
-    runs = ("parcel-waiting", DIGEST, "queued-run", "portal:retired-1")
+    runs = ("parcel-waiting", DIGESTS[release], "queued-run", "portal:retired-1")
     sent = [f"{each}:email" for each in runs]
     sent += ["delayed-sms", "queued-mail", "queued-push", "shop:order-2"]
     sent += [f"winter:{line}" for line in range(3, 42)]
+    cancelled = ["queued-cancelled", "portal:queued-labelled"]
+    if release != "f73721ff":
+        sent += ["portal:queued-thread"]
+        cancelled += ["portal:queued-flooded", "leaked:queued-leak"]
     until_received(site, sent)
     for id, state in {
         **dict.fromkeys(runs, "routed"),
         "queued-mail": "sent",
         "queued-unwanted": "skipped",
         "queued-stopped": "failed",
-        "queued-cancelled": "cancelled",
-        "portal:queued-labelled": "cancelled",
+        **dict.fromkeys(cancelled, "cancelled"),
         "portal:queued-erased": "skipped",
         "portal:queued-closed": "skipped",
         "in-stream-1": "delivered",
@@ -96,12 +109,12 @@ def test_the_runs_and_notifications_that_waited_finish_once(due_site):
         site.until_state(id, state)
     others = {id: n for id, n in site.received().items() if not id.startswith("status:")}
     assert others == dict.fromkeys(sent, 1) | {"queued-mail": 3}
-    assert site.arrived(f"{DIGEST}:email").subject == "3 new comments on Our new office"
+    assert site.arrived(f"{DIGESTS[release]}:email").subject == "3 new comments on Our new office"
     assert site.arrived("portal:retired-1:email").recipient == "gus@example.com"
     eventually(lambda: site.json("dead list --id dead-on-wire")["dead_letters"], "it is archived")
 
 
-def test_a_queued_a_scheduled_and_a_failed_broadcast_are_delivered(due_site):
+def test_a_queued_a_scheduled_and_a_failed_broadcast_are_delivered(due_site, release):
     site = due_site
     for name in ("monthly", "weekly", "standup"):  # They follow the real calendar.
         site.run(f"schedule pause {name}")
@@ -133,13 +146,13 @@ def test_a_queued_a_scheduled_and_a_failed_broadcast_are_delivered(due_site):
     ]
     for mail in site.deployment.sandbox.received("fay@example.com"):
         assert "Fay Ørsted (pro) at Acme & Söhne (12)" in mail.body
-        assert GIVEN["links"]["acme"] in mail.body
+        assert given(release)["links"]["acme"] in mail.body
     assert site.json("broadcast show portal:cast-later")["state"] == "scheduled"
 
 
-def test_events_are_delivered_and_signed_with_the_secrets_that_the_release_gave_out(due_site):
+def test_events_are_delivered_and_signed_with_the_secrets_of_the_release(due_site, release):
     site, retried = due_site, "portal:event-delayed:slow"
-    publish(site, "portal:event-queued", "portal:event-chat", retried, GIVEN["delivery"])
+    publish(site, "portal:event-queued", "portal:event-chat", retried, given(release)["delivery"])
     site.deployment.archiver()
     site.start_worker()
     site.until_state("portal:event-queued", "routed")
@@ -154,13 +167,13 @@ def test_events_are_delivered_and_signed_with_the_secrets_that_the_release_gave_
         "portal:event-done:gone": {"gone"},
         missed: {"gone"},
         retried: {"slow"},
-        GIVEN["delivery"]: {"billing"},
+        given(release)["delivery"]: {"billing"},
     }
     sent = [*signed, "portal:event-chat:chat"]
     for id in sent:
         site.until_state(id, "sent")
     assert len(site.deployment.sandbox.received()) == len(sent)
-    assert {id: signers(site.arrived(id)) for id in signed} == signed
+    assert {id: signers(site.arrived(id), release) for id in signed} == signed
     for id in signed:
         assert site.arrived(id).recipient == f"/hook/acme.example/{id.rpartition(':')[2]}"
     event = json.loads(site.arrived("portal:event-queued:billing").body)
@@ -174,11 +187,11 @@ def test_events_are_delivered_and_signed_with_the_secrets_that_the_release_gave_
 @pytest.mark.parametrize(
     ("site", "expected"), [(DAY - 3600, {"crm", "crm, before"}), (DAY, {"crm"})], indirect=["site"]
 )
-def test_a_rotated_secret_signs_for_a_day(site, expected):
+def test_a_rotated_secret_signs_for_a_day(site, release, expected):
     site.start_worker()
     site.run("endpoints send acme invoice.paid --id new")
     until_received(site, ["new:crm"])
-    assert signers(site.arrived("new:crm")) == expected
+    assert signers(site.arrived("new:crm"), release) == expected
 
 
 @pytest.mark.parametrize(("site", "sent"), [(364 * DAY, 0), (365 * DAY, 1)], indirect=["site"])
@@ -189,9 +202,9 @@ def test_a_compacted_id_is_not_sent_again_until_its_retention_ends(site, sent):
 
 
 @pytest.mark.parametrize("site", [0, 3000 * DAY], indirect=True)
-def test_a_tenants_link_changes_only_that_tenants_preferences_and_never_expires(site):
+def test_a_tenants_link_changes_only_that_tenants_preferences_and_never_expires(site, release):
     site.deployment.api()
-    acme, globex = GIVEN["links"]["acme"], GIVEN["links"]["globex"]
+    acme, globex = given(release)["links"]["acme"], given(release)["links"]["globex"]
 
     def news():
         """Whether Fay gets news by email from Acme, from Globex, and without a tenant."""
@@ -215,4 +228,21 @@ def test_a_tenants_link_changes_only_that_tenants_preferences_and_never_expires(
 
     assert site.call("GET", acme.replace(".acme.", ".globex.")).status_code == 404
     for without_tenant in ("preferences", "unsubscribe"):
-        assert site.call("GET", GIVEN["links"][without_tenant]).status_code == 200
+        assert site.call("GET", given(release)["links"][without_tenant]).status_code == 200
+
+
+@pytest.mark.parametrize("release", ["e0a0585f"])
+def test_threads_digits_headers_and_missed_events_are_kept(due_site, release):
+    site = due_site
+    publish(site, "portal:queued-thread", "portal:event-digits")
+    site.start_worker()
+    site.run("endpoints set hooli asleep --enable")
+    # The endpoint has missed two events, and one of them was cancelled afterwards.
+    assert site.json("endpoints resend hooli asleep --since 2020-01-01T00:00:00Z")["resent"] == 1
+    until_received(
+        site, ["portal:queued-thread", "portal:event-digits:login", "portal:missed:asleep"]
+    )
+    event = site.arrived("portal:event-digits:login")
+    assert '{"z":19.90,"a":0.1234567890123456789}' in event.body
+    assert event.headers["authorization"] == "Bearer sample-login"
+    assert site.arrived("portal:queued-thread").headers["in-reply-to"] == "<7@example.org>"

@@ -49,7 +49,7 @@ class CallbackSettings(Strict):
     channels: tuple[ChannelName, ...] = CHANNELS
     """The channels whose notifications are reported."""
     proxy: ProxyUrl = Field(default=None, repr=False)
-    """An HTTP proxy, optionally with a user and password."""
+    """An HTTP proxy, optionally with a user and password. It gets the URL's host by name."""
     ca_file: CertificateFile | None = Field(default=None, repr=False)
     """CA certificates (PEM) to trust instead of the system's."""
 

@@ -17,6 +17,7 @@ from notify.config.email_placeholders import EMAIL_PLACEHOLDERS
 from notify.config.limits import Zone
 from notify.config.profile_keys import Choice, ProfileSecret, ProfileValue
 from notify.config.provider_templates import TEMPLATE_PLACEHOLDERS, TemplateSpec
+from notify.config.proxy_hosts import is_listed
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import Duration, Strict, Whole
 from notify.core.channels import ChannelName
@@ -159,8 +160,7 @@ class Match(Strict):
         segments = map(unquote, parts.path.split("/"))
         if "\\" in parts.netloc or any(segment in (".", "..") for segment in segments):
             return False
-        host, suffix = (parts.hostname or "").rstrip("."), self.host.removeprefix("*")
-        if not (host.endswith(suffix) if suffix != self.host else host == self.host):
+        if not is_listed(parts.hostname or "", [self.host]):
             return False
         # Every value of a repeated name must match: servers differ in which one they use.
         query = parse_qs(parts.query, keep_blank_values=True)
@@ -222,6 +222,11 @@ class RequestSpec(Strict):
     def to_recipient(self) -> bool:
         """Whether the recipient of the notification is where the request goes."""
         return self.url.startswith("{recipient}")
+
+    @property
+    def is_for_aws(self) -> bool:
+        """Whether it can be signed with the temporary credentials of an AWS role."""
+        return self.signer in ("aws-ses", "aws-sns")
 
     def login(self, given: Collection[str]) -> tuple[str, str] | None:
         """The user name and password for a provider that has these values and secrets."""
@@ -655,7 +660,7 @@ class Profile(Strict):
         if self.template is not None and "template" not in self.placeholders():
             raise ValueError("template: nothing in the request has {template}")
         for number, code in enumerate(self.answers.codes):
-            if code.action == "refresh_token" and self.token is None:
+            if code.action == "refresh_token" and not (self.token or self.request.is_for_aws):
                 raise ValueError(f"answers.codes.{number}: refresh_token needs token")
 
         signer = self.request.signer

@@ -45,6 +45,7 @@ from notify.config.provider_templates import (
     TemplateName,
     choose_template,
 )
+from notify.config.proxy_hosts import HostPattern
 from notify.config.senders import SenderPatterns, allows_sender
 from notify.config.types import (
     CertificateFile,
@@ -90,7 +91,16 @@ GROUP = "notify.providers"
 NEEDS_BOTOCORE = 'aws_role needs botocore: install Notify with the extra "aws"'
 # A raw Ed25519 key, and a P-256 key in DER.
 _PUBLIC_KEY_BYTES = {"telnyx": 32, "sendgrid": 91}
-_NETWORK_KEYS = ("allow", "ports", "schemes", "sandbox", "proxy", "ca_file", "limits")
+_NETWORK_KEYS = (
+    "allow",
+    "ports",
+    "schemes",
+    "sandbox",
+    "proxy",
+    "proxy_hosts",
+    "ca_file",
+    "limits",
+)
 _TEXT_PLACEHOLDERS = {"body": ("body", "text", "message"), "html": ("html",)}
 
 
@@ -254,6 +264,10 @@ class ProfileProvider(AnyProvider):
     # May contain a password.
     proxy: ProxyUrl = Field(default=None, repr=False)
     """An HTTP proxy, optionally with a user and password."""
+    proxy_hosts: tuple[HostPattern, ...] = ()
+    """The hosts of recipient URLs that the proxy gets by name, such as "hooks.slack.com" or
+    "*.example.com". Notify neither resolves them nor checks their addresses. For any other
+    recipient, the proxy gets a checked address. A provider's fixed URL always goes by name."""
     ca_file: CertificateFile | None = Field(default=None, repr=False)
     """CA certificates (PEM) to trust instead of the system's."""
 
@@ -329,7 +343,7 @@ class ProfileProvider(AnyProvider):
         return self
 
     def _check_aws_role(self) -> None:
-        if self.profile.request.signer not in ("aws-ses", "aws-sns"):
+        if not self.profile.request.is_for_aws:
             raise ValueError(f"aws_role: is not used by the profile {self.profile.name}")
         if "key_id" in self.values or "secret_file" in self.secrets:
             raise ValueError(
@@ -351,6 +365,8 @@ class ProfileProvider(AnyProvider):
                 raise ValueError(
                     f"{key}: applies to recipient URLs, but this provider has a fixed URL"
                 )
+        if self.proxy_hosts and "proxy" not in self.model_fields_set:
+            raise ValueError('proxy_hosts: needs proxy, such as "http://proxy.example.com:3128"')
         # A secret that is only used for signing is not sent.
         sent = {TOKEN, *(f"secret.{name.removesuffix('_file')}" for name in self.secrets)}
         if self.to_recipient and not self.matches and sent & self.profile.placeholders():

@@ -121,7 +121,7 @@ class HttpProvider:
         self._composer = RequestComposer(settings, clock, attachments=attachments)
         self._secrets = tuple(_configured_secrets(settings))
         # Only URLs that publishers choose need the guard; the operator's own are trusted.
-        guard = AddressGuard(allow=settings.allow, ports=settings.ports, schemes=settings.schemes)
+        guard = AddressGuard.of(settings)
         publishers_url = settings.to_recipient and settings.url_file is None
         self._client = HttpClient(
             guard=guard if publishers_url else None,
@@ -160,7 +160,16 @@ class HttpProvider:
         if isinstance(result.outcome, Receipt):
             return result.outcome
         result.outcome.answer = result.excerpt
-        raise result.outcome
+        try:
+            raise result.outcome
+        finally:
+            # The failure and this frame would form a cycle, which keeps the notification alive.
+            del result
+
+    def close(self) -> None:
+        """Close the pooled connections. Requests in flight are not affected."""
+        self._client.drop_connections()
+        self._sandbox_client.drop_connections()
 
     def attempt(
         self,
@@ -186,8 +195,14 @@ class HttpProvider:
         if self._role is not None:
             # Half of the time is kept for the request, whose outcome a timeout would leave unknown.
             login = self._role.credentials(timeout=deadline / 2)
-            request = compose(keys={**login, "region": self._role.region})
-            return exchange(request, ends, *login.values())
+            region = {"region": self._role.region}
+            result = exchange(compose(keys={**login, **region}), ends, *login.values())
+            if isinstance(result.outcome, TokenRefused):
+                renewed = self._role.credentials((ends - monotonic()) / 2, refused=login)
+                if renewed != login:
+                    request = compose(keys={**renewed, **region})
+                    result = exchange(request, ends, *renewed.values(), *login.values())
+            return result
         # Compose first, so that no token is fetched for a notification that cannot be sent.
         request = compose()
         if self._tokens is None:

@@ -5,6 +5,7 @@ It follows IANA's registries of special-purpose addresses (RFC 6890) and of IPv6
 which only 2000::/3 is assigned to the public internet.
 """
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from ipaddress import (
@@ -15,10 +16,19 @@ from ipaddress import (
     ip_address,
     ip_network,
 )
-from typing import Final
+from typing import Final, Self
+
+from notify.config.providers import ProfileProvider
+from notify.config.proxy_hosts import HOST_NAME, is_listed
 
 Network = IPv4Network | IPv6Network
 
+# The start of a URL in which libcurl, a proxy and we can only see the same host.
+_PLAIN_ORIGIN: Final = re.compile(
+    rf"(?P<scheme>https?)://(?:[\w.~%!$&'()*+,;=:-]*@)?(?P<host>{HOST_NAME})\.?"
+    r"(?::(?P<port>[0-9]{1,5}))?(?:[/?]|\Z)",
+    re.ASCII | re.IGNORECASE,
+)
 _PUBLIC_V6: Final = IPv6Network("2000::/3")
 # Whatever is outside 2000::/3 is refused, among it ::/96 and ::ffff:0:0/96 (IPv4 in IPv6),
 # 64:ff9b::/96 and 64:ff9b:1::/48 (NAT64), 100::/64, fc00::/7, fe80::/10, fec0::/10, ff00::/8.
@@ -64,6 +74,26 @@ class AddressGuard:
     allow: tuple[Network, ...] = ()
     ports: tuple[int, ...] = (80, 443)
     schemes: tuple[str, ...] = ("https", "http")
+    proxy_hosts: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, settings: ProfileProvider) -> Self:
+        return cls(
+            allow=settings.allow,
+            ports=settings.ports,
+            schemes=settings.schemes,
+            proxy_hosts=settings.proxy_hosts if settings.proxy else (),
+        )
+
+    def leaves_to_proxy(self, url: str) -> bool:
+        """Whether the proxy gets the host by name. Raises ``AddressForbidden`` for its port."""
+        origin = _PLAIN_ORIGIN.match(url)
+        if origin is None or not is_listed(origin["host"].lower(), self.proxy_hosts):
+            return False
+        default_port = 443 if origin["scheme"].lower() == "https" else 80
+        if int(origin["port"] or default_port) not in self.ports:
+            raise AddressForbidden("port not allowed")
+        return True
 
     def check(self, address: str, port: int) -> None:
         """Raises ``AddressForbidden`` unless this address may be connected to."""

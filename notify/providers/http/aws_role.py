@@ -44,12 +44,24 @@ class AwsRole:
         self._lock = threading.Lock()
         self._latest = self._successful = _Lookup()
         self._latest.done.set()
+        self._discarded_at = -inf
 
-    def credentials(self, timeout: float) -> Mapping[str, str]:
-        """Return the keys for the signer. Raises ``TemporaryFailure``."""
+    def credentials(
+        self, timeout: float, refused: Mapping[str, str] | None = None
+    ) -> Mapping[str, str]:
+        """Return the keys for the signer. Raises ``TemporaryFailure``.
+
+        ``refused`` are keys that AWS has called expired. They are fetched again, but not for every
+        send, because their source may have no others.
+        """
         with self._lock:
+            may_discard = abs(self._clock() - self._discarded_at) >= _ASK_EVERY
+            if discard := may_discard and refused == self._successful.keys:
+                self._discarded_at, self._successful = self._clock(), _Lookup()
+                # botocore's session would return the same keys until their stated expiry.
+                del self._session
             lookup, known = self._latest, self._successful
-            if lookup.done.is_set() and self._age(lookup) >= _ASK_EVERY:
+            if discard or (lookup.done.is_set() and self._age(lookup) >= _ASK_EVERY):
                 lookup = _Lookup()
                 threading.Thread(target=self._look_up, args=(lookup,), daemon=True).start()
                 self._latest = lookup
@@ -76,8 +88,9 @@ class AwsRole:
         except Exception as error:  # botocore also lets errors of files and parsers through.
             lookup.problem = _describe(error)
         lookup.ended_at = self._clock()
-        if lookup.keys:
-            self._successful = lookup
+        with self._lock:
+            if lookup.keys and lookup is self._latest:
+                self._successful = lookup
         lookup.done.set()
 
     @cached_property

@@ -48,6 +48,9 @@ _MAX_LINES: Final = 500
 # Many servers close a connection that was idle for 5 seconds, and a request that crosses with the
 # close may or may not have arrived. So we give up idle connections first.
 MAX_IDLE: Final = 4
+# Seconds after which connections are replaced, so that a host's new address is followed. We replace
+# the whole pool, which also ends an HTTP/2 connection that is never idle.
+MAX_LIFETIME: Final = 300
 _MAX_CONNECTIONS: Final = 4
 # Seconds between the probes that keep a long-lived connection open in firewalls.
 _KEEP_ALIVE: Final = 60
@@ -219,7 +222,7 @@ class HttpClient:
             scheme = url.partition(":")[0]
             if scheme not in self._guard.schemes:
                 raise PermanentFailure(Reason.ADDRESS_FORBIDDEN, "scheme not allowed")
-            if self._proxied and scheme == "http":
+            if self._proxy_needs_address(url) and scheme == "http":
                 # A proxy takes such requests by URL, and chooses the address itself.
                 problem = "plain http through a proxy cannot be checked"
                 raise PermanentFailure(Reason.ADDRESS_FORBIDDEN, problem)
@@ -238,23 +241,27 @@ class HttpClient:
         """
         ends = monotonic() + deadline
         url, headers = self._encode(request)
-        if self._guard is None or not self._proxied:
+        if self._guard is None or not self._proxy_needs_address(url):
             return self._send(request, url, headers, ends)
         # Give the proxy a checked address; otherwise it would resolve the name again.
-        failure = TemporaryFailure(Reason.CONNECTION_FAILED, "timed out")
         addresses = in_thread(self._resolve, url, self._guard, ends)
-        for position, address in enumerate(addresses):
-            remaining = ends - monotonic()
-            if remaining <= 0:
-                break
+        while (remaining := ends - monotonic()) > 0:
+            share = remaining / len(addresses)
             try:
-                share = remaining / (len(addresses) - position)
                 return self._send(
-                    request, url, headers, ends, address=address, connect_timeout=share
+                    request, url, headers, ends, address=addresses.pop(0), connect_timeout=share
                 )
-            except TemporaryFailure as error:
-                failure = error
-        raise failure
+            except TemporaryFailure:
+                if not addresses:
+                    raise
+        raise TemporaryFailure(Reason.CONNECTION_FAILED, "timed out")
+
+    def _proxy_needs_address(self, url: str) -> bool:
+        """Whether a proxy must get a checked address for this URL. Raises ``PermanentFailure``."""
+        try:
+            return bool(self._proxied and self._guard and not self._guard.leaves_to_proxy(url))
+        except AddressForbidden as error:
+            raise PermanentFailure(Reason.ADDRESS_FORBIDDEN, str(error)) from None
 
     def _send(
         self,
@@ -267,6 +274,8 @@ class HttpClient:
         connect_timeout: float = 0.0,
     ) -> Response:
         """Run the transfer. A proxy must reach ``address`` within ``connect_timeout`` seconds."""
+        if monotonic() - self._pool.created_at >= MAX_LIFETIME:
+            self.drop_connections()
         pool = self._pool
         handle = self._handle(pool)
         curl, transfer = handle.curl, handle.transfer
@@ -281,6 +290,9 @@ class HttpClient:
         if address is not None:
             curl.setopt(pycurl.CONNECT_TO, [f"::{address}:"])
             curl.setopt(pycurl.CONNECTTIMEOUT_MS, _milliseconds(connect_timeout))
+        elif self._proxied:
+            curl.unsetopt(pycurl.CONNECT_TO)
+            curl.setopt(pycurl.CONNECTTIMEOUT_MS, 0)
         try:
             while True:
                 with gate.passage(ends) if gate else nullcontext(True) as may_connect:
@@ -290,6 +302,8 @@ class HttpClient:
                     status = curl.getinfo(pycurl.RESPONSE_CODE)
                     if gate and may_connect:
                         gate.is_open = 200 <= status < 300
+                if status == 407 and self._proxied and url.startswith("http:"):
+                    raise _proxy_refusal(status, by_address=False)
                 if status >= 200:
                     return transfer.response(status, finished=error is None)
                 # With HTTP/2, libcurl may write a request before it counts the bytes.
@@ -304,8 +318,11 @@ class HttpClient:
                     # A timeout ends only the stream. If the connection is dead, it would swallow
                     # every later request too.
                     self.drop_connections()
-                raise _failure(curl, error, transfer, written=bool(written))
+                raise _failure(
+                    curl, error, transfer, written=bool(written), by_address=address is not None
+                )
         finally:
+            handle.forget()
             if handle.on_loop is not None:
                 pool.idle_on_loop.append(handle)
                 if pool is not self._pool:
@@ -338,7 +355,7 @@ class HttpClient:
         none.
         """
         found: list[str] = []
-        refusals: list[AddressForbidden] = []
+        refusals: list[str] = []
 
         def note(_: int, address: Any) -> int:
             host, port = address.addr[:2]
@@ -346,7 +363,7 @@ class HttpClient:
                 guard.check(host, port)
                 found.append(f"[{host}]" if ":" in host else host)
             except AddressForbidden as error:
-                refusals.append(error)
+                refusals.append(str(error))
             return int(pycurl.SOCKET_BAD)
 
         with pycurl.Curl() as curl:
@@ -361,7 +378,7 @@ class HttpClient:
         if found:
             return found
         if refusals:
-            raise PermanentFailure(Reason.ADDRESS_FORBIDDEN, str(refusals[0]))
+            raise PermanentFailure(Reason.ADDRESS_FORBIDDEN, refusals[0])
         raise TemporaryFailure(Reason.CONNECTION_FAILED, "name lookup failed")
 
 
@@ -369,6 +386,7 @@ class HttpClient:
 class _Pool:
     """A client's handles, which own its connections."""
 
+    created_at: float = field(default_factory=monotonic)
     of_thread: local = field(default_factory=local)
     idle_on_loop: list["_Handle"] = field(default_factory=list)
     handles_on_loop: int = 0
@@ -398,7 +416,8 @@ class _Transfer:
         self.opened = False
         # Whether libcurl wanted a new connection, although ``may_connect`` is false.
         self.needs_connection = False
-        self.refusal: AddressForbidden | None = None
+        # Why the guard refused an address. Its exception would keep the callers' frames alive.
+        self.refusal: str | None = None
         # Whether libcurl wanted to send the request a second time.
         self.repeats = False
         # Whether a request was begun that the server may have processed.
@@ -444,7 +463,7 @@ class _Transfer:
                 self._guard.check(*address.addr[:2])
             opened = socket.socket(address.family, address.socktype, address.protocol)
         except AddressForbidden as error:
-            self.refusal = error
+            self.refusal = str(error)
             return int(pycurl.SOCKET_BAD)
         except OSError:
             return int(pycurl.SOCKET_BAD)
@@ -542,6 +561,11 @@ class _Handle:
             return int(error.args[0])
         return None
 
+    def forget(self) -> None:
+        """Release the bodies of the last request and its response, which an idle handle keeps."""
+        self.curl.setopt(pycurl.POSTFIELDS, b"")
+        self.transfer.begin()
+
     def __del__(self) -> None:
         if self.pid != os.getpid():
             _INHERITED.append(self.curl)
@@ -552,7 +576,7 @@ _INHERITED: Final[list[pycurl.Curl]] = []
 
 
 def _failure(
-    curl: pycurl.Curl, error: int | None, transfer: _Transfer, *, written: bool
+    curl: pycurl.Curl, error: int | None, transfer: _Transfer, *, written: bool, by_address: bool
 ) -> DeliveryFailure:
     """Classify a transfer that got no response. The detail names neither host nor content."""
     if written:
@@ -560,16 +584,15 @@ def _failure(
         reason = Reason.DEADLINE_PASSED if timed_out else Reason.CONNECTION_LOST
         return UnknownOutcome(reason, "no answer to the request")
     if transfer.refusal is not None and not transfer.opened:
-        return PermanentFailure(Reason.ADDRESS_FORBIDDEN, str(transfer.refusal))
+        return PermanentFailure(Reason.ADDRESS_FORBIDDEN, transfer.refusal)
     if error in (pycurl.E_URL_MALFORMAT, pycurl.E_UNSUPPORTED_PROTOCOL):
         return PermanentFailure(Reason.REFUSED, "the URL or a header cannot be sent")
     reason, detail = Reason.CONNECTION_FAILED, "broken off"
     proxy_status = curl.getinfo(pycurl.HTTP_CONNECTCODE)
     system_error = curl.getinfo(pycurl.OS_ERRNO)
     if proxy_status and not 200 <= proxy_status <= 299:
-        reason = Reason.PROVIDER_DENIED if proxy_status in (403, 407) else reason
-        detail = f"the proxy answered {proxy_status}"
-    elif error == pycurl.E_OPERATION_TIMEDOUT:
+        return _proxy_refusal(proxy_status, by_address=by_address)
+    if error == pycurl.E_OPERATION_TIMEDOUT:
         detail = "timed out"
     elif error in (pycurl.E_COULDNT_RESOLVE_HOST, pycurl.E_COULDNT_RESOLVE_PROXY):
         detail = "name lookup failed"
@@ -586,6 +609,18 @@ def _failure(
     elif system_error:
         detail = errno.errorcode.get(system_error, detail)
     return TemporaryFailure(reason, detail)
+
+
+def _proxy_refusal(status: int, *, by_address: bool) -> TemporaryFailure:
+    """The provider has not seen the request, so this says nothing about our account there."""
+    detail = f"the proxy answered {status}"
+    if status == 407:
+        detail += "; check the user and password in the setting proxy"
+    elif status == 403 and by_address:
+        detail += " for an IP address; if it allows hosts by name, list this one in proxy_hosts"
+    elif status == 403:
+        detail += "; it must allow this host and port"
+    return TemporaryFailure(Reason.CONNECTION_FAILED, detail, code=f"proxy_{status}")
 
 
 def _decompress(body: bytes, headers: Mapping[str, str]) -> bytes:

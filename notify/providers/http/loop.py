@@ -48,4 +48,6 @@ class LoopTransfers:
             if abort and abort() and not transfer.done():
                 abort_transfer(self._multi, curl, finished.wait)
                 raise pycurl.error(pycurl.E_ABORTED_BY_CALLBACK, "aborted")
-        transfer.result()
+        if error := transfer.exception():
+            # The future's own error would form a cycle with this frame, and keep the request alive.
+            raise pycurl.error(*error.args)

@@ -59,13 +59,15 @@ def check_address(url: str, settings: EndpointProvider) -> None:
         raise AddressForbidden(f"must begin with {' or '.join(settings.schemes)}")
     if settings.sandbox and not is_loopback(host):
         return
+    guard = AddressGuard.of(settings)
+    if guard.leaves_to_proxy(url):
+        return
     if settings.proxy and scheme == "http":
         raise AddressForbidden("must begin with https, because webhooks go through a proxy")
     ports = " or ".join(map(str, settings.ports))
     refusal = AddressForbidden(f"webhooks go only to public addresses, on port {ports}")
     if port not in settings.ports and not settings.allow:
         raise refusal
-    guard = AddressGuard(allow=settings.allow, ports=settings.ports, schemes=settings.schemes)
     try:
         with suppress(OSError, UnicodeError):
             for *_, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):

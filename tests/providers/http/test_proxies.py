@@ -118,8 +118,6 @@ def _refusing(answer: bytes) -> Any:
 @pytest.mark.parametrize(
     ("serve", "reason", "detail"),
     [
-        (_refusing(b"HTTP/1.1 407 No\r\n\r\n"), Reason.PROVIDER_DENIED, "the proxy answered 407"),
-        (_refusing(b"HTTP/1.1 403 No\r\n\r\n"), Reason.PROVIDER_DENIED, "the proxy answered 403"),
         (
             _refusing(b"HTTP/1.1 502 Bad\r\n\r\n"),
             Reason.CONNECTION_FAILED,

@@ -20,7 +20,7 @@ from notify.providers.http import client as http
 from notify.providers.http import tokens
 from notify.providers.http.client import HttpClient
 from notify.providers.http_provider import HttpProvider
-from tests.support.looping import results
+from tests.support.looping import results, start
 from tests.support.providers.peers import make_certificate
 from tests.support.providers.push_errors import PUSH_ERRORS
 from tests.support.providers.push_values import CONTENT, EC_KEY, NODE, NOW, apns_settings, push
@@ -132,6 +132,20 @@ def test_a_connection_outlives_the_usual_idle_time(apple, monkeypatch):
     first, idle_since = sent(provider), monotonic()
     eventually(lambda: monotonic() > idle_since + 2.1, "the connection was idle for 2 s")
     assert len(apple.sessions(first, sent(provider))) == 1
+
+
+def test_a_connection_that_is_never_idle_is_replaced_after_its_lifetime(apple, loop, monkeypatch):
+    provider = apple.provider()
+    (first,) = results(loop, partial(sent, provider))
+    slow = to_new_device({"together": 2})
+    (in_flight,) = start(loop, partial(provider.send, slow, deadline=60))
+    eventually(lambda: apple.seen(slow), "the request is in flight")
+    monkeypatch.setattr(http, "MAX_LIFETIME", 0)
+    (later,) = results(loop, partial(sent, provider, {"together": 2}))
+    assert in_flight.result(60).code == "200"
+    (old,) = apple.sessions(first, slow)
+    assert apple.sessions(later) != {old}
+    eventually(lambda: f'{{"closed":{old}}}' in apple.lines(), "the old connection is closed")
 
 
 def test_a_workers_concurrent_requests_share_a_connection(apple, loop):

@@ -111,6 +111,28 @@ def test_a_renewal_that_hangs_stops_neither_the_loop_nor_sends(web_identity, loo
     assert results(loop, web_identity.send) == ["token-two"]
 
 
+@pytest.mark.parametrize("source", ["container", "web_identity"])
+def test_credentials_that_expire_early_are_replaced_once_for_all_sends(request, source, loop):
+    account, sts = request.getfixturevalue(source), source == "web_identity"
+    account.issue("one", sts=sts)
+    account.send()
+    account.issue("two", sts=sts)
+    accept, expired = account.api.respond, (403, {"x-amzn-ErrorType": "ExpiredTokenException"}, "")
+    account.api.respond = lambda seen: expired if "one" in seen.headers[TOKEN] else accept(seen)
+    results(loop, *[account.send] * 3)
+    assert [each.headers[TOKEN] for each in account.api.seen].count("token-two") == 3
+    assert len(account.issuer.seen) == 2
+
+
+def test_a_source_with_only_expired_credentials_is_not_asked_for_every_send(container, vendor):
+    container.issue("one")
+    vendor.answers(403, {}, x_amzn_ErrorType="ExpiredTokenException")
+    for _ in range(3):
+        with pytest.raises(TemporaryFailure, match="could not be renewed"):
+            container.send()
+    assert (len(container.issuer.seen), len(vendor.seen)) == (2, 3)
+
+
 def test_a_refusal_by_sts_names_only_its_code(web_identity, vendor):
     error = "<Error><Code>AccessDenied</Code><Message>the-pods-jwt</Message></Error>"
     web_identity.issuer.answers(403, f"<ErrorResponse>{error}</ErrorResponse>")

@@ -1,0 +1,56 @@
+"""What a client that runs for months must let go of: old connections, and failed requests."""
+
+import gc
+import sys
+from contextlib import suppress
+from functools import partial
+
+import pytest
+
+from notify.core.outcomes import DeliveryFailure
+from notify.providers.http import client as http
+from notify.providers.http.addresses import AddressGuard
+from tests.support.looping import results
+from tests.support.providers.peers import OK, Peer, answering, reading
+from tests.support.providers.values import hook_settings
+from tests.support.waiting import eventually
+
+
+@pytest.fixture(params=["thread", "greenlet"])
+def run(request, loop):
+    gc.disable()
+    yield (lambda call: call()) if request.param == "thread" else partial(results, loop)
+    gc.enable()
+
+
+def test_connections_are_replaced_after_their_lifetime_and_closed(run, monkeypatch, open_files):
+    with Peer(answering(OK, OK, OK)) as peer:
+        send = partial(http.HttpClient(max_idle=60).send, http.Request(url=peer.url), 30)
+        run(send)
+        run(send)
+        assert peer.connections == 1
+        before = open_files()
+        monkeypatch.setattr(http, "MAX_LIFETIME", 0)
+        for _ in range(5):
+            run(send)
+        assert peer.connections == 6
+        eventually(lambda: open_files() <= before, "the old connections are closed")
+
+
+@pytest.mark.parametrize("serve", [reading, answering(b"HTTP/1.1 403 No\r\n\r\n")])
+@pytest.mark.parametrize("allowed", [True, False])
+@pytest.mark.parametrize("proxied", [True, False])
+def test_nothing_holds_the_body_of_a_failed_request(run, serve, allowed, proxied):
+    def send():
+        url = peer.url.replace("http:", "https:") if proxied else peer.url
+        with suppress(DeliveryFailure):
+            client.send(http.Request(url=url, body=body), 0.5)
+
+    body = bytes(1000)
+    references = sys.getrefcount(body)
+    with Peer(serve) as peer:
+        guard = AddressGuard.of(hook_settings()) if allowed else AddressGuard()
+        client = http.HttpClient(guard=guard, proxy=peer.url if proxied else None)
+        run(send)
+    remaining = sys.getrefcount(body)
+    assert remaining == references

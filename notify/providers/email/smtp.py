@@ -4,6 +4,9 @@ A mail reuses a pooled connection if that still responds, and opens a new one ot
 deadline covers everything: name lookup, connecting, TLS, login, and a server that sends or reads
 only a byte at a time.
 
+Many servers limit what one connection may carry. If a reused connection fails in a way that such a
+limit explains, and the mail cannot have been accepted, the same attempt continues on a new one.
+
 If the server offers PIPELINING (RFC 2920), the commands before the content travel together, so a
 mail takes two round trips instead of five. The content is written only after all their replies.
 """
@@ -32,12 +35,20 @@ from notify.config.providers import SmtpProvider
 from notify.config.receipts import ReceiptAddress
 from notify.core.copies import LeftOut
 from notify.core.notification import Notification
-from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure
+from notify.core.outcomes import (
+    DeliveryFailure,
+    PermanentFailure,
+    Reason,
+    Receipt,
+    TemporaryFailure,
+)
 from notify.providers.email.message import Mail, MailComposer
+from notify.providers.email.smtp_hints import NO_STARTTLS, connection_hint, login_hint
 from notify.providers.email.smtp_replies import (
     SmtpStage,
     connection_failure,
     is_reusable_after,
+    may_concern_connection,
     queue_id,
     readable,
     refusal,
@@ -50,6 +61,8 @@ if TYPE_CHECKING:
 
 # Servers close a connection that is idle for a few minutes.
 MAX_IDLE: Final = 60.0
+# A busy connection is replaced too, so that a changed address of the server is followed.
+MAX_LIFETIME: Final = 300.0
 _MAX_REPLY: Final = 100_000
 # A chunk fits one TLS record, so that Python's timeout covers all of it.
 _CHUNK: Final = 16_384
@@ -97,9 +110,7 @@ class MailProvider:
                 provider=self.name, provider_id=queue_id(text), code=str(code), left_out=left_out
             )
 
-        try:
-            return self._pool.lend(hand_over, deadline)
-        except SmtpRefusal as refused:
+        def as_failure(refused: SmtpRefusal) -> DeliveryFailure:
             failure = refusal(
                 refused.stage, refused.code, refused.text, recipient=recipient, subject=subject
             )
@@ -109,7 +120,17 @@ class MailProvider:
             # The server got the recipient with an ASCII domain, so redact that spelling too.
             private = private_to(notification, (*refused.secrets, recipient, token))
             failure.answer = excerpt(readable(refused.text).encode(), private)
-            raise failure from None
+            return failure
+
+        try:
+            return self._pool.lend(hand_over, deadline)
+        except SmtpRefusal as refused:
+            # A variable that held the failure would form a cycle with it, and keep the mail.
+            raise as_failure(refused) from None
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        self._pool.close()
 
 
 def _left_out(address: str, refused: "SmtpRefusal") -> LeftOut:
@@ -134,10 +155,11 @@ class SmtpRefusal(Exception):
         self.stage = stage
         self.code = code
         self.text = text if isinstance(text, str) else text.decode(errors="replace")
+        self.may_concern_connection = may_concern_connection(stage, code, self.text)
 
 
 class _Stale(Exception):
-    """A connection that has been used before no longer responds. Nothing was handed over."""
+    """A connection that has been used before is dead or used up. Nothing was handed over."""
 
 
 class SmtpPool:
@@ -181,11 +203,16 @@ class SmtpPool:
         """
         ends = monotonic() + seconds
         if idle := self._take_idle():
-            idle.ends = ends
+            # With little time left, a second try could turn a refusal into an unknown outcome.
+            idle.ends, idle.replaceable_until = ends, ends - seconds / 2
             with suppress(_Stale):
                 return self._lend(idle, use)
         new = SmtpConnection(self._settings, self._tls, self._helo_name, ends, self._tokens)
         return self._lend(new, use)
+
+    def close(self) -> None:
+        with self._lock:
+            _close_all(self._idle)
 
     def _lend(
         self, connection: "SmtpConnection", use: Callable[["SmtpConnection"], Receipt]
@@ -195,17 +222,18 @@ class SmtpPool:
             if connection.sock is None:
                 connection.open()
             return use(connection)
+        except SmtpRefusal as refused:
+            if connection.idle_since and refused.may_concern_connection:
+                connection.reusable = False
+                if connection.is_replaceable:
+                    raise _Stale from None
+            raise
         except OSError as error:
-            # smtplib wraps the socket's error in one of its own, which may quote the server.
-            cause = error.__context__ if isinstance(error.__context__, OSError) else error
-            raise connection_failure(
-                connection.stage,
-                timed_out=monotonic() >= ends,
-                error=_describe(cause),
-                tls=tls_reason(cause),
-            ) from None
+            if connection.is_replaceable and connection.stage is not SmtpStage.DOT:
+                raise _Stale from None
+            raise connection.failure(error, timed_out=monotonic() >= ends) from None
         finally:
-            if connection.reusable:
+            if connection.reusable and monotonic() - connection.opened < MAX_LIFETIME:
                 connection.idle_since = monotonic()
                 with self._lock:
                     self._idle.append(connection)
@@ -240,7 +268,10 @@ class SmtpConnection(OwnSocketSMTP):
     ) -> None:
         super().__init__(settings.host.strip("[]"), helo_name)
         self.ends = ends
+        self.opened = monotonic()
         self.idle_since = 0.0
+        self.replaceable_until = 0.0
+        self._connected = self._greeted = False
         self.stage = SmtpStage.CONNECT
         self.reusable = False
         self._settings = settings
@@ -252,14 +283,35 @@ class SmtpConnection(OwnSocketSMTP):
     def __del__(self) -> None:
         self.close()
 
+    @property
+    def is_replaceable(self) -> bool:
+        """Whether the connection was used before, and there is time to try a new one."""
+        return monotonic() < self.replaceable_until
+
+    def failure(self, error: OSError, *, timed_out: bool) -> DeliveryFailure:
+        """Return the failure that an error means at the current stage."""
+        # smtplib wraps the socket's error in one of its own, which may quote the server.
+        cause = error.__context__ if isinstance(error.__context__, OSError) else error
+        hint = connection_hint(
+            self._settings, cause, connected=self._connected, greeted=self._greeted
+        )
+        return connection_failure(
+            self.stage,
+            timed_out=timed_out,
+            error=_describe(cause),
+            tls=tls_reason(cause),
+            hint=hint,
+        )
+
     def open(self) -> None:
         """Connect, secure and log in."""
         self._check(self.connect(self.host, self._settings.port))
+        self._greeted = True
         self._greet()
         if self._settings.security == "starttls":
             self.stage = SmtpStage.TLS
             if not self.has_extn("starttls"):
-                raise TemporaryFailure(Reason.TLS_FAILED, "STARTTLS not offered")
+                raise TemporaryFailure(Reason.TLS_FAILED, NO_STARTTLS)
             try:
                 self.starttls(context=self._tls)
             except smtplib.SMTPResponseException as error:
@@ -291,7 +343,8 @@ class SmtpConnection(OwnSocketSMTP):
         except smtplib.SMTPServerDisconnected:
             raise
         except (smtplib.SMTPException, ValueError):
-            detail = "no way to log in that both sides know"
+            hint = login_hint(self._settings, self.esmtp_features)
+            detail = f"no way to log in that both sides know; {hint}"
             raise TemporaryFailure(Reason.PROVIDER_DENIED, detail) from None
         # The library takes 503 for "logged in already".
         if code != 235:
@@ -353,9 +406,7 @@ class SmtpConnection(OwnSocketSMTP):
                 else:
                     code, text = self._exchange(unsent)
                     if not (code == 354 if command is _DATA else code // 100 == 2):
-                        refused = self._refusal(code, text)
-                        self._skip_replies(group[position:])
-                        raise refused
+                        raise self._refusal(code, text, unanswered=group[position:])
                 unsent = ""
 
     def _exchange(self, unsent: str) -> tuple[int, bytes]:
@@ -401,6 +452,8 @@ class SmtpConnection(OwnSocketSMTP):
             if not is_reusable_after(self.stage, code):
                 raise self._refusal(code, text)
             refused[address] = SmtpRefusal(self.stage, code, text)
+            if refused[address].may_concern_connection and self.is_replaceable:
+                raise _Stale
         return refused
 
     def _mail_parameters(self, mail: Mail) -> str:
@@ -435,8 +488,11 @@ class SmtpConnection(OwnSocketSMTP):
         if code // 100 != 2:
             raise self._refusal(code, text)
 
-    def _refusal(self, code: int, text: bytes | str) -> SmtpRefusal:
+    def _refusal(
+        self, code: int, text: bytes | str, unanswered: Sequence[_Command] = ()
+    ) -> SmtpRefusal:
         self.reusable = is_reusable_after(self.stage, code)
+        self._skip_replies(unanswered)
         return SmtpRefusal(self.stage, code, text, self._secrets)
 
     def auth(
@@ -458,7 +514,6 @@ class SmtpConnection(OwnSocketSMTP):
     def open_socket(self, host: str, port: int) -> socket.socket:
         """Connect to the first address that answers, giving each an equal share of the time."""
         addresses = _resolve(host, port, _remaining(self.ends))
-        failure = OSError("the host has no address")
         for position, (family, kind, protocol, _, address) in enumerate(addresses):
             opened = socket.socket(family, kind, protocol)
             try:
@@ -468,11 +523,13 @@ class SmtpConnection(OwnSocketSMTP):
                 opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 opened.settimeout(_remaining(self.ends))
                 break
-            except OSError as error:
+            except OSError:
                 opened.close()
-                failure = error
+                if position == len(addresses) - 1:
+                    raise
         else:
-            raise failure
+            raise OSError("the host has no address")
+        self._connected = True
         if self._settings.security != "tls":
             return opened
         self.stage = SmtpStage.TLS
@@ -578,14 +635,13 @@ def _resolve(host: str, port: int, seconds: float) -> list[Any]:
     def look_up() -> None:
         try:
             found.set_result(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
-        except Exception as error:
-            found.set_exception(error)
+        except (OSError, ValueError):
+            found.set_result([])
 
     Thread(target=look_up, name="lookup", daemon=True).start()
-    try:
-        return found.result(seconds)
-    except ValueError:
-        raise socket.gaierror("the name cannot be looked up") from None
+    if addresses := found.result(seconds):
+        return addresses
+    raise socket.gaierror("the name cannot be looked up")
 
 
 def _describe(error: OSError) -> str:

@@ -216,6 +216,13 @@ RULES: Final = (
         unless=_HEARSAY,
         kind=DENIED,
     ),
+    # Microsoft also reports our account's sending quota with the code of a full mailbox.
+    ReplyRule(
+        status=r"2\.2",
+        words=phrases("(?:submission|sending|outgoing) ?quota*"),
+        unless=_HEARSAY,
+        kind=RATE_LIMITED,
+    ),
     #
     # --- This mail or its recipient, whatever else the reply sounds like.
     # RFC 6647. Some greylist with 5yz.
@@ -584,23 +591,53 @@ def refusal(
 
 
 def connection_failure(
-    stage: SmtpStage, *, timed_out: bool, error: str, tls: Reason = Reason.TLS_FAILED
+    stage: SmtpStage,
+    *,
+    timed_out: bool,
+    error: str,
+    tls: Reason = Reason.TLS_FAILED,
+    hint: str = "",
 ) -> DeliveryFailure:
     """Return the failure that a broken connection means.
 
     ``timed_out`` says that our deadline ended it. ``tls`` is the reason to use if it broke during
-    the handshake.
+    the handshake. ``hint`` names a setting that may be wrong.
     """
     if stage is SmtpStage.DOT:
         reason = Reason.DEADLINE_PASSED if timed_out else Reason.CONNECTION_LOST
         return UnknownOutcome(reason, "no reply to the final dot")
     detail = f"{'deadline passed' if timed_out else error} at {stage}"
+    if hint:
+        detail += f"; {hint}"
     handshake = stage is SmtpStage.TLS and not timed_out
     return TemporaryFailure(tls if handshake else Reason.CONNECTION_FAILED, detail)
 
 
+_ABOUT_CONNECTION: Final = phrases(
+    "(?:per|this|one|single|same|current|new|each) (?:smtp )?(?:connection|session)",
+    "(?:connection|session) ... (?:limit*|quota|expired)",
+    "reconnect*",
+    "too many (?:recipients|rcpts?|transactions|commands|errors)",
+)
+
+
+def may_concern_connection(stage: SmtpStage, code: int, text: str) -> bool:
+    """Whether a refusal may be due to what the connection has carried before.
+
+    Servers limit the emails, recipients, bytes or errors of a connection, and report that with the
+    same codes as a limit on the account. Only a new connection tells the two apart. The server has
+    certainly not accepted an email for which this is true.
+    """
+    if stage not in _IN_MAIL or not 400 <= code <= 599:
+        return False
+    if code == 421 or stage in (SmtpStage.MAIL, SmtpStage.DATA):
+        return True
+    words = own_words(text[:_MAX_EXAMINED])
+    return refusal(stage, code, text).at_provider or bool(_ABOUT_CONNECTION.search(words))
+
+
 def is_reusable_after(stage: SmtpStage, code: int) -> bool:
-    """Whether the connection is good for another mail after this refusal."""
+    """Whether the server still expects commands after this refusal."""
     return stage in _IN_MAIL and 400 <= code <= 599 and code != 421
 
 

@@ -43,14 +43,14 @@ def test_a_connection_is_used_again() -> None:
 
 
 def test_a_refusal_does_not_cost_the_connection_but_421_does() -> None:
-    replies = iter([b"550 no\r\n", b"421 busy\r\n", b"250 ok\r\n"])
+    replies = iter([b"550 no\r\n", b"421 busy\r\n", b"421 busy\r\n", b"250 ok\r\n"])
     with Peer(mail_server({"RCPT": lambda _: next(replies)})) as peer:
         provider = build_provider(mail_settings(peer.port))
         assert failure(provider, mail()).reason is Reason.RECIPIENT_REFUSED
         assert failure(provider, mail()).reason is Reason.PROVIDER_BUSY
-        assert peer.connections == 1
-        provider.send(mail(), deadline=2)
         assert peer.connections == 2
+        provider.send(mail(), deadline=2)
+        assert peer.connections == 3
 
 
 def test_a_connection_that_rests_is_not_cut_off_by_the_deadline_of_before() -> None:
@@ -64,8 +64,9 @@ def test_a_connection_that_rests_is_not_cut_off_by_the_deadline_of_before() -> N
         assert peer.connections == 1
 
 
-def test_an_idle_connection_is_not_trusted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(smtp, "MAX_IDLE", 0.0)
+@pytest.mark.parametrize("limit", ["MAX_IDLE", "MAX_LIFETIME"])
+def test_an_idle_or_old_connection_is_replaced(monkeypatch: pytest.MonkeyPatch, limit: str) -> None:
+    monkeypatch.setattr(smtp, limit, 0.0)
     with Peer(mail_server()) as peer:
         provider = build_provider(mail_settings(peer.port))
         for _ in range(2):

@@ -78,7 +78,7 @@ def test_what_is_lost_before_the_mail_was_not_taken(word: str) -> None:
         error = failure(provider, mail())
         assert kind(error) == (TemporaryFailure, Reason.CONNECTION_FAILED)
         assert error.detail.endswith(f" at {word}")
-        assert peer.connections == 1
+        assert peer.connections == 2  # The used connection is replaced, but only once.
     assert heard.count(b".\r\n") == 1
 
 
@@ -141,6 +141,7 @@ def test_a_reply_that_comes_before_the_mail_is_none_to_it() -> None:
 )
 def test_replies_that_do_not_match_the_commands(word: str, replies: int) -> None:
     """Nothing is sent to a server that we no longer understand."""
+    carriers = []
 
     def serve(connection: Any) -> None:
         connection.sendall(b"220 peer\r\n")
@@ -152,6 +153,7 @@ def test_replies_that_do_not_match_the_commands(word: str, replies: int) -> None
                 odd = line.upper().startswith(word.encode())
                 connection.sendall(response * (replies if odd else 1))
                 if response == MORE:
+                    carriers.append(connection)
                     while stream.readline() not in (b".\r\n", b""):
                         pass
                     connection.sendall(OK)
@@ -159,10 +161,12 @@ def test_replies_that_do_not_match_the_commands(word: str, replies: int) -> None
     with Peer(serve) as peer:
         provider = build_provider(mail_settings(peer.port))
         if word == "RSET":
-            provider.send(mail(), deadline=2)
-        error = failure(provider, mail(), deadline=2)
-        assert type(error) is TemporaryFailure
-        assert peer.connections == 1
+            for _ in range(2):
+                provider.send(mail(), deadline=2)
+            assert peer.connections == len(carriers) == len(set(carriers)) == 2
+        else:
+            assert type(failure(provider, mail(), deadline=2)) is TemporaryFailure
+            assert (peer.connections, carriers) == (1, [])
 
 
 def test_what_was_said_before_tls_is_not_read_after_it(

@@ -145,6 +145,6 @@ def test_an_outcome_is_unknown_only_after_the_final_dot(word):
         provider = build_provider(mail_settings(peer.port))
         provider.send(mail(), deadline=30)
         error = failure(provider, mail(), 30)
-        assert peer.connections == 1
+        assert peer.connections == (1 if word == "." else 2)
     lost = UnknownOutcome, Reason.CONNECTION_LOST
     assert kind(error) == (lost if word == "." else (TemporaryFailure, Reason.CONNECTION_FAILED))

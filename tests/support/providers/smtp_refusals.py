@@ -211,6 +211,10 @@ REPLIES: list[tuple[SmtpStage, str, Meaning]] = [
         TOO_MUCH,
     ),
     (RCPT, "550 Domain frequency limited", TOO_MUCH),
+    (MAIL, "550 5.2.2 Submission quota exceeded", TOO_MUCH),
+    (RCPT, "550 5.2.2 Submission quota exceeded", TOO_MUCH),
+    (DOT, "550 5.2.2 Submission quota exceeded", TOO_MUCH),
+    (DOT, "554 5.2.2 STOREDRV.Submission.Exception:SubmissionQuotaExceededException", TOO_MUCH),
     (MAIL, "550 Sender frequency limited. http://service.exmail.qq.com/cgi-bin/help", TOO_MUCH),
     (
         DOT,

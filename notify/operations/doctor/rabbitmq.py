@@ -31,6 +31,8 @@ from notify.worker.stopping import GRACE
 
 _OLDEST: Final = (3, 10)
 _NEWEST: Final = (4, 3)
+# These require the permission "configure" for a passive declaration.
+_EXCLUDED: Final = ((4, 2, 6), (4, 3, 0))
 _GIB: Final = 1024**3
 _WARN_USAGE: Final = 0.8
 # No policy may set these on our queues: each drops messages or refuses them.
@@ -134,6 +136,12 @@ def check(facts: RabbitFacts) -> Iterator[Finding]:
     version = f"RabbitMQ {'.'.join(map(str, facts.version))}"
     if facts.version[:2] < _OLDEST:
         yield critical("rabbitmq-version", f"{version} is older than 3.10")
+    elif facts.version[:3] in _EXCLUDED:
+        yield critical(
+            "rabbitmq-version",
+            f"{version} does not let notify-worker count the delay queues or notify.dead;"
+            " upgrade to a later patch release",
+        )
     elif facts.version[:2] > _NEWEST:
         yield warning("rabbitmq-version", f"{version} is newer than what Notify was tested with")
     else:

@@ -105,6 +105,9 @@ def test_healthy_servers_are_fine_and_every_check_says_so() -> None:
     ("changes", "expected"),
     [
         ({"version": (3, 9, 30)}, {"rabbitmq-version": "critical"}),
+        ({"version": (4, 2, 6)}, {"rabbitmq-version": "critical"}),
+        ({"version": (4, 3, 0)}, {"rabbitmq-version": "critical"}),
+        ({"version": (4, 3, 1)}, {}),
         ({"version": (5, 0, 0)}, {"rabbitmq-version": "warning"}),
         ({"differences": ["queue x: is missing"]}, {"rabbitmq-topology": "critical"}),
         ({"alarms": ["rabbit@one: disk alarm"]}, {"rabbitmq-alarms": "critical"}),

@@ -49,7 +49,8 @@ class Suspensions:
         """Raises ``LedgerUnavailable`` if all partitions are suspended."""
         causes = [*self.causes.copy().values()]
         if len(causes) == self._count:
-            raise LedgerUnavailable(f"{causes[0][0]}; no other shard takes claims either")
+            first = causes[0][0]
+            raise LedgerUnavailable(f"{first}; no other shard takes claims either") from first
 
     def close(self) -> None:
         self._closed.set()

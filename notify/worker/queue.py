@@ -20,6 +20,7 @@ from notify.delivery.dispatch import QueuePipelines
 from notify.delivery.health import Consuming
 from notify.delivery.heartbeats import deliver_heartbeat
 from notify.errors import LedgerUnavailable, MessageError
+from notify.ledger.room import has_room_to_spare, is_due_to_full_redis
 from notify.loop import Flag
 from notify.telemetry.logs import event, safe_traceback
 from notify.worker.alone import deliver_alone
@@ -64,6 +65,8 @@ class WorkQueue:
         self.taken = 0
         """How many messages are being delivered now, and have been in all; for the watchdog."""
         self._noted = 0.0
+        # The reason of a pause that a full Redis has caused.
+        self._full_redis = ""
 
     def handle(self, message: Any, on_trial: bool) -> Settlement:
         """Decodes and delivers one message. Runs as a greenlet on the event loop."""
@@ -97,11 +100,7 @@ class WorkQueue:
             result = self._deliver(envelope, bool(info["redelivered"]), on_trial)
             return Settlement("ack", result)
         except Requeue as reason:
-            fields = event(id=id, why=str(reason), trace_id=trace_id(envelope.trace))
-            log.warning("requeued", extra=fields)
-            self.pipeline.metrics.handed_back.labels(*envelope.queue).inc()
-            pause = str(reason) if isinstance(reason, PauseQueue) else ""
-            return Settlement("requeue", "requeued", pause)
+            return self._give_back(envelope, reason, bool(info["redelivered"]))
         except Exception as error:
             # The error's message is left out, because it may quote the notification.
             fields = event(id=id, error=safe_traceback(error), trace_id=trace_id(envelope.trace))
@@ -123,6 +122,24 @@ class WorkQueue:
         if envelope.alone:
             return deliver_alone(self.pipeline, envelope, redelivered, on_trial)
         return self.pipelines.of(kind).deliver(envelope, redelivered=redelivered, on_trial=on_trial)
+
+    def _give_back(self, envelope: Envelope, reason: Requeue, redelivered: bool) -> Settlement:
+        """Returns a message to its queue.
+
+        A full Redis pauses the queue again and again, and RabbitMQ counts each requeue against the
+        delivery limit. Such a message is therefore published again, and then acknowledged.
+        """
+        pause = str(reason) if isinstance(reason, PauseQueue) else ""
+        if pause and is_due_to_full_redis(reason):
+            self._full_redis = pause
+            with suppress(Requeue):
+                copy = envelope.evolve(redelivered=envelope.redelivered or redelivered)
+                self.pipeline.outbox.delay(copy, 0)
+                return Settlement("ack", "queued again", pause)
+        id, trace = envelope.notification.id, trace_id(envelope.trace)
+        log.warning("requeued", extra=event(id=id, why=str(reason), trace_id=trace))
+        self.pipeline.metrics.handed_back.labels(*envelope.queue).inc()
+        return Settlement("requeue", "requeued", pause)
 
     def _note_progress(self, envelope: Envelope, exchange: str, published: int | None) -> None:
         """Notes how old the messages are that leave the queue; in Redis, once a second."""
@@ -152,7 +169,11 @@ class WorkQueue:
             ledger.note_pause(self.name, str(error))  # succeeds if only the replicas are missing
             raise
         ledger.release_unanswered()
-        consuming, reason = health.consuming(urgent=self.priority == "urgent")
+        if self._full_redis and not has_room_to_spare(ledger.partitions):
+            consuming, reason = Consuming.NOTHING, self._full_redis
+        else:
+            self._full_redis = ""
+            consuming, reason = health.consuming(urgent=self.priority == "urgent")
         ledger.note_pause(self.name, "" if consuming is Consuming.EVERYTHING else reason)
         return consuming, reason
 

@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from threading import Event
 
@@ -209,6 +210,38 @@ def test_nothing_is_sent_while_redis_refuses_writes(
         server.close()
     assert deployment.sandbox.wait_for(1, 30)[0].id == notification.id
     assert worker.text().count('"event":"paused"') == 1
+
+
+@pytest.mark.slow
+def test_a_redis_that_fills_up_again_and_again_uses_up_no_deliveries(deploy, restartable_redis):
+    deployment = deploy(delivery_limit=1)
+    server = redis.Redis.from_url(deployment.settings.redis.url)
+    notifications = [sms() for _ in range(3)]
+    worker = deployment.worker()
+    server.setrange("ballast", 30_000_000, "x")
+    try:
+        server.config_set("maxmemory", 1)
+        deployment.send(*notifications)
+        for _ in range(2):  # Each new worker takes the messages, and finds Redis full.
+            deployment.until_logged(worker, '"event":"paused"')
+            assert worker.stop() == 0
+            worker = deployment.worker()
+        deployment.until_logged(worker, '"event":"paused"')
+
+        # Some keys have expired: a write succeeds, but there is no room to spare.
+        memory = server.info("memory")
+        used = memory["used_memory"] - memory["mem_not_counted_for_evict"]
+        server.config_set("maxmemory", used + 400_000)
+        deployment.ledger.probe()
+        time.sleep(2.5)
+        assert '"event":"resumed"' not in worker.text()
+        server.delete("ballast")
+        assert [deployment.until_sent(each.id).attempt for each in notifications] == [1, 1, 1]
+    finally:
+        server.config_set("maxmemory", 0)
+        server.close()
+    assert len(deployment.sandbox.received()) == 3
+    assert deployment.depth("notify.dead") == 0
 
 
 def test_lost_keys_make_a_redelivered_message_unknown_and_leave_others_alone(

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Final
+from typing import Final, Self
 
 from notify.core.copies import LeftOut
 
@@ -112,6 +112,21 @@ class Receipt:
     left_out: tuple[LeftOut, ...] = ()
 
 
+def drop_tracebacks(error: BaseException) -> None:
+    """Removes the tracebacks from a handled exception and from its causes.
+
+    A traceback refers to the variables of every caller, including the message. If one of them
+    refers to the exception in turn, that memory stays in use until the next garbage collection.
+    """
+    linked = [error.__cause__, error.__context__]
+    if isinstance(error, BaseExceptionGroup) and error.__traceback__:
+        linked += error.exceptions
+    error.__traceback__ = error.__cause__ = error.__context__ = None
+    for each in linked:
+        if each is not None:
+            drop_tracebacks(each)
+
+
 class DeliveryFailure(Exception):
     """An attempt failed. ``detail`` must not contain personal data or secrets.
 
@@ -146,6 +161,11 @@ class DeliveryFailure(Exception):
         self.slow_down = slow_down
         self.suppress = suppress
         self.answer = answer
+
+    def detached(self) -> Self:
+        """Returns this failure without its traceback and causes, for use as a value."""
+        drop_tracebacks(self)
+        return self
 
     @property
     def at_provider(self) -> bool:

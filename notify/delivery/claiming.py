@@ -285,7 +285,7 @@ class BasePipeline(ABC):
                         notification, pinned=envelope.provider, on_trial=on_trial, receiver=receiver
                     )
                 except (CannotSend, Capped) as failure:
-                    return failure
+                    return failure.detached()
                 except ReceiverBusy as busy:
                     age = (self.now() - envelope.retrying_since).total_seconds()
                     if age + busy.seconds > self.policies[notification.priority].give_up_after:

@@ -147,3 +147,4 @@ class BlockingThreads:
             call()
             self._unfinished.pop()
             then()
+            del job, call, then  # An idle thread must not keep the last call's arguments.

@@ -44,7 +44,7 @@ class ChannelLoad:
         """Estimates the delivery time at the configured limits; None if there are no limits.
 
         The slowest of the providers that share the load decides. The estimate assumes no other
-        traffic, no failures, normal priority, and an unused daily cap.
+        traffic, no failures, normal priority, and unused quotas and daily caps.
         """
         # Providers with weights share the load; without weights the first one takes it all.
         shares = [(provider.weight or 0.0, provider.limits) for provider in channel.providers]
@@ -54,15 +54,16 @@ class ChannelLoad:
         times = []
         for weight, limits in shares:
             share = weight / total
-            paced = getattr(self, limits.unit) * share / limits.rate if limits.rate else 0.0
-            messages = self.messages * share
-            if limits.daily is not None and messages:
-                cap = limits.for_normal(limits.daily)
-                days = max(0, math.ceil(messages / cap) - 1)
-                # What is left for the last day goes at the same rate as all of it.
-                paced = max(paced, days * _DAY + paced * (messages - days * cap) / messages)
-            if weight and (limits.rate or limits.daily is not None):
-                times.append(paced)
+            cost, pace = getattr(self, limits.unit) * share, 1 / limits.rate if limits.rate else 0.0
+            caps = [(limits.allowed_by(each, urgent=False), each.seconds) for each in limits.quota]
+            if limits.daily is not None:
+                caps.append((limits.for_normal(limits.daily), _DAY))
+            if weight and (limits.rate or caps):
+                times.append(cost * pace)
+                for cap, period in caps:
+                    periods = max(0, math.ceil(cost / cap) - 1)
+                    # What is left for the last period goes at the same rate as all of it.
+                    times.append(periods * period + (cost - periods * cap) * pace)
         return max(times, default=None)
 
 

@@ -1,17 +1,18 @@
-"""Settings of rate limits, daily caps, circuit breakers and throttles for recipients."""
+"""Settings of rate limits, quotas, daily caps, circuit breakers and throttles for recipients."""
 
 import math
 import re
 from functools import cached_property
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal, NamedTuple, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
-from notify.config.types import Duration, Number, Strict, Whole
+from notify.config.types import Duration, Number, Strict, Whole, parse_duration
 from notify.config.zonenames import zone
 
 _SECONDS: dict[str, float] = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*/\s*([smhd])")
+_QUOTA = re.compile(r"([0-9]{1,15})\s*/\s*([0-9]{0,8})\s*([smhd])")
 # A worker holds a message while it waits for its turn; RabbitMQ takes it back after 30 minutes.
 MAX_RESERVATION_WAIT = 600.0
 
@@ -27,12 +28,46 @@ def parse_rate(value: Any) -> float:
     return rate
 
 
+class Quota(NamedTuple):
+    """A rolling quota: at most ``amount`` in any period of so many ``seconds``."""
+
+    amount: int
+    seconds: int
+
+    def __str__(self) -> str:
+        unit = next(each for each in "dhms" if self.seconds % _SECONDS[each] == 0)
+        count = int(self.seconds / _SECONDS[unit])
+        return f"{self.amount}/{count if count > 1 else ''}{unit}"
+
+
+def _parse_quota(value: Any) -> Quota:
+    if isinstance(value, Quota):
+        return value
+    match = _QUOTA.fullmatch(value.strip()) if isinstance(value, str) else None
+    if match is None:
+        raise ValueError(
+            'must be a quota such as "100/h", "500/3h" or "10000/d", or a list of them'
+        )
+    quota = Quota(int(match[1]), int(parse_duration(f"{match[2] or 1}{match[3]}")))
+    if quota.amount < 1 or not 1 <= quota.seconds <= 366 * _SECONDS["d"]:
+        raise ValueError("must allow at least 1, in a period between a second and a year")
+    return quota
+
+
+def _parse_quotas(value: Any) -> tuple[Quota, ...]:
+    quotas = tuple(map(_parse_quota, value if type(value) in (list, tuple) else [value]))
+    if len({each.seconds for each in quotas}) < len(quotas):
+        raise ValueError("has two quotas for the same period; remove one")
+    return quotas
+
+
 def _known_zone(name: str) -> str:
     zone(name)
     return name
 
 
 Rate = Annotated[float, BeforeValidator(parse_rate)]
+Quotas = Annotated[tuple[Quota, ...], BeforeValidator(_parse_quotas)]
 Zone = Annotated[str, AfterValidator(_known_zone)]
 
 
@@ -43,11 +78,17 @@ class LimitSettings(Strict):
     """The rate limit, such as 50/s, 20/m or 1000/h. Sends are evenly spaced. Waiting for the limit
     does not use up a retry."""
     unit: Literal["messages", "segments", "bytes"] = "messages"
-    """What rate and daily count: messages, segments (sms only) or bytes."""
+    """What rate, quota and daily count: messages, segments (sms only) or bytes."""
     burst: Whole = Field(default=0, ge=0, le=10_000_000)
     """How much may be sent at once after a pause."""
     concurrency: Whole | None = Field(default=None, ge=1, le=10_000)
     """The maximum number of concurrent sends, across all workers."""
+    quota: Quotas = Field(default=(), max_length=5)
+    """A rolling quota such as "100/h" or "500/3h", or a list of them: at most so many in any period
+    of that length. Nothing waits below the quota. Above it, notifications go to the next provider,
+    or wait without using up a retry."""
+    quota_urgent_share: Number = Field(default=0.0, ge=0.0, le=0.9)
+    """The share of each quota that is reserved for urgent notifications."""
     daily: Whole | None = Field(default=None, ge=1)
     """The daily cap."""
     daily_zone: Zone = "UTC"
@@ -66,15 +107,32 @@ class LimitSettings(Strict):
                     f"{name}: urgent_share leaves nothing for normal; raise {name},"
                     " or set urgent_share = 0"
                 )
+        if any(self.allowed_by(each, urgent=False) < 1 for each in self.quota):
+            raise ValueError("quota_urgent_share: leaves nothing of the quota for normal; lower it")
         return self
 
     def for_normal(self, cap: int) -> int:
         """What normal notifications may use of a cap; the rest is kept for urgent ones."""
-        return math.floor(cap * (1 - self.urgent_share) + 1e-9)
+        return _without_share(cap, self.urgent_share)
+
+    def allowed_by(self, quota: Quota, *, urgent: bool) -> int:
+        """How far notifications of this priority may fill a quota."""
+        return quota.amount if urgent else _without_share(quota.amount, self.quota_urgent_share)
+
+    def largest_cost(self, *, urgent: bool) -> float:
+        """The cost of the largest notification that fits the quotas and the daily cap."""
+        caps = [self.allowed_by(each, urgent=urgent) for each in self.quota]
+        if self.daily is not None:
+            caps.append(self.daily if urgent else self.for_normal(self.daily))
+        return min(caps, default=math.inf)
 
     @cached_property
     def any(self) -> bool:
-        return any(value is not None for value in (self.rate, self.concurrency, self.daily))
+        return any((self.rate, self.concurrency, self.quota, self.daily))
+
+
+def _without_share(cap: int, share: float) -> int:
+    return math.floor(cap * (1 - share) + 1e-9)
 
 
 class BreakerSettings(Strict):

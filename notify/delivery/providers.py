@@ -12,6 +12,7 @@
 """
 
 import logging
+import math
 import random
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -32,6 +33,7 @@ from notify.core.outcomes import (
     PermanentFailure,
     Reason,
     Receipt,
+    drop_tracebacks,
 )
 from notify.core.segments import count
 from notify.delivery.caps import DestinationCaps
@@ -59,6 +61,8 @@ _FAILOVER_WAIT: Final = 1.0
 _SHORTEST_WAIT: Final = 0.001
 # The reservations of one round trip get successive slots, so some wait even far below the limit.
 _SCARCE_WAIT: Final = 0.01
+# A longer wait for a quota takes place in a delay queue, if it would hold up other providers.
+_SHORT_QUOTA_WAIT: Final = 5.0
 
 
 class NoProvider(Exception):
@@ -74,6 +78,13 @@ class NoProvider(Exception):
 
 class _NoSlot(Exception):
     """A provider works, but its rate or concurrency is used up for the moment."""
+
+
+class _QuotaReached(Exception):
+    """A provider's quota has no room, probably for so many ``seconds``."""
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
 
 
 class _Slots:
@@ -154,11 +165,12 @@ class Providers:
         urgent = notification.priority == "urgent"
         for name in eligible:
             limits = self._settings[name].limits
-            if limits.daily is None:
+            if limits.daily is None and not limits.quota:
                 return None
-            cap = limits.daily if urgent else limits.for_normal(limits.daily)
-            if cost(notification, limits.unit) <= cap:
+            if cost(notification, limits.unit) <= limits.largest_cost(urgent=urgent):
                 return None
+        if any(self._settings[name].limits.quota for name in eligible):
+            return "is more than the limits.quota or limits.daily of every provider"
         return "is more than any provider sends in a day"
 
     def is_shared(self, name: str) -> bool:
@@ -246,7 +258,7 @@ class Providers:
             for status in self._best_first(notification, eligible, tried=tried):
                 try:
                     reservation = self._reserve_with(status, notification, timeout=0.0)
-                except _NoSlot:
+                except (_NoSlot, _QuotaReached):
                     continue
                 if reservation is None:
                     continue
@@ -299,10 +311,11 @@ class Providers:
                 raise TypeError("not a receipt")
             return receipt
         except DeliveryFailure as failure:
-            return failure
+            return failure.detached()
         except Exception as error:
             # A bug: retrying it for hours would hide it. The archive keeps the notification.
             log.error("provider is broken", extra=recurring(error=safe_traceback(error)))
+            drop_tracebacks(error)
             return PermanentFailure(Reason.INTERNAL_ERROR, type(error).__name__)
         finally:
             del self.sending[sender]
@@ -383,26 +396,47 @@ class Providers:
         """Chooses again and again, because a provider's state may change during the wait."""
         give_up = self._clock() + _LONGEST_WAIT
         while self._clock() < give_up:
+            quota_wait = math.inf
             try:
                 for status in self._best_first(notification, eligible, pinned=pinned):
-                    if reservation := self._reserve_with(status, notification, _POLL_INTERVAL):
-                        return self._wait_for_slot(reservation)
+                    try:
+                        if reservation := self._reserve_with(status, notification, _POLL_INTERVAL):
+                            return self._wait_for_slot(reservation)
+                    except _QuotaReached as reached:
+                        quota_wait = min(quota_wait, reached.seconds)
             except _NoSlot:
                 # A busy provider keeps its rank, and ``_take_slot`` has waited already.
                 wait = 0.0
             else:
-                wait = _POLL_INTERVAL
-                statuses = self.health.statuses(urgent=notification.priority == "urgent")
-                # A trial that went on waiting would hold up the messages for another provider.
-                others = {each.availability for each in statuses if each.name not in eligible}
-                for_others = others & {Availability.USABLE, Availability.ON_TRIAL}
-                if for_others or not on_trial:
-                    usable = any(each.availability is Availability.USABLE for each in statuses)
-                    everywhere = not usable and not for_others
-                    raise NoProvider(describe(statuses), everywhere=everywhere)
+                wait = min(quota_wait, _POLL_INTERVAL)
+                self._check_may_wait(notification, eligible, pinned, on_trial, quota_wait)
             if self._pause(wait):
                 raise NoProvider("the worker is stopping")
         raise NoProvider("no provider took it in twenty minutes")
+
+    def _check_may_wait(
+        self,
+        notification: Notification,
+        eligible: Collection[str],
+        pinned: str,
+        on_trial: bool,
+        quota_wait: float,
+    ) -> None:
+        """Raises ``NoProvider`` unless the worker should keep a message that no provider takes now.
+
+        A reached quota never pauses the queue. Its room returns a little at a time, and each pause
+        would count against the delivery limit of the messages that are requeued.
+        """
+        statuses = self.health.statuses(urgent=notification.priority == "urgent")
+        # A message that went on waiting would hold up the messages for another provider.
+        others = {each.availability for each in statuses if each.name not in eligible}
+        for_others = others & {Availability.USABLE, Availability.ON_TRIAL}
+        if quota_wait < math.inf:
+            if (for_others or pinned) and quota_wait > _SHORT_QUOTA_WAIT:
+                raise NoProvider("quota reached")
+        elif for_others or not on_trial:
+            usable = any(each.availability is Availability.USABLE for each in statuses)
+            raise NoProvider(describe(statuses), everywhere=not usable and not for_others)
 
     def _best_first(
         self,
@@ -449,7 +483,7 @@ class Providers:
         """Asks Redis for a slot of the provider's limits. Returns None at the daily cap.
 
         If there is no slot yet, it waits until asking again makes sense and raises ``_NoSlot``. No
-        single wait is longer than ``timeout`` seconds. Raises ``Suppressed``.
+        single wait is longer than ``timeout`` seconds. Raises ``Suppressed`` and ``_QuotaReached``.
         """
         limits, slots = self._settings[name].limits, self._slots[name]
         # While slots are scarce, one delivery at a time asks: the others would ask in vain.
@@ -468,6 +502,9 @@ class Providers:
                 lease=self._lease,
                 unless=self._suppression_key(notification),
             )
+            if not isinstance(answer, Granted) and answer.reason == "quota":
+                slots.scarce = False  # Deliveries on their way to a standby must not queue up here.
+                raise _QuotaReached(answer.wait)
             slots.scarce = not isinstance(answer, Granted) or answer.wait > _SCARCE_WAIT
             if isinstance(answer, Granted):
                 return answer

@@ -18,7 +18,7 @@ from functools import lru_cache
 from typing import Any, Literal, get_args
 from zoneinfo import ZoneInfo
 
-from notify.config.limits import BreakerSettings, LimitSettings, ThrottleSettings
+from notify.config.limits import BreakerSettings, LimitSettings, Quota, ThrottleSettings
 from notify.core.consent import PROVIDER_MODES
 from notify.directory.changes import log_key
 from notify.errors import InvalidInput
@@ -99,13 +99,15 @@ class Limits:
         values: list[Any] = [self._now(), priority, _micros(lease), rate, limits.burst]
         for cap in (limits.concurrency, limits.daily):
             values += ("", "") if cap is None else (cap, limits.for_normal(cap))
+        quota_keys, quotas = self._quotas(account, limits, urgent=priority == "urgent")
+        values.append(quotas)
         if limits.daily is not None:
             zone = ZoneInfo(limits.daily_zone)
             values += _day_starts(zone, datetime.fromtimestamp(self._clock(), zone).date())
         command: Command[list[Any]] = scripts.RESERVE.command(
             () if unless is None else (unless,),
             (token, cost),
-            shared_keys=tuple(self._keys(account, "pace", "normal", "urgent")),
+            shared_keys=(*self._keys(account, "pace", "normal", "urgent"), *quota_keys),
             shared_args=tuple(values),
         )
         self._redis.execute(command)
@@ -115,7 +117,7 @@ class Limits:
             return Denied(reason=result, wait=0.05 + 0.2 * self._chance())
         if result != "granted":
             return Denied(reason=result, wait=max(wait, 0.001))
-        day, before, after = reply[2:]
+        day, before, after, lease_end = reply[2:]
         return Granted(
             wait=wait,
             token=token,
@@ -124,6 +126,7 @@ class Limits:
             day=day,
             before=before,
             after=after,
+            lease_end=lease_end,
         )
 
     def release(
@@ -131,8 +134,8 @@ class Limits:
     ) -> None:
         """Ends a reservation. Call it once.
 
-        An ``unused`` reservation also gives back its part of the daily cap, and its slot if no
-        later one has been given out.
+        An ``unused`` reservation also gives back its part of the quotas and the daily cap, and its
+        slot if no later one has been given out.
         """
         self._redis.execute(*self.release_commands(account, granted, limits, unused=unused))
 
@@ -146,6 +149,21 @@ class Limits:
         optional: bool = False,
     ) -> list[Command[Any]]:
         """Like ``release``, as commands that share the round trip of another step."""
+        commands = self._release_pace(account, granted, limits, unused, optional)
+        if granted.lease_end and limits.quota:
+            keys, quotas = self._quotas(account, limits)
+            values = (self._now(), quotas, granted.lease_end, granted.cost, int(unused))
+            commands.append(scripts.SETTLE_QUOTAS.command(keys, values, optional=optional))
+        return commands
+
+    def _release_pace(
+        self,
+        account: ProviderAccount,
+        granted: Granted,
+        limits: LimitSettings,
+        unused: bool,
+        optional: bool,
+    ) -> list[Command[Any]]:
         taken = granted.day or granted.after
         if limits.concurrency is None and not (unused and taken):
             return []
@@ -158,6 +176,13 @@ class Limits:
         values = (self._now(), granted.token, granted.cost, count, *taken_then)
         keys = self._keys(account, "pace", priority)
         return [scripts.RELEASE.command(keys, values, optional=optional)]
+
+    def quotas_used(self, account: ProviderAccount, limits: LimitSettings) -> dict[Quota, int]:
+        """Returns how much of each quota is used, including the sends in flight."""
+        if not limits.quota:
+            return {}
+        used = self._run(scripts.QUOTAS_USED, *self._quotas(account, limits))
+        return dict(zip(limits.quota, used, strict=True))
 
     def slow_down(
         self, account: ProviderAccount, limits: LimitSettings, *, retry_after: float | None
@@ -350,6 +375,20 @@ class Limits:
     def _keys(self, account: ProviderAccount, *names: str) -> list[str]:
         own = f"{self._prefix}:a:{account.channel}:{account.provider}"
         return [f"{own}:{name}" for name in names]
+
+    def _quotas(
+        self, account: ProviderAccount, limits: LimitSettings, *, urgent: bool = True
+    ) -> tuple[list[str], str]:
+        """Returns the keys of the quotas, and the argument that describes them to a script.
+
+        The keys leave out the amount, so that changing it keeps the count.
+        """
+        keys, described = [], []
+        for quota in limits.quota:
+            name = f"quota:{limits.unit}:{quota.seconds}"
+            keys += self._keys(account, name, f"{name}:buckets")
+            described.append(f"{quota.seconds}:{limits.allowed_by(quota, urgent=urgent)}")
+        return keys, " ".join(described)
 
     def _window_key(self, window: CapWindow) -> str:
         """Leaves out the cap itself, so that raising it keeps the count."""

@@ -10,6 +10,7 @@ from typing import Final
 from notify.directory.changes import CHANGE_FUNCTIONS
 from notify.directory.facts import FACT_FUNCTIONS
 from notify.directory.provider_modes import MODE_FUNCTIONS
+from notify.limits.quota_functions import QUOTA_FUNCTIONS
 from notify.redis_client.commands import GroupScript, Script
 
 _PRELUDE: Final = """
@@ -89,6 +90,7 @@ end
 #   seen    when the last slot was given out
 #   turn    when the next caller that is denied a slot should ask again
 #   first   until when bulk gives way to a caller that was denied
+#   qu, qn  until when lower priorities leave the quotas to a waiting urgent or normal caller
 #   dn, du  the cost that normal and urgent notifications have used today
 #   day     when that day ends
 #   hold    until when nothing may be sent, because the provider has refused a send as too much
@@ -102,17 +104,18 @@ end
 # their lease. Bulk counts as normal.
 
 
-# Shared keys: pace, normal, urgent. A member's key: suppression. The members change the variables,
-# which are stored at the end.
+# Shared keys: pace, normal, urgent, and those of the quotas. A member's key: suppression. The
+# members change the variables, which are stored at the end.
 RESERVE: Final = GroupScript(
     _PRELUDE
+    + QUOTA_FUNCTIONS
     + _SLOWED_RATE
     + """
 -- How far ahead slots are given out.
 local URGENT_AHEAD, NORMAL_AHEAD = 5 * SECOND, 0.25 * SECOND
 local pace, normal_tokens, urgent_tokens = unpack(KEYS, 1, 3)
 local urgent, bulk = ARGV[2] == 'urgent', ARGV[2] == 'bulk'
--- A limit that is not set is nil. The remaining shared arguments are the starts of the next days.
+-- A limit that is not set is nil. The quotas follow, and then the starts of the next days.
 local lease, rate, burst, concurrency, normal_concurrency, daily, normal_daily = numbers(ARGV, 3, 9)
 local tat, turn, day, normal_today, urgent_today, top, hold, back, seen, first = numbers(
   redis.call('HMGET', pace,
@@ -137,11 +140,24 @@ if top and not slowed then
 end
 if daily and (not day or now >= day or in_future(day - 48 * HOUR)) then
   normal_today, urgent_today, day = 0, 0, now + 24 * HOUR
-  for i = shared_args, 10, -1 do
+  for i = shared_args, 11, -1 do
     if tonumber(ARGV[i]) > now then day = tonumber(ARGV[i]) end
   end
 end
 local day_text = daily and exact(day) or ''
+
+local quotas = read_quotas(ARGV[10], 4)
+local function wait_for_quotas(cost)
+  local wait = quota_wait(quotas, cost)
+  if wait and not bulk then
+    changes[urgent and 'qu' or 'qn'] = now + math.min(wait, SECOND) + 0.25 * SECOND
+    kept = math.max(kept, HOUR)
+  end
+  if wait or urgent then return wait end
+  local for_urgent, for_normal = numbers(redis.call('HMGET', pace, 'qu', 'qn'))
+  local yields = math.max(for_urgent or 0, bulk and for_normal or 0)
+  if now < yields and not in_future(yields) then return yields - now end
+end
 
 local normal_sends, urgent_sends, purged
 local function count_sends()
@@ -181,6 +197,8 @@ local function reserve(k, token, cost)
       return {'daily', day - now}
     end
   end
+  local until_room = quotas[1] and wait_for_quotas(cost)
+  if until_room then return {'quota', until_room} end
   if concurrency and is_full() then return denied('concurrency', 0.25 * SECOND) end
 
   local wait, before, after = 0, '', ''
@@ -217,7 +235,9 @@ local function reserve(k, token, cost)
     longest_lease = math.max(longest_lease, lease + wait)
     tokens[#tokens + 1], tokens[#tokens + 2] = text_of(now + lease + wait), token
   end
-  return {'granted', wait, day_text, before, after}
+  local lease_end = now + lease + wait
+  for _, quota in ipairs(quotas) do change_quota(quota, quota_bucket(quota, lease_end), cost) end
+  return {'granted', wait, day_text, before, after, quotas[1] and text_of(lease_end) or ''}
 end
 
 local replies, fields = for_each_member(reserve), {}
@@ -254,6 +274,40 @@ if day ~= '' and today == day then
   local left = math.max(0, tonumber(used) - tonumber(cost))
   redis.call('HSET', pace, daily_field, string.format('%.17g', left))
 end
+"""
+)
+
+
+# Counts a send from now on instead of from the end of its lease, or not at all if it is unused.
+SETTLE_QUOTAS: Final = Script(
+    _PRELUDE
+    + QUOTA_FUNCTIONS
+    + """
+local lease_end, cost, unused = numbers(ARGV, 3, 5)
+for _, quota in ipairs(read_quotas(ARGV[2], 1)) do
+  local reserved = quota_bucket(quota, lease_end)
+  local amount = math.min(cost, quota_amount(quota, reserved))
+  if amount > 0 then
+    change_quota(quota, reserved, -amount)
+    if unused == 0 then change_quota(quota, quota_bucket(quota, now), amount) end
+  end
+end
+"""
+)
+
+
+QUOTAS_USED: Final = Script(
+    _PRELUDE
+    + QUOTA_FUNCTIONS
+    + """
+local used = {}
+for i, quota in ipairs(read_quotas(ARGV[2], 1)) do
+  used[i] = quota_amount(quota, 'used')
+  for _, bucket in ipairs(expired_buckets(quota)) do
+    used[i] = used[i] - quota_amount(quota, bucket)
+  end
+end
+return used
 """
 )
 

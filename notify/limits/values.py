@@ -8,7 +8,7 @@ from notify.core.times import instant
 
 Mode = Literal["enabled", "draining", "disabled"]
 BreakerState = Literal["closed", "open", "half_open"]
-DenialReason = Literal["rate", "concurrency", "daily", "slowed", "priority", "suppressed"]
+DenialReason = Literal["rate", "concurrency", "quota", "daily", "slowed", "priority", "suppressed"]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -34,6 +34,8 @@ class Granted:
     day: str
     before: str
     after: str
+    lease_end: str = ""
+    """With a quota: the time from which the send counts there, unless it is released earlier."""
 
     @property
     def at(self) -> float:

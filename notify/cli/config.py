@@ -14,6 +14,7 @@ from notify.operations.push_keys import push_key_problems
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
 from notify.templates import check_templates
+from notify.templates.empty_values import empty_value_warnings
 from notify.worker.stopping import stop_problem
 from notify.workflows.checks import check_workflows, workflow_warnings
 
@@ -62,7 +63,11 @@ def check(context: Context) -> None:
         for provider in settings.channel(channel).providers:
             if isinstance(provider, ProfileProvider | SmtpProvider) and provider.suggestion:
                 echo(f"warning: provider {provider.name}: {provider.suggestion}")
-    for problem in (*libcurl_problems(settings), *workflow_warnings(settings)):
+    for problem in (
+        *libcurl_problems(settings),
+        *workflow_warnings(settings),
+        *empty_value_warnings(settings, context.templates),
+    ):
         echo(f"warning: {problem}")
     if context.templates.names():
         echo(f"templates are valid: {', '.join(context.templates.names())}")

@@ -48,6 +48,7 @@ _ITEM_FIELDS = (
     "disposition",
     "cid",
     "cid_url",
+    "index",
 )
 _ITEM_PLACEHOLDERS = frozenset(f"item.{name}" for name in _ITEM_FIELDS)
 # A value in the query of the URL that is the recipient, as in {recipient.chat_id}.
@@ -109,7 +110,13 @@ Check = Literal[
 # The format that a signature requires, if it is not JSON.
 _SIGNED_FORMATS = {"plivo": "form", "twilio": "form", "vonage": "any"}
 Action = Literal[
-    "suppress", "slow_down", "check_clock", "check_template", "refresh_token", "reconnect"
+    "suppress",
+    "slow_down",
+    "check_clock",
+    "check_sender",
+    "check_template",
+    "refresh_token",
+    "reconnect",
 ]
 Named = Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,31}$")]
 HeaderName = Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")]
@@ -276,6 +283,8 @@ class TokenSpec(Strict):
     # A younger token is not replaced, even if the provider refuses it.
     min_age: Duration | None = None
     code: Paths = ()
+    # Explanations for people, by the code of a refusal.
+    means: dict[str, Annotated[str, Field(max_length=180)]] = Field(default_factory=dict)
     success: tuple[Scalar, ...] | None = Field(default=None, min_length=1)
 
     @model_validator(mode="after")

@@ -2,17 +2,27 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from typing import Annotated, Any, Literal
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Annotated, Any, Literal, Self, get_args
 
-from pydantic import Field, model_validator
+from pydantic import Field, field_validator, model_validator
 
-from notify.config.types import Strict
+from notify.config.types import Strict, Whole
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend, Reason
 from notify.core.provider_templates import LANGUAGE, TEMPLATE_NAME, VARIABLE_NAME, is_numbered
 
-TEMPLATE_PLACEHOLDERS = frozenset({"template", "template_language", "variables", "variable_list"})
+_ButtonType = Literal["url", "copy_code", "quick_reply"]
+PART_PLACEHOLDERS = frozenset(
+    {"header.text", "header.type", "header.link", "header.filename"}
+    | {f"buttons.{each}" for each in get_args(_ButtonType)}
+)
+TEMPLATE_PLACEHOLDERS = PART_PLACEHOLDERS.union(
+    {"template", "template_language", "variables", "variable_list"}
+)
+_WHITE_SPACE = re.compile(r"\s+")
+_NOT_ON_ONE_LINE = re.compile(r"[\t-\r\x85\u2028\u2029]| {4}")
 TemplateName = Annotated[str, Field(pattern=f"^{TEMPLATE_NAME.pattern}$")]
 _VariableName = Annotated[str, Field(pattern=f"^{VARIABLE_NAME.pattern}$")]
 
@@ -23,6 +33,77 @@ class TemplateSpec(Strict):
     variables: Literal["named", "numbered", "either"]
     # The form of the provider's template ids. Any other name is meant for another provider.
     pattern: re.Pattern[str] = TEMPLATE_NAME
+    # In a value, white space with a line break, a tab or four spaces becomes one space.
+    one_line: bool = False
+    refuses_empty: bool = False
+    # What the provider writes between a language and its region.
+    language_separator: Literal["_", "-"] | None = None
+
+    def cleaned(self, values: Mapping[str, str]) -> Mapping[str, str]:
+        """The values as the provider takes them. Raises ``EmptyValues``."""
+        if self.refuses_empty and (empty := [n for n, text in values.items() if not text.strip()]):
+            raise EmptyValues(empty)
+        if not self.one_line:
+            return values
+        return {name: _WHITE_SPACE.sub(_on_one_line, text) for name, text in values.items()}
+
+    def spelled(self, language: str | None) -> str | None:
+        """A language code as the provider writes it, such as pt_BR for pt-br."""
+        if language is None or self.language_separator is None:
+            return language
+        first, *rest = re.split("[_-]", language)
+        regions = (each.upper() if len(each) == 2 else each for each in rest)
+        return self.language_separator.join([first.lower(), *regions])
+
+
+def _on_one_line(space: re.Match[str]) -> str:
+    if not _NOT_ON_ONE_LINE.search(space[0]):
+        return space[0]
+    return "" if space.start() == 0 or space.end() == len(space.string) else " "
+
+
+class EmptyValues(CannotSend):
+    """The variables with these ``names`` are empty, which the provider would refuse."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        super().__init__(Reason.UNSUPPORTED, f"refuses the empty variable {names[0]}")
+        self.names = names
+
+
+class _TemplatePart(Strict):
+    """A place outside a template's body that takes a value."""
+
+    variable: _VariableName
+    """The variable with the value. A string instead of the table sets only this key."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _expand_shorthand(cls, value: Any) -> Any:
+        return {"variable": value} if isinstance(value, str) else value
+
+
+class TemplateHeader(_TemplatePart):
+    """The header of a template, if it takes a value."""
+
+    type: Literal["text", "image", "video", "document"] = "text"
+    """"text", or "image", "video" or "document", whose value is a public URL."""
+    filename: str | None = Field(default=None, min_length=1)
+    """The name under which a document is shown."""
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if self.filename and self.type != "document":
+            raise ValueError('filename: needs type = "document"')
+        return self
+
+
+class TemplateButton(_TemplatePart):
+    """A button of a template that takes a value."""
+
+    type: _ButtonType = "url"
+    """"url" for the end of a link, "copy_code" for a coupon, or "quick_reply" for a payload."""
+    index: Whole | None = Field(default=None, ge=0, le=9)
+    """Its position among all of the template's buttons, from 0. By default, that in this list."""
 
 
 class TemplateAlias(Strict):
@@ -35,11 +116,50 @@ class TemplateAlias(Strict):
     provider that numbers its variables, and the reverse."""
     language: Annotated[str, Field(pattern=f"^{LANGUAGE.pattern}$")] | None = None
     """The template's language, if the notification has no provider_language."""
+    named: bool | None = None
+    """For WhatsApp: whether the template has variables such as {{name}}, instead of {{1}}. By
+    default they are numbered if variables is set, and otherwise as in the notification."""
+    authentication: bool = False
+    """For WhatsApp: it is an authentication template, whose body and button both get the code."""
+    header: TemplateHeader | None = None
+    """For WhatsApp: the variable that fills the template's header."""
+    buttons: tuple[TemplateButton, ...] = Field(default=(), max_length=10)
+    """For WhatsApp: the variables that fill the template's buttons."""
 
     @model_validator(mode="before")
     @classmethod
     def _expand_shorthand(cls, value: Any) -> Any:
         return {"id": value} if isinstance(value, str) else value
+
+    @field_validator("buttons")
+    @classmethod
+    def _number_buttons(cls, buttons: Sequence[TemplateButton]) -> tuple[TemplateButton, ...]:
+        numbered = tuple(
+            each.model_copy(update={"index": index}) if each.index is None else each
+            for index, each in enumerate(buttons)
+        )
+        if len({each.index for each in numbered}) < len(numbered):
+            raise ValueError("two buttons have the same index")
+        return numbered
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if self.authentication and (self.part_variables or self.named or self.variables[1:]):
+            raise ValueError(
+                "authentication: such a template takes only the code; remove header, buttons and"
+                " named, and list at most one name in variables"
+            )
+        return self
+
+    @property
+    def part_variables(self) -> list[str]:
+        """The variables of the header and the buttons, in that order."""
+        return [*dict.fromkeys(each.variable for each in (self.header, *self.buttons) if each)]
+
+    @property
+    def has_parts(self) -> bool:
+        """Whether anything but the body takes a value."""
+        return self.authentication or bool(self.part_variables)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -49,6 +169,8 @@ class ChosenTemplate:
     id: str
     language: str | None
     variables: Mapping[str, str]
+    parts: Mapping[str, Any] = field(default_factory=dict)
+    """The values of the ``PART_PLACEHOLDERS``."""
     is_default: bool = False
     """Whether it is the configured template that carries the notification's body."""
 
@@ -59,6 +181,7 @@ class ChosenTemplate:
             "template_language": self.language,
             "variables": dict(self.variables) or None,
             "variable_list": list(self.variables.values()),
+            **self.parts,
         }
 
 
@@ -76,35 +199,88 @@ def choose_template(
     name, language = notification.provider_template, values.get("language")
     if name is not None and (name in aliases or spec.pattern.fullmatch(name)):
         alias = aliases.get(name) or TemplateAlias.model_construct(id=name)
-        return ChosenTemplate(
-            id=alias.id,
-            language=notification.provider_language or alias.language or language,
-            variables=_convert(notification.provider_variables, spec, alias.variables),
-        )
+        language = notification.provider_language or alias.language or language
+        return _fill(alias, spec, notification.provider_variables, language)
     if notification.body and (default := values.get("template")):
-        variables = {values.get("parameter") or "1": notification.body}
-        return ChosenTemplate(id=default, language=language, variables=variables, is_default=True)
+        if default in aliases and (alias := aliases[default]).authentication:
+            chosen = _fill(alias, spec, {"1": notification.body}, alias.language or language)
+            return replace(chosen, is_default=True)
+        variables = spec.cleaned({values.get("parameter") or "1": notification.body})
+        return ChosenTemplate(
+            id=default, language=spec.spelled(language), variables=variables, is_default=True
+        )
     cause = "needs a provider_template" if name is None else f"has no template {name}"
     raise CannotSend(Reason.UNSUPPORTED, cause)
 
 
-def _convert(
-    variables: Mapping[str, str], spec: TemplateSpec, names: Sequence[str]
-) -> Mapping[str, str]:
+def _fill(
+    alias: TemplateAlias, spec: TemplateSpec, given: Mapping[str, str], language: str | None
+) -> ChosenTemplate:
+    """Distributes the values among body, header and buttons. Raises ``CannotSend``."""
+    chosen = partial(ChosenTemplate, id=alias.id, language=spec.spelled(language))
+    if alias.authentication:
+        name = _code_variable(alias, given)
+        code = spec.cleaned({name: given[name]})[name]
+        return chosen(variables={"1": code}, parts={"buttons.url": [{"index": 0, "value": code}]})
+    form = spec.variables
+    if form == "either" and alias.named is not None:
+        form = "named" if alias.named else "numbered"
+    body, by_name = _split(spec.cleaned(given), alias)
+    parts: dict[str, Any] = {}
+    if (header := alias.header) and header.type == "text":
+        named = form == "named" or (
+            form == "either" and not (alias.variables or is_numbered(given))
+        )
+        parts["header.text"] = {header.variable if named else "1": by_name[header.variable]}
+    elif header:
+        parts["header.link"] = by_name[header.variable]
+        parts |= {"header.type": header.type, "header.filename": header.filename}
+    for button in alias.buttons:
+        item = {"index": button.index, "value": by_name[button.variable]}
+        parts.setdefault(f"buttons.{button.type}", []).append(item)
+    return chosen(variables=_convert(body, form, alias.variables), parts=parts)
+
+
+def _code_variable(alias: TemplateAlias, given: Mapping[str, str]) -> str:
+    """The variable with a login code. Any others are for the templates of other providers."""
+    if is_numbered(given) or (len(given) == 1 and not alias.variables):
+        return next(iter(given))
+    name = alias.variables[0] if alias.variables else "code"
+    if name not in given:
+        raise CannotSend(Reason.UNSUPPORTED, f"needs the variable {name}")
+    return name
+
+
+def _split(
+    given: Mapping[str, str], alias: TemplateAlias
+) -> tuple[Mapping[str, str], Mapping[str, str]]:
+    """Returns the body's variables, and the values by name. Raises ``CannotSend``.
+
+    In a list, the values that only the header and the buttons use follow those of the body.
+    """
+    if not alias.part_variables:
+        return given, {}
+    others = [name for name in alias.part_variables if name not in alias.variables]
+    if is_numbered(given):
+        names = [*(alias.variables or list(given)[: -len(others)]), *others]
+        given = dict(zip(names, given.values(), strict=True)) if len(names) == len(given) else {}
+    needed = [*alias.variables, *others]
+    if any(name not in given for name in needed):
+        raise CannotSend(Reason.UNSUPPORTED, f"needs the variables {', '.join(needed)}")
+    return {name: text for name, text in given.items() if name not in others}, given
+
+
+def _convert(variables: Mapping[str, str], form: str, names: Sequence[str]) -> Mapping[str, str]:
     """Names or numbers the variables as the provider needs them. Raises ``CannotSend``."""
     numbered = is_numbered(variables)
     if names:
         if (len(variables) != len(names)) if numbered else (variables.keys() != set(names)):
             raise CannotSend(Reason.UNSUPPORTED, f"needs the variables {', '.join(names)}")
         ordered = list(variables.values()) if numbered else [variables[name] for name in names]
-        return (
-            dict(zip(names, ordered, strict=True))
-            if spec.variables == "named"
-            else _by_number(ordered)
-        )
-    if spec.variables == "named" and numbered:
+        return dict(zip(names, ordered, strict=True)) if form == "named" else _by_number(ordered)
+    if form == "named" and numbered:
         raise CannotSend(Reason.UNSUPPORTED, "needs variables with names, not a list")
-    if spec.variables == "numbered" and not numbered:
+    if form == "numbered" and not numbered:
         # The keys of a JSON object have no reliable order.
         if len(variables) > 1:
             raise CannotSend(Reason.UNSUPPORTED, "needs the variables as a list, not by name")

@@ -24,7 +24,11 @@ from pydantic import (
 )
 
 from notify.config.dkim import DkimSettings
-from notify.config.email_placeholders import carried_by, has_mistyped_attachment
+from notify.config.email_placeholders import (
+    carried_by,
+    has_mistyped_attachment,
+    least_request_bytes,
+)
 from notify.config.limits import BreakerSettings, LimitSettings
 from notify.config.profile_keys import keys_of, unknown_keys
 from notify.config.profiles import (
@@ -40,6 +44,7 @@ from notify.config.profiles import (
     profile_named,
 )
 from notify.config.provider_templates import (
+    PART_PLACEHOLDERS,
     ChosenTemplate,
     TemplateAlias,
     TemplateName,
@@ -340,6 +345,12 @@ class ProfileProvider(AnyProvider):
             raise ValueError(f"receipts_topics: is not used by the profile {self.profile.name}")
         if self.templates and not self.takes_templates:
             raise ValueError(f"templates: is not used by the profile {self.profile.name}")
+        for name, alias in self.templates.items():
+            if alias.has_parts and self._placeholders.isdisjoint(PART_PLACEHOLDERS):
+                raise ValueError(
+                    f"templates.{name}: header, buttons and authentication are not used by the"
+                    f" profile {self.profile.name}"
+                )
         return self
 
     def _check_aws_role(self) -> None:
@@ -414,6 +425,10 @@ class ProfileProvider(AnyProvider):
             return f"cannot carry {'body' if notification.body else 'html'}"
         if self.profile.attachment_types_match_names and has_mistyped_attachment(notification):
             return "cannot carry an attachment whose type differs from its name's extension"
+        if self.is_email_api and (limit := self.profile.text.max_request_bytes):
+            size = least_request_bytes(notification, self._placeholders)
+            if size > limit:
+                return f"the request has at least {size} bytes; {self.profile.name} takes {limit}"
         if cause := super().cannot_send(notification):
             return cause
         try:
@@ -456,6 +471,10 @@ class ProfileProvider(AnyProvider):
         )
 
     @cached_property
+    def _placeholders(self) -> frozenset[str]:
+        return self.profile.placeholders()
+
+    @cached_property
     def _values(self) -> dict[str, str]:
         """The configured values with their defaults."""
         declared = self.profile.values.items()
@@ -471,12 +490,12 @@ class ProfileProvider(AnyProvider):
 
     @cached_property
     def carried(self) -> frozenset[str]:
-        return carried_by(self.profile.placeholders()).union(self.ignores)
+        return carried_by(self._placeholders).union(self.ignores)
 
     @cached_property
     def _carried_texts(self) -> list[str]:
         """An email's ``body`` and ``html`` are alternatives, so it needs only one of these."""
-        used = self.profile.placeholders()
+        used = self._placeholders
         carried = [name for name, names in _TEXT_PLACEHOLDERS.items() if not used.isdisjoint(names)]
         # A profile with neither sends other content on purpose.
         return carried or [*_TEXT_PLACEHOLDERS]

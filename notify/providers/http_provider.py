@@ -46,6 +46,7 @@ from notify.errors import ConfigError
 from notify.providers.http.addresses import AddressGuard
 from notify.providers.http.answers import (
     NeedsNewConnection,
+    SenderRefused,
     TemplateRefused,
     TokenRefused,
     classify,
@@ -256,17 +257,19 @@ class HttpProvider:
             # Only the status 410 from the recipient's own server suppresses that recipient.
             gone = failure.reason is Reason.ENDPOINT_GONE and response.status == 410
             failure.suppress |= gone and self._to_recipient
-            outcome = self._blame_template(failure, notification)
+            outcome = self._blame_publisher(failure, notification, email)
             if isinstance(failure, NeedsNewConnection):
                 self._client.drop_connections()
         return HttpAttempt(outcome=outcome, response=response, private=private)
 
-    def _blame_template(
-        self, failure: DeliveryFailure, notification: Notification
+    def _blame_publisher(
+        self, failure: DeliveryFailure, notification: Notification, email: "Email | None"
     ) -> DeliveryFailure:
-        """Keep a publisher's mistake in a template's name or variables from opening the breaker."""
+        """Keep a publisher's choice of a template or a sender from opening the breaker."""
         template = isinstance(failure, TemplateRefused) and self._template_for(notification)
-        if not template or template.is_default:
+        own_template = template and not template.is_default
+        own_sender = isinstance(failure, SenderRefused) and email and email.has_own_sender
+        if not (own_template or own_sender):
             return failure
         return TemporaryFailure(Reason.PROVIDER_REFUSED, failure.detail, code=failure.code)
 

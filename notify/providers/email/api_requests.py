@@ -50,6 +50,7 @@ class EmailRequests:
                 raise ConfigError([f"provider {settings.name}: {problem}"])
         self.composer = MailComposer(_Sender(name=settings.name, **given), attachments)
         self._used = settings.profile.placeholders()
+        self._mailbox = settings.given.get("value.mailbox")
         self._ascii_copies = settings.profile.ascii_copies
         self._left_out = settings.all_answers.left_out
 
@@ -72,6 +73,7 @@ class EmailRequests:
             **_mailbox_values("bcc", email.bcc),
             **_mailbox_values("reply_to", [email.reply_to] if email.reply_to else []),
             "email.recipients": ", ".join((email.to.address, *email.copies)),
+            "email.mailbox": self._mailbox or email.sender.address,
             "email.headers": dict(email.headers),
         }
         if "email.attachments" in self._used:
@@ -80,6 +82,9 @@ class EmailRequests:
             values["email.mime"] = self._mime(email, now)
         if "email.mime_base64" in self._used:
             values["email.mime_base64"] = b64encode(self._mime(email, now)).decode()
+        if "email.mime_bcc_base64" in self._used:
+            message = email.bcc_header + self._mime(email, now)
+            values["email.mime_bcc_base64"] = b64encode(message).decode()
         return values
 
     def outcome(self, email: Email, receipt: Receipt, message: str) -> Outcome:

@@ -37,6 +37,8 @@ from notify.recipients.copies import copies_of
 # The limits for a header's text and a piece of a file name leave room for the rest of the line.
 _MAX_PLAIN_HEADER: Final = 60
 _MAX_NAME_PIECE: Final = 48
+# Some relays refuse a long header, even if it is folded. This also fits one line, for APIs.
+_MAX_THREAD_IDS: Final = 900
 _PLAIN: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
 _PLAIN_NAME: Final = re.compile(r"(?:[ !#-~](?<![\\%]))+")
 _NOT_IN_ADDRESSES: Final = re.compile(r'[<>,;:"()\\]|=\?')
@@ -89,6 +91,16 @@ class Email:
     def copies(self) -> tuple[str, ...]:
         """The addresses that get the email in addition to the recipient."""
         return tuple(each.address for each in (*self.cc, *self.bcc))
+
+    @property
+    def has_own_sender(self) -> bool:
+        """Whether it is from another address than the provider's."""
+        return self.sender.address.lower() != self.return_path.lower()
+
+    @property
+    def bcc_header(self) -> bytes:
+        """The Bcc line, if any. It is only for an API that takes no envelope, and removes it."""
+        return f"Bcc: {_mailbox_header('Bcc', self.bcc)}\r\n".encode() if self.bcc else b""
 
     def with_ascii_copies(self) -> Self:
         """Leaves out the copies that need SMTPUTF8, for a provider that lacks it."""
@@ -193,7 +205,10 @@ class MailComposer:
             if name.lower() in map(str.lower, extra):
                 detail = f"headers: {name} is reserved for this provider's receipts"
                 raise PermanentFailure(Reason.INVALID, detail)
-        return headers | dict(notification.headers)
+        return headers | {
+            name: _shorten_thread(value) if name.lower() in THREAD_HEADERS else value
+            for name, value in notification.headers.items()
+        }
 
     def write(self, email: Email, now: datetime, *, eight_bit: bool = False) -> Mail:
         """Writes and signs the MIME message. Raises ``PermanentFailure`` if signing fails.
@@ -348,6 +363,14 @@ def _encode_header(name: str, text: str) -> str:
     if len(text) <= _MAX_PLAIN_HEADER and _PLAIN.fullmatch(text) and "=?" not in text:
         return text
     return Header(text, "utf-8", header_name=name).encode(linesep="\r\n")
+
+
+def _shorten_thread(value: str) -> str:
+    """Keep the first message id, the last, and as many before that as fit (RFC 5537, 3.4.4)."""
+    ids, length = value.split(" "), len(value)
+    while length > _MAX_THREAD_IDS and len(ids) > 2:
+        length -= len(ids.pop(1)) + 1
+    return " ".join(ids)
 
 
 def _other_header(name: str, value: str) -> str:

@@ -79,6 +79,10 @@ class TemplateRefused(TemporaryFailure):
     """The provider does not have the template, or not with these variables."""
 
 
+class SenderRefused(TemporaryFailure):
+    """The provider does not send email from this sender."""
+
+
 class NeedsNewConnection(TemporaryFailure):
     """The provider takes no more messages on this connection. A new connection may work."""
 
@@ -86,6 +90,7 @@ class NeedsNewConnection(TemporaryFailure):
 _ACTION_FAILURES: Final[dict[str | None, type[DeliveryFailure]]] = {
     "reconnect": NeedsNewConnection,
     "refresh_token": TokenRefused,
+    "check_sender": SenderRefused,
     "check_template": TemplateRefused,
 }
 

@@ -203,7 +203,7 @@ def fetch_token(
             reason = Reason.PROVIDER_DENIED
         elif isinstance(failure, UnknownOutcome):
             reason = Reason.PROVIDER_ERROR
-        detail = f"no token: {failure.detail}"
+        detail = f"no token: {settings.means.get(failure.code, failure.detail)}"
         wait = failure.retry_after
         raise TemporaryFailure(reason, detail, code=failure.code, retry_after=wait)
     try:

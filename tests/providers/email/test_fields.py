@@ -294,7 +294,10 @@ def test_an_email_joins_a_thread_with_its_ids_neither_encoded_nor_split():
     headers = {"In-Reply-To": ids[-1], "references": ",\r\n\t".join(ids), "Importance": "high"}
     content = written(mail(headers=headers | {"List-Id": "Help <help.example.org>"}))
     message = message_from_bytes(content)
-    assert (message["In-Reply-To"], message["References"].split()) == (ids[-1], ids)
+    kept = [ids[0], *ids[-7:]]
+    assert (message["In-Reply-To"], message["References"].split()) == (ids[-1], kept)
+    # The notification keeps every id, so its hash is the same as in earlier releases.
+    assert mail(headers=headers).headers["references"].split() == ids
     assert (message["Importance"], message["List-Id"]) == ("high", "Help <help.example.org>")
     assert max(map(len, content.splitlines())) < 200
 

@@ -33,6 +33,7 @@ CHECKED_AGAINST = {
     "mailgun-api": "Tests with the SDK `mailgun`",
     "matrix": "The specification",
     "mattermost": "The server's source",
+    "microsoft-graph": "Documentation, and tests of the login with Microsoft's `msal`",
     "ntfy": "The server's source",
     "pagerduty": "Tests with the SDK `pagerduty`",
     "plain": NO_VENDOR,
@@ -53,7 +54,7 @@ CHECKED_AGAINST = {
     "web-push": "Tests with npm's `http_ece`",
     "wecom": DOCUMENTATION,
     "wecom-app": DOCUMENTATION,
-    "whatsapp": "The source of Meta's Node.js SDK, and of the third-party library `pywa`",
+    "whatsapp": "The source of Meta's Node.js SDK, and tests with the third-party library `pywa`",
 }
 COLUMNS = (
     *("Profile", "Channel", "Receipts", "Replies", "Idempotency key", "Attachments"),

@@ -15,7 +15,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from notify import InvalidNotification
 from notify.providers.http_provider import HttpProvider
 from notify.providers.push.web_push import public_key
-from tests.support.providers.peers import Peer
+from tests.support.providers.peers import OK, Peer, answering
+from tests.support.providers.proxies import Proxying
 from tests.support.providers.push_errors import PUSH_ERRORS
 from tests.support.providers.push_values import (
     CONTENT,
@@ -145,3 +146,10 @@ def test_neither_endpoint_nor_keys_are_shown(service, provider):
     assert preview.startswith(f"POST {service.url}/***\n")
     assert "Authorization: ***\n" in preview
     assert preview.endswith(json.dumps({"body": CONTENT["body"]}, separators=(",", ":")))
+
+
+def test_a_proxy_gets_a_listed_push_service_by_name(server_tls, ca_file):
+    with Peer(answering(OK), server_tls) as service, Peer(proxy := Proxying(service.port)) as peer:
+        settings = web_settings(proxy=peer.url, proxy_hosts=["hooks.test"], ca_file=ca_file)
+        HttpProvider(settings).send(push(address("https://hooks.test")), deadline=30)
+    assert proxy.heard[0].startswith(b"CONNECT hooks.test:443 ")

@@ -33,11 +33,11 @@ def sent(vendor: Vendor) -> bytes:
 def test_only_an_api_with_an_idempotency_key_resends() -> None:
     resends = {name: settings_of(name, contract(name)).may_resend for name in APIS}
     assert resends == dict.fromkeys(
-        ("mailgun-api", "postmark-api", "sendgrid-api", "ses-api"), False
+        ("mailgun-api", "microsoft-graph", "postmark-api", "sendgrid-api", "ses-api"), False
     ) | {"resend-api": True}
 
 
-@pytest.mark.parametrize("name", APIS)
+@pytest.mark.parametrize("name", [name for name in APIS if shipped(name).token is None])
 def test_the_providers_defaults_a_file_and_an_unsubscribe_link_are_sent(
     vendor: Vendor, tmp_path: Path, name: str
 ) -> None:
@@ -66,6 +66,13 @@ def test_the_providers_defaults_a_file_and_an_unsubscribe_link_are_sent(
     (tmp_path / "a.pdf").write_bytes(PDF[::-1])
     assert "changed since it was published" in failure(provider, email).detail
     assert len(vendor.seen) == 1
+
+
+def test_an_api_gets_a_long_thread_shortened(vendor: Vendor) -> None:
+    ids = [f"<{number:03}@example.org>" for number in range(400)]
+    vendor.answers(202, "")
+    vendor.provider("sendgrid-api").send(mail(headers={"References": " ".join(ids)}), deadline=30)
+    assert vendor.seen[0].json["headers"]["References"].split() == [ids[0], *ids[-49:]]
 
 
 def test_a_display_name_cannot_add_an_address(vendor: Vendor) -> None:

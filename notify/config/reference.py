@@ -70,7 +70,7 @@ def _keys(
             shown = "required" if required else _toml(default, item)
             yield owner, Key(key, shown, meanings.get(name, ""))
         for each in inner:
-            kind = each.model_fields.get("type")
+            kind = each.model_fields.get("type") if len(inner) > 1 else None
             owned_by = f"type {get_args(kind.annotation)[0]}" if kind else owner
             given = default if isinstance(default, each) else None
             yield from _keys(each, owned_by, f"{key}.", given)

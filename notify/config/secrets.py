@@ -11,6 +11,8 @@ from urllib.parse import quote, urlsplit, urlunsplit
 from pydantic import SecretStr, ValidationError
 
 from notify.compat.config.keys import old_secret_names
+from notify.config.file_values import composed, files_of, reread
+from notify.config.providers import AnyProvider, ProfileProvider
 from notify.config.settings import ArchiveSettings, Settings
 from notify.config.toml_files import read_toml
 from notify.config.types import describe_error
@@ -19,6 +21,8 @@ from notify.errors import UsageError
 _PASSWORD: Final = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
 # RabbitMQ's default password is public, so a file that contains it holds no secret.
 _DEFAULT_PASSWORD: Final = "guest"
+_SERVERS: Final = ("broker", "redis", "archive")
+_SIGNING_KEYS: Final = ("secret_file", "previous_file")
 
 
 def find_file(name: str, root: Path, environ: Mapping[str, str]) -> str:
@@ -78,28 +82,61 @@ def _texts(values: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 def with_passwords(settings: Settings) -> Settings:
-    """The same settings with the passwords in their URLs."""
+    """The same settings with the passwords in their URLs, which ``reread`` can renew."""
     broker, redis, archive = settings.broker, settings.redis, settings.archive
-    urls = tuple(_with_password(url, broker.password_file) for url in broker.urls)
+    urls = tuple(composed(_with_password, url, broker.password_file) for url in broker.urls)
     management_password = broker.management_password_file or broker.password_file
-    management = [
-        _with_password(url, management_password) for url in broker.management_url.split(",")
-    ]
-    redis_url = _with_password(redis.url, redis.password_file)
-    if redis.sentinel_password_file:
-        password = quote(redis.sentinel_password_file.get_secret_value(), safe="")
-        redis_url += f"{'&' if '?' in redis_url else '?'}sentinel_password={password}"
+    management = composed(_each_with_password, broker.management_url, management_password)
+    redis_url = composed(_redis_url, redis.url, redis.password_file, redis.sentinel_password_file)
     cluster_url = redis.cluster_url
     if cluster_url:
         shared = None if urlsplit(cluster_url).password else redis.password_file
-        cluster_url = _with_password(cluster_url, redis.cluster_password_file or shared)
-    database_url = _with_password(archive.url, archive.password_file)
+        cluster_url = composed(_with_password, cluster_url, redis.cluster_password_file or shared)
+    database_url = composed(_with_password, archive.url, archive.password_file)
     changed = {
-        "broker": broker.model_copy(update={"urls": urls, "management_url": ",".join(management)}),
+        "broker": broker.model_copy(update={"urls": urls, "management_url": management}),
         "redis": redis.model_copy(update={"url": redis_url, "cluster_url": cluster_url}),
         "archive": archive.model_copy(update={"url": database_url}),
     }
     return settings.model_copy(update=changed)
+
+
+def _each_with_password(urls: str, password: SecretStr | None) -> str:
+    return ",".join(_with_password(url, password) for url in urls.split(","))
+
+
+def _redis_url(url: str, password: SecretStr | None, of_sentinels: SecretStr | None) -> str:
+    url = _with_password(url, password)
+    if of_sentinels is None:
+        return url
+    option = f"sentinel_password={quote(of_sentinels.get_secret_value(), safe='')}"
+    return f"{url}{'&' if '?' in url else '?'}{option}"
+
+
+def credentials_of(provider: AnyProvider) -> dict[str, Any]:
+    """The provider's fields that follow their files, by name.
+
+    Keys for DKIM and for webhooks' signatures do not, because others must learn of them first.
+    """
+    fields = {name: getattr(provider, name) for name in type(provider).model_fields}
+    fields.pop("dkim", None)
+    signer = provider.profile.request.signer if isinstance(provider, ProfileProvider) else None
+    if signer == "standard-webhooks":
+        fields["secrets"] = {
+            name: SecretStr(each.get_secret_value()) if name in _SIGNING_KEYS else each
+            for name, each in fields["secrets"].items()
+        }
+    return {name: value for name, value in fields.items() if any(files_of(value))}
+
+
+def with_rotated_files(settings: Settings) -> Settings:
+    """The same settings with the present content of the files that processes follow."""
+    channels = {}
+    for name, channel in settings.channels.items():
+        providers = [e.model_copy(update=reread(credentials_of(e))) for e in channel.providers]
+        channels[name] = channel.model_copy(update={"providers": tuple(providers)})
+    servers = {name: reread(getattr(settings, name)) for name in _SERVERS}
+    return settings.model_copy(update={**servers, "channels": channels})
 
 
 def archive_url(url: str, password: SecretStr | None = None) -> str:

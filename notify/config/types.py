@@ -10,9 +10,17 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Self
 from urllib.parse import unquote, urlsplit
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, SecretStr
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    SecretStr,
+    WrapValidator,
+)
 from pydantic_core import ErrorDetails
 
+from notify.config.file_values import from_file
 from notify.core.recipient_syntax import address_problem
 
 
@@ -158,7 +166,7 @@ def _secret(value: Any) -> SecretStr:
         raise ValueError("is not UTF-8 text") from None
     if not text.strip():
         raise ValueError("is empty")
-    return SecretStr(text.removesuffix("\n").removesuffix("\r"))
+    return from_file(SecretStr(text.removesuffix("\n").removesuffix("\r")), value, _secret)
 
 
 def read_signing_secret(value: Any) -> SecretStr:
@@ -204,7 +212,7 @@ def _certificates(value: Any) -> str:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=found)
     except (ssl.SSLError, ValueError):
         raise ValueError("is not a certificate file") from None
-    return found
+    return from_file(found, value, _certificates) if isinstance(value, str) else found
 
 
 def _long_enough(secret: SecretStr) -> SecretStr:
@@ -215,7 +223,8 @@ def _long_enough(secret: SecretStr) -> SecretStr:
 
 SecretFile = Annotated[SecretStr, BeforeValidator(_secret)]
 RandomSecret = Annotated[SecretFile, AfterValidator(_long_enough)]
-CertificateFile = Annotated[str, BeforeValidator(_certificates)]
+# The validation of a text would drop the mark of ``from_file``.
+CertificateFile = Annotated[str, WrapValidator(lambda value, _: _certificates(value))]
 
 
 # Addresses and URLs

@@ -43,7 +43,8 @@ from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.limits import Granted, Limits, ProviderAccount
 from notify.loop import Lock, caller_id, in_thread
-from notify.providers import Provider, ReportingProvider, build_provider
+from notify.providers import Provider, ReportingProvider
+from notify.providers.rotating import rotating_provider
 from notify.recipients import canonical, destination
 from notify.redis_client.connection import Command
 from notify.telemetry.logs import recurring, safe_traceback
@@ -142,7 +143,7 @@ class Providers:
         """Works out what follows from the settings. A reload adds no provider but a callback's."""
         for each in settings.providers:
             if isinstance(each, CallbackProvider) and each != self._settings.get(each.name):
-                self._providers = {**self._providers, each.name: build_provider(each)}
+                self._providers = {**self._providers, each.name: rotating_provider(each)}
                 self._slots.setdefault(each.name, _Slots())
         self._settings = {each.name: each for each in settings.providers}
         self._limited = {each.name for each in settings.providers if each.limits.any}

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from notify.config import Settings, load_settings
+from notify.config.secrets import with_rotated_files
 from notify.errors import ConfigError
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.systemd import tell_reloading
@@ -62,7 +63,7 @@ class Reloader:
         before, new = self._settings, load_settings()
         if new.problems:
             log.error("part of the new configuration refused", extra=event(problems=new.problems))
-        self._settings = self._adopt(before, new)
+        self._settings = with_rotated_files(self._adopt(before, new))
         changed = [key for key in differing(before, self._settings) if self._concerns(key)]
         pending = [key for key in differing(self._settings, new) if self._concerns(key)]
         log.info("configuration read again", extra=event(changed=changed, needs_restart=pending))

@@ -19,7 +19,8 @@ from notify.delivery.health import ProviderHealth
 from notify.delivery.inbox import InboxProvider
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.providers import Providers
-from notify.providers import Provider, build_provider
+from notify.providers import Provider
+from notify.providers.rotating import RotatingProvider, rotating_provider
 from notify.stores import Stores
 from notify.stores.clock import following_clock
 from notify.telemetry.jobs import Jobs, repeating
@@ -123,7 +124,14 @@ class PipelineFactory:
             return {}
         if name == INBOX_CHANNEL:
             return {each.name: InboxProvider(each.name, self.publisher) for each in providers}
-        return {each.name: build_provider(each, attachments) for each in providers}
+        return {each.name: rotating_provider(each, attachments) for each in providers}
+
+    def reload_credentials(self) -> None:
+        """Makes the providers use what their files hold now."""
+        for providers in self._providers.values():
+            for provider in providers.values():
+                if isinstance(provider, RotatingProvider):
+                    provider.reload()
 
     def _pipeline_type(self, name: str) -> Callable[..., BasePipeline]:
         if name != PERSON:

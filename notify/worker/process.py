@@ -94,7 +94,7 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     watchdog.start()
     factory.repeat("saturation", SaturationWatch(queues).look, LOOK_EVERY)
     reloaded = [pipeline for queue in queues for pipeline in queue.pipelines.all]
-    make_reloader(configured, reloaded, watchdog.resume).watch()
+    make_reloader(configured, reloaded, watchdog.resume, factory.reload_credentials).watch()
     provide_files(sum(queue.concurrency for queue in queues))
     register_gauges(factory.metrics, queues)
     factory.metrics.serve(settings, *process, copy=copy)
@@ -168,12 +168,16 @@ def _is_paused(queue: WorkQueue) -> bool:
 
 
 def make_reloader(
-    settings: Settings, pipelines: Sequence[BasePipeline], then: Callable[[str], None]
+    settings: Settings,
+    pipelines: Sequence[BasePipeline],
+    then: Callable[[str], None],
+    reload_credentials: Callable[[], None] = lambda: None,
 ) -> Reloader:
     """Returns the handler of SIGHUP for a worker with these pipelines."""
 
     def adopt(old: Settings, new: Settings) -> Settings:
         kept = adopt_log(old, new)
+        reload_credentials()
         channels = dict(kept.channels)
         for pipeline in pipelines:
             if pipeline.name in new.channels:

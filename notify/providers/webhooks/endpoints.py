@@ -13,6 +13,7 @@ from notify.core.notification import Notification
 from notify.core.outcomes import Receipt
 from notify.providers.http.addresses import AddressForbidden, AddressGuard
 from notify.providers.http_provider import HttpProvider
+from notify.providers.rotating import RotatingProvider
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +21,7 @@ class BoundEndpoint:
     """The provider of one attempt."""
 
     name: str
-    http: HttpProvider
+    http: RotatingProvider
     is_chat: bool
     credentials: Credentials = field(repr=False)
     parks_on_loop = True
@@ -40,11 +41,12 @@ class EndpointSender:
 
     def __init__(self, settings: EndpointProvider) -> None:
         self._settings = settings
-        self._clients: dict[str, HttpProvider] = {}
+        self._clients: dict[str, RotatingProvider] = {}
 
     def bind(self, profile: str, credentials: Credentials) -> BoundEndpoint:
         if profile not in self._clients:
-            self._clients[profile] = HttpProvider(self._settings.with_profile(profile))
+            settings = self._settings.with_profile(profile)
+            self._clients[profile] = RotatingProvider(settings, HttpProvider)
         client = self._clients[profile]
         return BoundEndpoint(self._settings.name, client, profile != SIGNED, credentials)
 

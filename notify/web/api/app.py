@@ -31,6 +31,7 @@ from notify.web.api.health import health_router
 from notify.web.api.openapi import complete_openapi
 from notify.web.api.person_paths import RawPathRouting
 from notify.web.api.problems import answer_with_problems
+from notify.web.api.receipt_keys import ReceiptKeys
 from notify.web.preferences import routes as preferences
 from notify.web.services import Services
 
@@ -61,6 +62,7 @@ def build_api(services: Services) -> FastAPI:
     )
     app.state.services = services
     app.state.group_commit = GroupCommit()
+    app.state.receipt_keys = ReceiptKeys()
     # Routes are tried in this order, so the busiest come first.
     app.include_router(sending.router)
     app.include_router(receipts.router)

@@ -93,9 +93,10 @@ async def take_receipts(request: Request) -> Response:
             body=await request.body(),
             received_at=datetime.now(UTC),
         )
-        if (challenge := answer_handshake(sent, provider, spec)) is not None:
+        take = partial(_take, request.app, sent, scope, spec)
+        challenge = await request.app.state.receipt_keys.call(scope.channel, provider, take)
+        if challenge is not None:
             return PlainTextResponse(challenge)
-        await _take(request.app, sent, scope, provider, spec)
     except ForgedReceipt as error:
         # Postmark stops retrying after a 403, but not after a 401.
         response = (
@@ -116,10 +117,15 @@ async def _take(
     app: FastAPI,
     request: VendorRequest,
     scope: ReceiptScope,
-    provider: AnyProvider,
     spec: ReceiptSpec,
-) -> None:
-    """Returns when all receipts in the request are confirmed, and counts its events."""
+    provider: AnyProvider,
+) -> str | None:
+    """Returns when all receipts in the request are confirmed, and counts its events.
+
+    If the request only verifies the URL, it returns the response to that.
+    """
+    if (challenge := answer_handshake(request, provider, spec)) is not None:
+        return challenge
     services = app.state.services
     read = partial(_read, services.settings, request, scope, provider, spec)
     # SNS's certificates and confirmations need requests of our own.
@@ -137,6 +143,7 @@ async def _take(
         else:
             state = result.state if isinstance(result, DeliveryReceipt) else result
         services.metrics.receipt_events.labels(scope.channel, scope.provider, state).inc()
+    return None
 
 
 def _read(

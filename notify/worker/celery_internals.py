@@ -130,14 +130,14 @@ class DeliveryStrategy:
             task_ready(request)
             request.reject(requeue=True)
             return
+        if settlement.pause:
+            # Pause first, or the requeued message would come again at once.
+            queue.pause.begin(settlement.pause)
         if settlement.action == "ack":
             runtime = time.time() - request.time_start
             request.on_success((False, repr(settlement.text), runtime))
             return
         task_ready(request)
-        if settlement.pause:
-            # Pause first, or the requeued message would come again at once.
-            queue.pause.begin(settlement.pause)
         if settlement.action == "reject":
             request.send_event("task-failed", exception=settlement.text, traceback="")
         request.reject(requeue=settlement.action == "requeue")

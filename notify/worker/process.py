@@ -23,7 +23,7 @@ from notify.stores.provision import check_services
 from notify.stores.waiting import when_available
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.loop_lag import watch_lag
-from notify.telemetry.memory import tune_garbage_collector
+from notify.telemetry.memory import release_large_buffers, tune_garbage_collector
 from notify.telemetry.metrics import WorkerMetrics
 from notify.telemetry.open_files import file_limit, files_needed, raise_file_limit
 from notify.telemetry.port import open_port
@@ -235,6 +235,7 @@ def make_celery_worker(
         warnings.filterwarnings("ignore", category=CPendingDeprecationWarning)
         warnings.filterwarnings("ignore", category=UserWarning, module="kombu.pidbox")
         tune_garbage_collector(sum(queue.concurrency for queue in queues))
+        release_large_buffers()
         log.info("ready", extra=event(queue=", ".join(q.name for q in queues), pid=os.getpid()))
         tell_ready()
 

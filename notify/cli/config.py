@@ -4,8 +4,9 @@ import click
 
 from notify.cli.context import Context, echo, json_option, pass_context
 from notify.cli.tables import show_rows
-from notify.config import ProfileProvider, SmtpProvider, load_settings, settings_directory
+from notify.config import load_settings, settings_directory
 from notify.config.load import misspelt_variables
+from notify.config.provider_warnings import provider_warnings
 from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
 from notify.errors import ConfigError, UsageError
@@ -60,10 +61,8 @@ def check(context: Context) -> None:
         # be.
         if problem := stop_problem(settings, channel):
             echo(f"warning: {problem}")
-        for provider in settings.channel(channel).providers:
-            if isinstance(provider, ProfileProvider | SmtpProvider) and provider.suggestion:
-                echo(f"warning: provider {provider.name}: {provider.suggestion}")
     for problem in (
+        *provider_warnings(settings),
         *libcurl_problems(settings),
         *workflow_warnings(settings),
         *empty_value_warnings(settings, context.templates),

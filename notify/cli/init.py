@@ -24,8 +24,8 @@ def init(command: click.Context, context: Context, directory: Path | None) -> No
     """Write the default configuration to DIRECTORY (default: ./config), for you to edit.
 
     Existing files are never overwritten; missing ones are added. The default providers send SMS and
-    email to the sandbox of "notify up". Random secrets for [links] and [encryption] are written to
-    the folder secrets; keep that out of version control.
+    email to the sandbox of "notify up". Random secrets for [links], [receipts] and [encryption] are
+    written to the folder secrets; keep that out of version control.
     """
     context.caller.refuse_if_restricted("init")
     # NOTIFY_CONFIG does not count: in a terminal set up for "notify up", it is that command's copy.
@@ -35,11 +35,12 @@ def init(command: click.Context, context: Context, directory: Path | None) -> No
     write = partial(_write_secret, directory)
     for path, written in [
         *copy_shipped_config(directory),
-        *map(write, (LINKS_SECRET, ENCRYPTION_KEY)),
+        *map(write, (LINKS_SECRET, ENCRYPTION_KEY, "receipts-secret")),
     ]:
         echo(f"created {path}" if written else f"kept    {path} (already exists)")
     option = "" if directory == DEFAULT_DIRECTORY else f" --config {shlex.quote(str(directory))}"
-    echo(f'\nEdit the files, then run "notify{option} config check" and "notify{option} up".')
+    echo(f'\nFor real email, run "notify{option} providers add smtp".')
+    echo(f'Edit the files, then run "notify{option} config check" and "notify{option} up".')
 
 
 def _write_secret(directory: Path, name: str) -> tuple[Path, bool]:

@@ -28,6 +28,7 @@ from notify.config.environment import (
     read_secret,
     set_variables,
 )
+from notify.config.hints import explain_error, misplaced_keys, unusable_values
 from notify.config.inbox import InboxChannel
 from notify.config.person import PersonSettings
 from notify.config.platform import sqlite_file
@@ -38,7 +39,7 @@ from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import LogSettings, Settings
 from notify.config.shipped import MAIN_FILE, require_config
 from notify.config.toml_files import misnamed_files, read_toml
-from notify.config.types import Strict, describe_error, root_causes
+from notify.config.types import Strict, root_causes
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
 from notify.core.endpoints import ENDPOINTS_PROVIDER
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
@@ -142,6 +143,8 @@ class _Loader:
         self.problems = defaultdict[Path, list[str]](list)
         self.for_application = False
         self.unset: set[str] = set()
+        # The providers with an invalid field, for which pydantic skips the checks of several keys.
+        self.unchecked = defaultdict[Path, set[int | str]](set)
         # The variables to which the files refer, and the variable that has set each key.
         self.referenced: set[str] = set()
         self.set_by: dict[tuple[str, ...], str] = {}
@@ -307,6 +310,8 @@ class _Loader:
         if values and path.stem == "webhook":
             self._add_sandbox(values.get("providers"))
         channel = None if values is None else self._validate(MODELS[path.stem], values, path)
+        if values and not self.for_application:
+            self._check_tables(path, values.get("providers"))
         if channel is None or self.for_application:
             return None if path in self.problems else channel
         self._check_providers(path, channel)
@@ -329,6 +334,22 @@ class _Loader:
         if report is not None and not path.with_name(f"{report}.toml").exists():
             self._add_problem(path, f"endpoints.report_channel: channel {report} is not configured")
         return None if path in self.problems else channel
+
+    def _check_tables(self, path: Path, tables: Any) -> None:
+        """Reports mistakes in the providers' tables, which another error could otherwise hide."""
+        for number, table in enumerate(tables if isinstance(tables, list) else ()):
+            if not isinstance(table, dict):
+                continue
+            # Beside other providers the channel may still work, so that is only a warning.
+            if len(tables) == 1 or path in self.problems:
+                for problem in unusable_values(table, self.profiles):
+                    self._add_problem(path, f"providers.{number}.{problem}")
+            if path in self.problems:
+                for key, remedy in misplaced_keys(table, self.root, self.profiles).items():
+                    if remedy:
+                        self._add_problem(path, f"providers.{number}.{key}: {remedy}")
+                    elif number in self.unchecked[path]:
+                        self._add_problem(path, f"providers.{number}.{key}: unknown key")
 
     def _add_sandbox(self, providers: Any) -> None:
         if (url := self.environ.get(WEBHOOK_SANDBOX)) and isinstance(providers, list):
@@ -430,10 +451,12 @@ class _Loader:
                 if location[:1] == ["providers"] and len(location) > 2:
                     # pydantic inserts the provider's type here, which is no key in the file.
                     del location[2]
+                    if len(location) > 2:
+                        self.unchecked[path].add(location[1])
                 key = ".".join(map(str, [*tables, *location]))
                 if f"{path}: {key}" in self.unset:
                     continue
-                problem = describe_error(item)
+                problem = explain_error(item, model, values, self.root, self.profiles)
                 if model is Settings and (line := self._blame_variable(key, problem)):
                     self.problems[path].append(line)
                     continue

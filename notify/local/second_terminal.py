@@ -4,7 +4,7 @@ import json
 import os
 import shlex
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -16,9 +16,15 @@ _CHANGES: Final = "NOTIFY_UP_CHANGES"
 
 
 def write_instructions(
-    directory: Path, environ: Mapping[str, str], application: SampleApplication
+    directory: Path,
+    environ: Mapping[str, str],
+    application: SampleApplication,
+    real: Collection[str] = (),
 ) -> str:
-    """Writes the variables for another terminal to a file, and returns what the user can try."""
+    """Writes the variables for another terminal to a file, and returns what the user can try.
+
+    If there are ``real`` channels, the example has a placeholder, so that it reaches no stranger.
+    """
     variables = {name: value for name, value in environ.items() if name.startswith("NOTIFY_")}
     variables |= {"NOTIFY_API_URL": application.url, "NOTIFY_API_KEY": application.key}
     changes = {name: (os.environ.get(name), value) for name, value in variables.items()}
@@ -30,8 +36,14 @@ def write_instructions(
         file.write("".join(lines).encode())
     console = f"http://{environ['NOTIFY_CONSOLE_LISTEN']}/"
     text = {"channel": "sms", "recipient": "+491701234567", "body": "Your code is 5521"}
+    what = "an SMS"
+    if "email" in real:
+        what = "yourself an email"
+        text = {"channel": "email", "recipient": "YOUR_ADDRESS", "subject": "Test", "body": "Hello"}
+    elif real:
+        what, text = "yourself an SMS", text | {"recipient": "YOUR_NUMBER", "body": "Hello"}
     return (
-        "\nNotify runs until you press Ctrl-C. In another terminal, send an SMS and look it up:\n\n"
+        f"\nNotify runs until you press Ctrl-C. In another terminal, send {what} and look it up:\n\n"
         f"  curl {application.url}/v1/notifications \\\n"
         f"    --oauth2-bearer {application.key} \\\n"
         f"    --json '{json.dumps(text)}'\n"

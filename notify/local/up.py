@@ -15,12 +15,14 @@ from rich.text import Text
 
 from notify.config import PROCESSES, Settings, load_settings
 from notify.config.callbacks import CALLBACKS_FILE
+from notify.config.destinations import is_sandbox
 from notify.config.folders import private_file
 from notify.config.load import WEBHOOK_SANDBOX
-from notify.config.providers import ProfileProvider
+from notify.config.provider_warnings import provider_warnings
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import ConfigError
 from notify.local.application import SampleApplication, replies_url
+from notify.local.changed_files import ChangedFiles
 from notify.local.linked_config import LINKED_CONFIG, link_config, sync_api_keys
 from notify.local.processes import (
     Supervisor,
@@ -31,6 +33,7 @@ from notify.local.processes import (
     find_config,
     notify,
 )
+from notify.local.routes import link_warnings, real_channels, route_lines
 from notify.local.second_terminal import forget_earlier_run, write_instructions
 from notify.local.servers import PrivateServers, Servers, servers_from_environment
 from notify.local.servers.ports import LOOPBACK, reserve
@@ -38,7 +41,7 @@ from notify.local.servers.private import lock_directory
 from notify.stores import provision
 from notify.templates import check_templates
 from notify.testing.sandbox import Sandbox
-from notify.workflows.checks import check_workflows
+from notify.workflows.checks import check_workflows, workflow_warnings
 
 _NAME: Final = "notify-up"
 _APPLICATION: Final = "dev"
@@ -50,6 +53,7 @@ _NOT_STARTED: Final = Servers(
     redis_url=f"redis://{LOOPBACK}:1/0",
 )
 _POLL_SECONDS: Final = 0.2
+_STEPS_PER_COMPARISON: Final = 5
 _PATIENCE: Final = 120.0
 _COLOURS: Final = ("cyan", "yellow", "green", "magenta", "blue", "bright_red")
 
@@ -67,6 +71,7 @@ def run_up(
     with ExitStack() as stack, suppress(KeyboardInterrupt):
         config = directory / LINKED_CONFIG
         source = _checked_source(config, announce)
+        changed = ChangedFiles(source)
         if servers := servers_from_environment():
             stack.enter_context(lock_directory(directory / "servers"))
         else:
@@ -94,10 +99,9 @@ def run_up(
             links=settings.links.url is None,
         )
         environ |= application.environ
-        for problem in check_workflows(load_settings(config, environ)):
-            announce(f"warning: {problem}")
+        running = load_settings(config, environ)
         if "NOTIFY_RECEIPTS_URL" in application.environ:
-            sandbox.post_replies_to(replies_url(load_settings(config, environ)))
+            sandbox.post_replies_to(replies_url(running))
         console = settings.console.listen or _CONSOLE
         environ["NOTIFY_CONSOLE_LISTEN"] = _reserve_address(console, stack)
         if first_port := settings.metrics.first_port:
@@ -114,9 +118,20 @@ def run_up(
                 announce("not every process has started; the lines above say why")
                 break
         next(following)
-        announce(write_instructions(directory, environ, application))
+        announce("\n".join(route_lines(running, environ)))
+        for problem in (
+            *check_workflows(running),
+            *workflow_warnings(running),
+            *provider_warnings(running, environ),
+            *link_warnings(running, environ),
+        ):
+            announce(f"warning: {problem}")
+        real = real_channels(running, environ)
+        announce(write_instructions(directory, environ, application, real))
         reported = ""
-        for _ in following:
+        for step, _ in enumerate(following):
+            for problem in () if step % _STEPS_PER_COMPARISON else changed.warnings():
+                announce(f"warning: {problem}")
             try:
                 sync_api_keys(source, config)
             except ConfigError as error:
@@ -169,10 +184,8 @@ def _needs_local_receipts(settings: Settings, sandbox: Sandbox) -> bool:
     """Whether to ask for receipts at a loopback URL, for which a real gateway may refuse a text."""
     if settings.receipts.url or not settings.archive.keep_sent or "sms" not in settings.channels:
         return False
-    return all(
-        isinstance(each, ProfileProvider) and sandbox.http_url in str(each.values.get("url"))
-        for each in settings.channel("sms").providers
-    )
+    environ = {"NOTIFY_SANDBOX_HTTP": sandbox.http_url}
+    return all(is_sandbox(each, environ) for each in settings.channel("sms").providers)
 
 
 def _follow_logs(logs: Path, names: Iterable[str]) -> Iterator[None]:

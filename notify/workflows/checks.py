@@ -43,12 +43,15 @@ def check_workflows(settings: Settings) -> list[str]:
 
 
 def workflow_warnings(settings: Settings) -> list[str]:
-    """On a site without people, returns the workflows that could not work once it has them.
+    """Returns the workflows that wait for receipts which cannot arrive.
 
+    On a site without people, it returns those that could not work once it has them.
     ``notify up`` switches that channel on, with the file in ``channels/optional``.
     """
     if PERSON in settings.channels:
-        return []
+        if settings.application.channels:
+            return []
+        return _problems_of_each(settings, lambda workflow: _receipt_warnings(workflow, settings))
     try:
         values = read_toml(_optional_file(PERSON, settings))
         limits = PersonSettings.model_validate(values).retry.give_up_after
@@ -92,11 +95,17 @@ def workflow_problems(workflow: Workflow, settings: Settings) -> Iterator[str]:
             " [links] in notify.toml"
         )
     yield from _channel_problems(workflow, settings)
+    yield from _timing_problems(workflow, settings.channel(PERSON).retry.give_up_after)
+
+
+def _receipt_warnings(workflow: Workflow, settings: Settings) -> Iterator[str]:
     for number, step in enumerate(workflow.steps, 1):
         for channel in (each for each in step.send if each in settings.channels):
             if step.until == "delivered" and (missing := _missing_for_receipts(channel, settings)):
-                yield f"steps.{number}.until: delivered needs receipts, but {missing}"
-    yield from _timing_problems(workflow, settings.channel(PERSON).retry.give_up_after)
+                yield (
+                    f"steps.{number}.until: delivered needs receipts, but {missing}; until they are"
+                    " set up, the next step is always sent after the wait"
+                )
 
 
 def _unknown_category(workflow: Workflow, settings: Settings) -> Iterator[str]:

@@ -11,6 +11,8 @@ from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
 from notify.config import Settings, load_settings, settings_directory
+from notify.config.destinations import is_sandbox
+from notify.config.provider_warnings import sandbox_warnings
 from notify.config.secrets import secret_files
 from notify.config.types import is_loopback
 from notify.errors import ConfigError, NotifyError, Unavailable
@@ -117,6 +119,8 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         yield finding("allowlist", f"an allowlist is in force; entries: {len(allowed)}")
     if go_live:
         yield from _check_settings_for_go_live(settings)
+    else:
+        yield from (warning("providers-real", each) for each in sandbox_warnings(settings))
     yield from check_servers(settings, go_live)
     try:
         yield archive.check_uses(archive.gather_uses(settings))
@@ -195,7 +199,7 @@ def _check_settings_for_go_live(settings: Settings) -> Iterator[Finding]:
             # A mail server on this machine may be a relay to real recipients.
             if hostname and is_loopback(hostname) and provider.type != "smtp":
                 problems.append(f"{name} points to this machine, as a sandbox does")
-            elif getattr(provider, "sandbox", None):
+            elif getattr(provider, "sandbox", None) or is_sandbox(provider):
                 problems.append(f"{name} sends to a sandbox instead of the recipients")
             elif any(network.is_loopback for network in getattr(provider, "allow", ())):
                 problems.append(f"{name} may send to this machine itself")

@@ -26,6 +26,7 @@ from notify.providers.explanations import (
     Explanation,
     explain,
 )
+from notify.providers.remedies import SETUP_FAULTS, setup_remedy
 
 _CLOSED: Final = {
     ERASED: "nothing: the recipient's data has been erased, and only statistics remain",
@@ -76,7 +77,12 @@ def advise(story: Story, now: datetime) -> Advice:
         return own
     if story.kind is Kind.BROADCAST and story.descendants.attention:
         return _advise_broadcast(*story.descendants.attention)
-    return _advise_failures(story, now) or _advise_gaps(story) or _advise_given_up(story) or own
+    if advice := _advise_failures(story, now) or _advise_gaps(story) or _advise_given_up(story):
+        return advice
+    messages = [each for source in (story, *story.digests) for each in source.messages]
+    if story.state is State.ROUTED and messages and all(each.in_sandbox for each in messages):
+        return _advise_sandbox(messages[0])
+    return next(filter(None, map(_advise_setup, messages)), own)
 
 
 def needs_attention(story: Story, now: datetime) -> bool:
@@ -195,12 +201,33 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         return Advice(f"fix the cause. {_NO_CONTENT}", runbook=runbook)
     if state is State.UNDELIVERED:
         return Advice(f"check the recipient with the person. {_NO_CONTENT}", runbook=runbook)
+    if story.in_sandbox:
+        return _advise_sandbox(story)
     if state in CLOSED_STATES or (state in SENT_STATES and story.details.channel == "webhook"):
         return Advice("nothing")
     if state in SENT_STATES:
         missing = "nothing, unless it is missing: then ask the provider, and quote its id"
         return Advice(f"{missing}. {_NO_CONTENT}")
     return _advise_pending(story, now)
+
+
+def _advise_sandbox(story: Story) -> Advice:
+    real = "up --real-webhooks" if story.details.channel == "webhook" else "providers add"
+    text = "nothing: it went to the sandbox, so nothing left this machine"
+    return Advice(f'{text}. For real messages, use "notify {real}"')
+
+
+def _advise_setup(story: Story) -> Advice | None:
+    """Advises on a retry that will fail again until somebody fixes the provider's settings."""
+    attempt, channel = story.last_attempt, story.details.channel
+    if story.state is not State.WAITING or not attempt or attempt["reason"] not in SETUP_FAULTS:
+        return None
+    reason, name = attempt["reason"], attempt["provider"]
+    if channel == "webhook" and reason != Reason.PROVIDER_DENIED:
+        return None  # The certificate is the receiver's.
+    text = f"{setup_remedy(reason)}. That is the provider {name} in channels/{channel}.toml."
+    command = f"notify providers test {name} --channel {channel} --to RECIPIENT --yes"
+    return Advice(f"{text} Notify keeps retrying meanwhile", command, explain(reason).runbook)
 
 
 def _lacks_its_letter(story: Story) -> bool:
@@ -235,6 +262,8 @@ def _advise_pending(story: Story, now: datetime) -> Advice:
             "wait: its recipient has had as many messages as [throttle] in the channel's file"
             " allows. It is held again if others for this recipient go first"
         )
+    if advice := _advise_setup(story):
+        return advice
     due = next_attempt_at(story)
     reason = story.wait.reason if story.wait else WaitReason.RETRY
     if due and due < now:

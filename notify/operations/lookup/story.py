@@ -18,6 +18,7 @@ from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import HistoryKind
+from notify.core.sandbox import went_to_sandbox
 from notify.core.settlement import settle_copy
 from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS, PENDING_STATES
 from notify.ledger import Cancellation, Record
@@ -189,6 +190,14 @@ class Story:
         """Returns the end of the hold, if its recipient's throttle holds it now."""
         pending = self.state in PENDING_STATES
         return self.hold.until if self.hold and pending and self.hold.until > now else None
+
+    @property
+    def in_sandbox(self) -> bool:
+        """Whether it counts as sent, but only the sandbox has received it."""
+        sent = (each for each in (self.record, self.ledger) if each)
+        return self.state in (State.SENT, State.DELIVERED) and any(
+            went_to_sandbox(each.provider, each.provider_id) for each in sent
+        )
 
     @property
     def in_open_digest(self) -> bool:

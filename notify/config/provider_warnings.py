@@ -1,0 +1,74 @@
+"""Finds settings of providers that are valid, but are unlikely to do what was meant."""
+
+import os
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from notify.config.destinations import is_sandbox, listed_providers
+from notify.config.hints import unusable_values
+from notify.config.load import WEBHOOK_SANDBOX
+from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider
+from notify.config.settings import Settings
+from notify.config.types import is_loopback
+
+TLS_PORTS: Final = (465, 2465)
+"""The ports on which a mail server expects TLS before its greeting."""
+_STARTTLS_PORTS: Final = (25, 587, 2525, 2587)
+_MICROSOFT: Final = ("smtp.office365.com", "outlook.office365.com", "smtp-mail.outlook.com")
+
+
+def provider_warnings(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iterator[str]:
+    """Yields the warnings about the providers of all valid channels."""
+    yield from sandbox_warnings(settings, environ)
+    for channel in settings.channels.values():
+        for provider in channel.providers:
+            yield from warnings_of(provider)
+
+
+def sandbox_warnings(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iterator[str]:
+    """Yields a warning for each sandbox that shares its channel with a real provider."""
+    for name, channel in settings.channels.items():
+        if name == "webhook" and environ.get(WEBHOOK_SANDBOX):  # "notify up" diverts them
+            continue
+        providers = listed_providers(channel)
+        real = [each.name for each in providers if not is_sandbox(each, environ)]
+        for number, provider in enumerate(providers):
+            if not real or provider.name in real:
+                continue
+            gets = "the messages that a real provider fails to send"
+            if name in ("push", "webhook") or provider.weight:
+                gets = "its share of the messages"
+            elif number == 0 and not any(each.weight for each in providers):
+                gets = "every message, because it comes first"
+            yield (
+                f"channels/{name}.toml: {provider.name} is a sandbox beside {', '.join(real)}, and"
+                f" gets {gets}. They count as sent, but reach nobody; remove its [[providers]] table"
+            )
+
+
+def warnings_of(provider: AnyProvider) -> list[str]:
+    """Returns the warnings about one provider, each with its name."""
+    found = [*unusable_values(vars(provider), {})]
+    if isinstance(provider, ProfileProvider | SmtpProvider) and provider.suggestion:
+        found.append(provider.suggestion)
+    if isinstance(provider, SmtpProvider):
+        found += _mail_warnings(provider)
+    return [f"provider {provider.name}: {each}" for each in found]
+
+
+def _mail_warnings(server: SmtpProvider) -> Iterator[str]:
+    if server.port in TLS_PORTS and server.security != "tls":
+        yield f'set security = "tls", because port {server.port} expects TLS from the start'
+    elif server.port in _STARTTLS_PORTS and server.security == "tls":
+        yield f'set security = "starttls" or port = 465, because port {server.port} begins without TLS'
+    elif server.security == "none" and (server.username or server.port == 587):
+        yield 'set security = "starttls", because most servers offer a login only after STARTTLS'
+    if server.password_file and server.host.lower().rstrip(".") in _MICROSOFT:
+        yield (
+            "Microsoft is switching off passwords for SMTP; replace password_file with oauth2, or"
+            " use the profile microsoft-graph"
+        )
+    if server.port == 8026 and not is_loopback(server.host) and not is_sandbox(server):
+        yield "set port, usually to 587; 8026 is the sandbox's port"
+    if server.sender == "notify@example.com" and server.username and not is_loopback(server.host):
+        yield "set sender to an address of your own domain; it is still the shipped example"

@@ -6,7 +6,7 @@ from typing import get_args
 import click
 
 from notify.cli.context import FAILED, Context, echo, pass_context
-from notify.cli.providers import send_directly
+from notify.cli.provider_trial import send_directly
 from notify.config.callbacks import EventName
 from notify.core.callbacks import callback_for
 from notify.core.notification import new_id

@@ -8,7 +8,13 @@ from notify.cli.main import errors_as_exit_codes, main
 
 if __name__ == "__main__":
     # Only root may change the configuration. Behind sudo these commands refuse, as ``notify``.
-    editing = ("api-key create", "api-key revoke", "console-user set", "console-user remove")
+    editing = (
+        "api-key create",
+        "api-key revoke",
+        "console-user set",
+        "console-user remove",
+        "providers add",
+    )
     if " ".join(sys.argv[1:3]) in editing and os.environ.get("SUDO_UID", "0") == "0":
         main()
     with errors_as_exit_codes():

@@ -57,7 +57,7 @@ _SECTIONS: Final = {
     "Operating": {
         "doctor": ("doctor", "Check the whole installation and say what is wrong."),
         "queues": ("queues", "Show what is waiting, for how long, and for which workers."),
-        "providers": ("providers", "Show the providers' health; disable, enable or test one."),
+        "providers": ("providers", "Show the providers' health; add, test, disable or enable one."),
         "runbook": ("runbook", "Show what to do about a symptom, an alert or a finding."),
         "recover": ("recover", "Reconcile the stores after one of them was lost or restored."),
         "consent": ("consent", "Restore people and suppressions after Redis has lost them."),

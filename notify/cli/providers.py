@@ -19,25 +19,24 @@ from notify.cli.context import (
     read_data,
     seconds,
     show,
+    warn,
 )
+from notify.cli.provider_add import add, find_form
 from notify.cli.provider_template_options import (
     provider_template_options,
     read_provider_template_options,
 )
+from notify.cli.provider_trial import TRIAL_BODY, report_outcome, send_directly, trial_notification
 from notify.cli.tables import show_rows
-from notify.config import AnyProvider, ProfileProvider
-from notify.config.profiles import RECEIPT_URL, shipped, shipped_names
+from notify.config import ProfileProvider, SmtpProvider, settings_directory
+from notify.config.load import load_profiles
+from notify.config.profiles import RECEIPT_URL
+from notify.config.provider_warnings import warnings_of
 from notify.config.receipts import ReceiptScope
 from notify.config.types import read_signing_secret
-from notify.core.channels import CHANNEL_SPECS
-from notify.core.devices import Device
-from notify.core.notification import Notification
-from notify.core.outcomes import DeliveryFailure, Outcome, Receipt
 from notify.errors import ConfigError, InvalidInput, NotFound
 from notify.limits import Mode, ProviderAccount
-from notify.operations.providers import find_provider, provider_health
-from notify.providers import build_provider
-from notify.recipients import read_recipient
+from notify.operations.providers import find_provider, pending_changes, provider_health
 
 _COLUMNS: Final = (
     *("channel", "provider", "state", "per_second", "limit_per_second", "sends", "errors"),
@@ -55,7 +54,8 @@ def providers(click_context: click.Context, as_json: bool) -> None:
     if click_context.invoked_subcommand is not None:
         return
     context: Context = click_context.obj
-    rows = provider_health(context.settings, context.stores.limits)
+    pending = pending_changes(context.stores)
+    rows = provider_health(context.settings, context.stores.limits, pending)
     show_rows(rows, _COLUMNS, as_json=as_json)
 
 
@@ -77,6 +77,7 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
         echo(f"{channel} {provider}: {mode}{f' for {span}' if span else ''}")
 
 
+providers.add_command(add)
 _add_mode_command("disable", "disabled", "Stop using a provider, also after restarts.")
 _add_mode_command("drain", "draining", "Use a provider only to resend what it may already have.")
 _add_mode_command("enable", "enabled", "Use a provider again.")
@@ -87,18 +88,14 @@ _add_mode_command("enable", "enabled", "Use a provider again.")
 @json_option
 @pass_context
 def profiles(context: Context, name: str | None, as_json: bool) -> None:
-    """List the HTTP profiles, or the keys that one needs.
+    """List the HTTP profiles, or print the block that configures one.
 
-    The list includes the built-in profiles, and any custom profiles that a channel uses.
+    The list includes the built-in profiles, and your own in the folder providers. The NAME smtp
+    prints the block for a mail server.
     """
-    used = {
-        provider.profile.name: provider.profile
-        for channel in context.settings.channels.values()
-        for provider in channel.providers
-        if isinstance(provider, ProfileProvider)
-    }
-    found = used | {each: shipped(each) for each in shipped_names()}
+    directory = settings_directory(context.directory)
     if name is None:
+        found = load_profiles(directory)
         rows = [
             {
                 "profile": each,
@@ -110,21 +107,19 @@ def profiles(context: Context, name: str | None, as_json: bool) -> None:
         ]
         show_rows(rows, ("profile", "title", "channels", "source"), as_json=as_json)
         return
-    if name not in found:
-        raise NotFound(f"there is no profile {name}")
-    profile = found[name]
+    form = find_form(directory, name)
+    declared = form.profile.declared_keys if form.profile else {}
     needs = [
-        {
-            "key": f"values.{key}",
-            "needed": not value.optional and value.default is None,
-            "about": value.about,
-        }
-        for key, value in profile.values.items()
-    ] + [
-        {"key": f"secrets.{key}_file", "needed": not secret.optional, "about": secret.about}
-        for key, secret in profile.secrets.items()
+        {"key": each.key, "needed": declared.get(each.key, each.required), "about": each.about}
+        for each in form.questions
+        if each.key in declared or not form.profile
     ]
-    show_rows(needs, ("key", "needed", "about"), as_json=as_json)
+    heading = (
+        f'# "notify providers add {name}" writes this for you. Or paste it into'
+        f" channels/{form.channels[0]}.toml,\n# in place of the sandbox, and fill it in. A key that"
+        " ends with _file names a file in the folder secrets."
+    )
+    show(needs, f"{heading}\n{form.example()}", as_json=as_json)
 
 
 @providers.command()
@@ -166,7 +161,7 @@ def receipts(context: Context, /, name: str, channel: str | None) -> None:
 @click.option(
     "--body",
     type=PipedText(),
-    default="This is a test of Notify.",
+    default=TRIAL_BODY,
     show_default=True,
     help="Send this text.",
 )
@@ -194,64 +189,25 @@ def test(
     It bypasses the queues and the ledger. The request and response are shown without secrets.
     """
     channel, settings = find_provider(context.settings, name, channel)
-    recipient = read_recipient(channel, recipient, context.settings.texts.default_region)
     content: dict[str, Any] = {"subject": subject, "body": body}
     if data is not None:
         content["data"] = read_data(data)
         if channel != "push":
             del content["body"]
-    elif ("subject",) in CHANNEL_SPECS[channel].required:
-        content["subject"] = subject or "A test"
-    elif "subject" not in CHANNEL_SPECS[channel].content:
-        del content["subject"]
     if template["provider_template"] is not None:
         content.pop("body", None)  # or a provider without that template would send the body
     content |= read_provider_template_options(template)
-    notification = Notification(channel=channel, recipient=recipient, **content)
-    if channel == "push" and Device.parse(recipient).provider != name:
-        raise InvalidInput(f"--to: must begin with {name}:")
+    notification = trial_notification(context.settings, channel, settings, recipient, content)
+    for line in warnings_of(settings):
+        warn(line)
+    if isinstance(settings, SmtpProvider):
+        login = f"as {settings.username}" if settings.username else "without a login"
+        how = f"security {settings.security}, {login}, from {settings.sender}"
+        echo(f"SMTP to {settings.host}:{settings.port}, {how}", err=True)
     deadline = context.settings.channel(channel).send.deadline if yes else None
     outcome = send_directly(settings, notification, deadline)
-    if outcome is None:
-        echo("That was a dry run: nothing was sent. Add --yes to send it.")
-    elif isinstance(outcome, Receipt):
-        echo(f"sent{f', as {outcome.provider_id}' if outcome.provider_id else ''}")
-    else:
-        words = [f"{outcome.kind} failure, {outcome.reason}", outcome.detail, outcome.code]
-        echo(": ".join(word for word in words if word))
-        if outcome.retry_after:
-            echo(f"it asks for: a pause of {outcome.retry_after:.0f} s")
-        if outcome.slow_down:
-            echo("it asks for: fewer messages")
-        if outcome.suppress:
-            echo("it asks for: nothing more for this recipient")
+    if not report_outcome(outcome, context.settings, channel, settings):
         command.exit(FAILED)
-
-
-def send_directly(
-    settings: AnyProvider, notification: Notification, deadline: float | None
-) -> Outcome | None:
-    """Prints the request, sends it, and prints the answer. Without a deadline it is a dry run."""
-    # It loads libcurl, which the other commands here do not need.
-    from notify.providers.http_provider import HttpProvider
-
-    provider = build_provider(settings)
-    try:
-        if isinstance(provider, HttpProvider):
-            echo(provider.preview(notification) + "\n")
-        if deadline is None:
-            return None
-        if not isinstance(provider, HttpProvider):
-            return provider.send(notification, deadline=deadline)
-        reply = provider.attempt(notification, deadline=deadline)
-    except DeliveryFailure as failure:
-        if failure.answer:
-            echo(failure.answer + "\n")
-        return failure
-    echo(f"HTTP {reply.response.status}")
-    if reply.excerpt:
-        echo(reply.excerpt + "\n")
-    return reply.outcome
 
 
 @providers.command("vapid-key")

@@ -48,7 +48,7 @@ def set_table(
         raise ConfigError([f"{source.variable}: has {name}; change it there, and restart the API"])
     require_config(directory)
     path = source.path(directory, environ).resolve()
-    with _locked(directory) as model:
+    with locked(directory) as model:
         try:
             text = decode_text(path.read_bytes()) if path.exists() else ""
             others = parse_toml(text)
@@ -65,7 +65,7 @@ def set_table(
             raise ConfigError([f"{path}: {error}"]) from None
         if existed or values is not None:
             try:
-                _write(path, text, model)
+                write_like(path, text.encode(), model, model.st_mode & 0o660)
             except OSError as error:
                 if error.errno not in _READ_ONLY:
                     raise
@@ -76,7 +76,7 @@ def set_table(
 
 
 @contextmanager
-def _locked(directory: Path) -> Iterator[os.stat_result]:
+def locked(directory: Path) -> Iterator[os.stat_result]:
     """Locks ``notify.toml``, or else the directory, and yields its owner and mode.
 
     Otherwise a command that runs at the same time could bring a removed table back.
@@ -90,12 +90,13 @@ def _locked(directory: Path) -> Iterator[os.stat_result]:
         os.close(descriptor)
 
 
-def _write(path: Path, text: str, model: os.stat_result) -> None:
+def write_like(path: Path, content: bytes, model: os.stat_result, mode: int) -> None:
+    """Replaces a file in one step, with the owner and group of ``model`` if that is allowed."""
     with private_file(path) as written:
         with suppress(PermissionError):
             os.fchown(written.fileno(), model.st_uid, model.st_gid)
-        os.fchmod(written.fileno(), model.st_mode & 0o660)
-        written.write(text.encode())
+        os.fchmod(written.fileno(), mode)
+        written.write(content)
 
 
 def _in_variable(source: EntrySource, environ: Mapping[str, str]) -> dict[str, Any]:

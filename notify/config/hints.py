@@ -48,6 +48,9 @@ def explain_error(
     problem = describe_error(item)
     cause = getattr(item.get("ctx", {}).get("error"), "__context__", None)
     if isinstance(cause, OSError) and cause.errno in _NO_SUCH_FILE:
+        match item["loc"]:
+            case (*_, "secrets", str(name)) if not name.endswith("_file"):
+                return f"unknown key; {_use(f'secrets.{name}_file', root)}"
         return f"{problem}; {_file_remedy(str(item['input']), root)}"
     match item["type"], item["loc"]:
         case "union_tag_invalid" | "union_tag_not_found", ("providers", int()):
@@ -90,7 +93,7 @@ def close_profile(name: str, names: Iterable[str]) -> str | None:
 
 
 def unusable_values(table: Mapping[str, Any], own: Profiles) -> Iterator[str]:
-    """Yields the values of a provider's table that are well-formed, but with which no send works."""
+    """Yields a provider's values that are well-formed, but with which no send works."""
     host, sender = table.get("host"), table.get("sender")
     if table.get("type") == "smtp":
         if isinstance(host, str) and re.search(r"[:/@\s]", host) and not _is_address(host):
@@ -106,19 +109,6 @@ def unusable_values(table: Mapping[str, Any], own: Profiles) -> Iterator[str]:
         sender = values.get("sender")
         if isinstance(sender, str) and address_problem(sender):
             yield "values.sender: must be one address; a name goes into values.sender_name"
-
-
-def misplaced_keys(table: Mapping[str, Any], root: Path, own: Profiles) -> dict[str, str]:
-    """Returns the remedy for each key in ``values`` and ``secrets`` that the profile lacks."""
-    if (profile := find_profile(table.get("profile"), own)) is None:
-        return {}
-    known = _profile_keys(profile)
-    return {
-        f"{section}.{key}": _key_remedy([key], "profile", profile, root)
-        for section in ("values", "secrets")
-        for key in (table[section] if isinstance(table.get(section), dict) else ())
-        if f"{section}.{key}" not in known.values()
-    }
 
 
 def _is_address(host: str) -> bool:
@@ -150,11 +140,6 @@ def _type_problem(table: Any, own: Profiles) -> str:
     return f'type: must be {_TYPES}; "notify providers profiles" lists the vendors\' profiles'
 
 
-def _profile_keys(profile: Profile) -> dict[str, str]:
-    values = {name: f"values.{name}" for name in profile.values}
-    return values | {f"{name}_file": f"secrets.{name}_file" for name in profile.secrets}
-
-
 def _key_remedy(keys: list[str], kind: str, profile: Profile | None, root: Path) -> str:
     *tables, key = keys
     known = {(f.alias or n): f.alias or n for n, f in _MODELS[kind].model_fields.items()}
@@ -165,7 +150,7 @@ def _key_remedy(keys: list[str], kind: str, profile: Profile | None, root: Path)
     if kind == "smtp" and key in ("values", "secrets"):
         return "a mail server's keys, such as password_file, stand directly in [[providers]]"
     known |= {name: f"limits.{name}" for name in ("rate", "daily", "concurrency")}
-    known |= _profile_keys(profile) if profile else {}
+    known |= {each.partition(".")[2]: each for each in profile.declared_keys} if profile else {}
     key = key.lower().replace("-", "_").removeprefix("smtp_")
     guesses = (key, f"{key}_file", _SYNONYMS.get(key), *get_close_matches(key, known, 1, 0.75))
     return next((_use(known[each], root) for each in guesses if each in known), "")

@@ -28,17 +28,17 @@ from notify.config.environment import (
     read_secret,
     set_variables,
 )
-from notify.config.hints import explain_error, misplaced_keys, unusable_values
+from notify.config.hints import explain_error, unusable_values
 from notify.config.inbox import InboxChannel
 from notify.config.person import PersonSettings
 from notify.config.platform import sqlite_file
-from notify.config.profiles import MailProfile, Profile, shipped_names
+from notify.config.profiles import MailProfile, Profile, shipped, shipped_names
 from notify.config.providers import EndpointProvider, ProfileProvider, SmtpProvider
 from notify.config.push import PushSettings
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import LogSettings, Settings
 from notify.config.shipped import MAIN_FILE, require_config
-from notify.config.toml_files import misnamed_files, read_toml
+from notify.config.toml_files import misnamed_files, parse_toml, read_toml
 from notify.config.types import Strict, root_causes
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
 from notify.core.endpoints import ENDPOINTS_PROVIDER
@@ -79,6 +79,33 @@ def load_settings(
     """
     environment = os.environ if environ is None else environ
     return _Loader(settings_directory(directory, environment), environment).load()
+
+
+def load_draft(
+    directory: Path, channel_file: Path, text: str, secrets: Mapping[str, SecretStr]
+) -> Settings:
+    """Loads the configuration as if a channel's file had this text, and these secrets existed."""
+    # A test of the new provider must not be diverted by the variables of "notify up".
+    loader = _Loader(directory, {**os.environ, WEBHOOK_SANDBOX: ""})
+    loader.drafts, loader.draft_secrets = {channel_file: text}, secrets
+    settings = loader.load()
+    if settings.application.channels:
+        raise ConfigError(["application.channels: an application's configuration has no providers"])
+    return settings
+
+
+def load_profiles(directory: Path, needed: str = "") -> dict[str, Profile]:
+    """The built-in and the site's own profiles. Raises ``ConfigError`` if ``needed`` is invalid."""
+    loader = _Loader(directory, os.environ)
+    own = {name: each for name, each in loader.read_profiles() if isinstance(each, Profile)}
+    if problems := loader.problems.get(directory / "providers" / f"{needed}.toml"):
+        raise ConfigError(problems)
+    return {name: shipped(name) for name in shipped_names()} | own
+
+
+def with_variables(directory: Path, table: Mapping[str, Any]) -> dict[str, Any]:
+    """The table with ``${NAME}`` replaced, whatever else is wrong with it."""
+    return dict(_Loader(directory, os.environ).expand(dict(table), directory, ""))
 
 
 def misspelt_variables(directory: Path | None) -> list[str]:
@@ -143,8 +170,9 @@ class _Loader:
         self.problems = defaultdict[Path, list[str]](list)
         self.for_application = False
         self.unset: set[str] = set()
-        # The providers with an invalid field, for which pydantic skips the checks of several keys.
-        self.unchecked = defaultdict[Path, set[int | str]](set)
+        # What is about to be written: the texts of files, and secrets by their files' names.
+        self.drafts: dict[Path, str] = {}
+        self.draft_secrets: Mapping[str, SecretStr] = {}
         # The variables to which the files refer, and the variable that has set each key.
         self.referenced: set[str] = set()
         self.set_by: dict[tuple[str, ...], str] = {}
@@ -157,11 +185,12 @@ class _Loader:
         require_config(self.root, environ=self.environ)
         main, folder = self.root / MAIN_FILE, self.root / "channels"
         settings = self._validate(Settings, self.read_main(), main)
-        self.profiles = dict(self._read_profiles())
+        self.profiles = dict(self.read_profiles())
         channels: dict[str, ChannelSettings] = {}
         listed = settings.application.channels if settings else ()
         self.for_application = bool(listed)
-        for path in [folder / f"{name}.toml" for name in listed] or sorted(folder.glob("*.toml")):
+        paths = [folder / f"{name}.toml" for name in listed]
+        for path in paths or sorted({*folder.glob("*.toml"), *self.drafts}):
             if path.stem not in CHANNELS:
                 self._add_problem(path, f"unknown channel; known: {', '.join(CHANNELS)}")
             elif channel := self._read_channel(path, settings or Settings()):
@@ -209,14 +238,14 @@ class _Loader:
             except ValueError as error:
                 self.problems[main].append(f"{variable.name}: {error}")
                 continue
-            value = self._expand(value, main, ".".join(variable.path), literal=True)
+            value = self.expand(value, main, ".".join(variable.path), literal=True)
             path = put_value(values, variable, value)
             other = self.set_by.setdefault(path, variable.name)
             if path and self.environ[other] != self.environ[variable.name]:
                 self.problems[main].append(f"{variable.name}: {other} is set too; remove one")
         return values
 
-    def _read_profiles(self) -> Iterator[tuple[str, Profile | MailProfile | None]]:
+    def read_profiles(self) -> Iterator[tuple[str, Profile | MailProfile | None]]:
         for path in sorted((self.root / "providers").glob("*.toml")):
             if path.stem in shipped_names() and not self.old.keeps_profile(path):
                 self._add_problem(path, "a built-in profile has this name; choose another")
@@ -311,7 +340,7 @@ class _Loader:
             self._add_sandbox(values.get("providers"))
         channel = None if values is None else self._validate(MODELS[path.stem], values, path)
         if values and not self.for_application:
-            self._check_tables(path, values.get("providers"))
+            self._check_values(path, values.get("providers"))
         if channel is None or self.for_application:
             return None if path in self.problems else channel
         self._check_providers(path, channel)
@@ -335,21 +364,14 @@ class _Loader:
             self._add_problem(path, f"endpoints.report_channel: channel {report} is not configured")
         return None if path in self.problems else channel
 
-    def _check_tables(self, path: Path, tables: Any) -> None:
-        """Reports mistakes in the providers' tables, which another error could otherwise hide."""
-        for number, table in enumerate(tables if isinstance(tables, list) else ()):
-            if not isinstance(table, dict):
-                continue
-            # Beside other providers the channel may still work, so that is only a warning.
-            if len(tables) == 1 or path in self.problems:
-                for problem in unusable_values(table, self.profiles):
+    def _check_values(self, path: Path, tables: Any) -> None:
+        """Beside another provider an unusable one may do no harm, and then gets only a warning."""
+        if isinstance(tables, list) and (len(tables) == 1 or path in self.problems):
+            for number, table in enumerate(tables):
+                for problem in (
+                    unusable_values(table, self.profiles) if isinstance(table, dict) else ()
+                ):
                     self._add_problem(path, f"providers.{number}.{problem}")
-            if path in self.problems:
-                for key, remedy in misplaced_keys(table, self.root, self.profiles).items():
-                    if remedy:
-                        self._add_problem(path, f"providers.{number}.{key}: {remedy}")
-                    elif number in self.unchecked[path]:
-                        self._add_problem(path, f"providers.{number}.{key}: unknown key")
 
     def _add_sandbox(self, providers: Any) -> None:
         if (url := self.environ.get(WEBHOOK_SANDBOX)) and isinstance(providers, list):
@@ -380,29 +402,33 @@ class _Loader:
 
     def _read(self, path: Path) -> dict[str, Any] | None:
         try:
-            values = read_toml(path)
+            values = parse_toml(self.drafts[path]) if path in self.drafts else read_toml(path)
         except OSError as error:
             self._add_problem(path, f"cannot be read: {error.strerror}")
         except ValueError as error:
             self._add_problem(path, str(error))
         else:
-            return {key: self._expand(value, path, key) for key, value in values.items()}
+            return {key: self.expand(value, path, key) for key, value in values.items()}
         return None
 
-    def _expand(self, value: Any, path: Path, key: str, *, literal: bool = False) -> Any:
+    def expand(self, value: Any, path: Path, key: str, *, literal: bool = False) -> Any:
         """Resolves file names and, unless ``literal``, ``${NAME}`` in the texts of ``value``."""
         if isinstance(value, dict):
             items = value.items()
-            return {k: self._expand(v, path, f"{key}.{k}", literal=literal) for k, v in items}
+            return {k: self.expand(v, path, f"{key}.{k}", literal=literal) for k, v in items}
         if isinstance(value, list):
             numbered = enumerate(value)
-            return [self._expand(v, path, f"{key}.{n}", literal=literal) for n, v in numbered]
+            return [self.expand(v, path, f"{key}.{n}", literal=literal) for n, v in numbered]
         if not isinstance(value, str):
             return value
         if _FILE_KEY.search(key):
             if value.startswith(FROM_VARIABLE):
                 return self._secret_in(value.removeprefix(FROM_VARIABLE), path, key)
-            value = find_file(value, self.root, self.environ)
+            if value in self.draft_secrets:
+                return self.draft_secrets[value]
+            # A secret in place of its file's name may be too long for one. Reading reports that.
+            with suppress(OSError):
+                value = find_file(value, self.root, self.environ)
 
         def replace(match: re.Match[str]) -> str:
             name, default = match.groups()
@@ -451,8 +477,6 @@ class _Loader:
                 if location[:1] == ["providers"] and len(location) > 2:
                     # pydantic inserts the provider's type here, which is no key in the file.
                     del location[2]
-                    if len(location) > 2:
-                        self.unchecked[path].add(location[1])
                 key = ".".join(map(str, [*tables, *location]))
                 if f"{path}: {key}" in self.unset:
                     continue

@@ -13,6 +13,8 @@ from notify.config.types import is_loopback
 
 TLS_PORTS: Final = (465, 2465)
 """The ports on which a mail server expects TLS before its greeting."""
+BLANK: Final = "..."
+"""Stands for a value in a block to paste."""
 _STARTTLS_PORTS: Final = (25, 587, 2525, 2587)
 _MICROSOFT: Final = ("smtp.office365.com", "outlook.office365.com", "smtp-mail.outlook.com")
 
@@ -42,13 +44,15 @@ def sandbox_warnings(settings: Settings, environ: Mapping[str, str] = os.environ
                 gets = "every message, because it comes first"
             yield (
                 f"channels/{name}.toml: {provider.name} is a sandbox beside {', '.join(real)}, and"
-                f" gets {gets}. They count as sent, but reach nobody; remove its [[providers]] table"
+                f" gets {gets}. They count as sent, but reach nobody; remove it from the file"
             )
 
 
 def warnings_of(provider: AnyProvider) -> list[str]:
     """Returns the warnings about one provider, each with its name."""
     found = [*unusable_values(vars(provider), {})]
+    values = {f"values.{name}": each for name, each in getattr(provider, "values", {}).items()}
+    found += [f"fill in {key}" for key, each in (vars(provider) | values).items() if each == BLANK]
     if isinstance(provider, ProfileProvider | SmtpProvider) and provider.suggestion:
         found.append(provider.suggestion)
     if isinstance(provider, SmtpProvider):
@@ -60,7 +64,7 @@ def _mail_warnings(server: SmtpProvider) -> Iterator[str]:
     if server.port in TLS_PORTS and server.security != "tls":
         yield f'set security = "tls", because port {server.port} expects TLS from the start'
     elif server.port in _STARTTLS_PORTS and server.security == "tls":
-        yield f'set security = "starttls" or port = 465, because port {server.port} begins without TLS'
+        yield f'set security = "starttls" or port = 465; port {server.port} begins without TLS'
     elif server.security == "none" and (server.username or server.port == 587):
         yield 'set security = "starttls", because most servers offer a login only after STARTTLS'
     if server.password_file and server.host.lower().rstrip(".") in _MICROSOFT:

@@ -13,6 +13,7 @@ from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.editing import set_table
 from notify.config.entries import API_KEYS
 from notify.config.folders import private_file
+from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.config.toml_files import read_toml
 
 LINKED_CONFIG: Final = "linked-config"
@@ -31,6 +32,18 @@ def link_config(source: Path, config: Path) -> None:
     config.joinpath(_CHANNELS).mkdir(parents=True, exist_ok=True)
     _link(config / _CHANNELS, [*channels.glob("*.toml"), *channels.glob("optional/*.toml")])
     _link(config, source.iterdir())
+
+
+def editable_config(directory: Path) -> Path:
+    """Returns the user's own configuration, if ``directory`` only links to it.
+
+    The default configuration belongs to the installation, so ``./config`` stands in for it.
+    """
+    main = directory / MAIN_FILE
+    if directory.name != LINKED_CONFIG or not main.is_symlink():
+        return directory
+    source = main.readlink().parent
+    return DEFAULT_DIRECTORY if source == shipped_config() else source
 
 
 def _link(config: Path, paths: Iterable[Path]) -> None:

@@ -43,7 +43,8 @@ def write_instructions(
     elif real:
         what, text = "yourself an SMS", text | {"recipient": "YOUR_NUMBER", "body": "Hello"}
     return (
-        f"\nNotify runs until you press Ctrl-C. In another terminal, send {what} and look it up:\n\n"
+        "\nNotify runs until you press Ctrl-C."
+        f" In another terminal, send {what} and look it up:\n\n"
         f"  curl {application.url}/v1/notifications \\\n"
         f"    --oauth2-bearer {application.key} \\\n"
         f"    --json '{json.dumps(text)}'\n"

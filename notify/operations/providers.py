@@ -1,20 +1,48 @@
 """The configured providers, and how each is doing."""
 
+from collections.abc import Mapping
 from typing import Any
 
 from notify.config import AnyProvider, Settings
 from notify.core.times import utc
 from notify.errors import NotFound, UsageError
 from notify.limits import Limits, ProviderState
+from notify.stores import Stores
+from notify.stores.loaded_providers import LoadedProviders, fingerprints
 
 
-def provider_health(settings: Settings, limits: Limits) -> list[dict[str, Any]]:
+def provider_health(
+    settings: Settings, limits: Limits, pending: Mapping[tuple[str, str], str] | None = None
+) -> list[dict[str, Any]]:
     """Returns the rows of ``notify providers``. Raises ``LedgerUnavailable``."""
     rows = []
     for channel, configured in settings.channels.items():
         states = limits.states(channel, [each.name for each in configured.providers])
         rows += [_health_row(channel, each, states[each.name]) for each in configured.providers]
+    for row in rows:
+        if note := (pending or {}).get((row["channel"], row["provider"])):
+            row["notes"] = "; ".join(filter(None, (note, row["notes"])))
+            if row["mode"] == "enabled":
+                row["state"] = "needs restart"
     return rows
+
+
+def pending_changes(stores: Stores) -> dict[tuple[str, str], str]:
+    """Says, by channel and provider, where running workers differ from the files.
+
+    Workers of earlier releases do not tell what they have loaded. Raises ``LedgerUnavailable``.
+    """
+    found = {}
+    configured = fingerprints(stores.settings.channels)
+    for worker in LoadedProviders(stores).read():
+        for channel, loaded in worker.items():
+            wanted = configured.get(channel, {})
+            for name, fingerprint in wanted.items():
+                if name not in loaded or loaded.keys() - wanted.keys():
+                    found[channel, name] = f"workers still use {', '.join(loaded)}; restart them"
+                elif loaded[name] != fingerprint:
+                    found[channel, name] = "workers have other settings for it; restart them"
+    return found
 
 
 def find_provider(settings: Settings, name: str, channel: str | None) -> tuple[str, AnyProvider]:

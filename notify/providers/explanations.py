@@ -46,11 +46,10 @@ def meaning(settings: Settings, channel: str | None, provider: str, code: str) -
     """
     if not code or channel not in settings.channels:
         return ""
-    listed = ""
     for configured in settings.channel(channel).providers:
         if configured.name == provider and isinstance(configured, ProfileProvider):
-            listed = listed_meaning(configured.all_answers, code)
-    return listed or (smtp_meaning(code) if channel == "email" else http_meaning(code))
+            return listed_meaning(configured.all_answers, code) or http_meaning(code)
+    return smtp_meaning(code) if channel == "email" else http_meaning(code)
 
 
 def listed_meaning(answers: ResponseSpec, code: str) -> str:

@@ -40,6 +40,7 @@ from notify.core.outcomes import (
     Receipt,
     TemporaryFailure,
 )
+from notify.core.sandbox import DIVERTED
 from notify.core.segments import count
 from notify.core.traces import TRACEPARENT
 from notify.errors import ConfigError
@@ -247,10 +248,10 @@ class HttpProvider:
         )
         outcome: Outcome
         if failure is None:
-            code = str(response.status)
-            outcome = Receipt(
-                provider=self.name, provider_id=parsed.id, code=code, parts=parsed.parts
-            )
+            code, id = str(response.status), parsed.id
+            if self._sandbox and not is_loopback(urlsplit(request.url).hostname or ""):
+                id = f"{DIVERTED}{id or notification.id}"
+            outcome = Receipt(provider=self.name, provider_id=id, code=code, parts=parsed.parts)
             if email is not None and self._composer.emails is not None:
                 outcome = self._composer.emails.outcome(email, outcome, parsed.message)
         else:

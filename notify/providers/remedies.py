@@ -15,7 +15,7 @@ SETUP_FAULTS: Final = frozenset(
 
 _UNREACHED: Final = "check {address}, and that no firewall or proxy is in the way"
 _REMEDIES: Final[dict[str, str]] = {
-    Reason.PROVIDER_DENIED: "check {account}, and that the account is active and may use the sender",
+    Reason.PROVIDER_DENIED: "check {account}, and the account's credit and allowed senders",
     Reason.CONNECTION_FAILED: _UNREACHED,
     Reason.DEADLINE_PASSED: f"look whether it has arrived; if not, {_UNREACHED}",
     Reason.CONNECTION_LOST: f"look whether it has arrived; if not, {_UNREACHED}",

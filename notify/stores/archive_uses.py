@@ -9,11 +9,14 @@ _VALID_FOR: Final = 90
 
 
 class ArchiveUses:
-    """A note that is not renewed expires. Every method raises ``LedgerUnavailable``."""
+    """A note that is not renewed expires. Every method raises ``LedgerUnavailable``.
 
-    def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
+    With another ``name``, the hash holds another fact about each process.
+    """
+
+    def __init__(self, redis: SharedRedis, *, prefix: str, name: str = "archive-uses") -> None:
         self._client: Any = redis.client
-        self._key = f"{prefix}:archive-uses"
+        self._key = f"{prefix}:{name}"
 
     def note(self, process: str, archive: str) -> None:
         with translated(self._client):

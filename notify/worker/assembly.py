@@ -22,7 +22,9 @@ from notify.delivery.providers import Providers
 from notify.providers import Provider
 from notify.providers.rotating import RotatingProvider, rotating_provider
 from notify.stores import Stores
+from notify.stores.archive_uses import NOTE_EVERY
 from notify.stores.clock import following_clock
+from notify.stores.loaded_providers import LoadedProviders, fingerprints
 from notify.telemetry.jobs import Jobs, repeating
 from notify.telemetry.metrics import WorkerMetrics
 from notify.worker.consent import start_watching
@@ -42,6 +44,7 @@ class PipelineFactory:
         self._pause = pause
         self.metrics = WorkerMetrics()
         self._stores = Stores(settings, self.metrics)
+        self._worker = ""
         self.ledger = self._stores.ledger
         self.publisher = self._stores.publisher
         self._limits = self._stores.limits
@@ -58,6 +61,13 @@ class PipelineFactory:
     def repeat(self, name: str, step: Callable[[], None], seconds: float) -> None:
         """Starts a background job that calls ``step`` until the process stops."""
         self.jobs.start(name, repeating(step, seconds, self._closed))
+
+    def announce_providers(self, worker: str) -> None:
+        """Keeps a note in Redis of the providers of the pipelines made so far, until ``close``."""
+        settings, notes = self._stores.settings, LoadedProviders(self._stores)
+        loaded = fingerprints({each.name: settings.channel(each.name) for each in self._pipelines})
+        self._worker = name = f"{worker} on {socket.gethostname()}"
+        self.repeat("providers' note", lambda: notes.note(name, loaded), NOTE_EVERY)
 
     def pipelines(
         self, name: str, concurrency: int = 1, *, is_bulk: bool = False
@@ -151,4 +161,6 @@ class PipelineFactory:
         self.jobs.close()
         for pipeline in self._pipelines:
             pipeline.providers.close()
+        if self._worker:
+            LoadedProviders(self._stores).forget(self._worker)
         self._stores.close()

@@ -100,6 +100,7 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     factory.metrics.serve(settings, *process, copy=copy)
 
     name = "-".join(process) + (f".{number}" if number else "")
+    factory.announce_providers(name)
     worker = make_celery_worker(settings, name, queues, probe, stopping, watchdog.tell_ready)
     loop, lag = worker.pool.loop, factory.metrics.loop_lag_seconds.labels("worker")
     loop.call_soon(lambda: watch_lag(loop.call_later, lag.observe))

@@ -6,6 +6,7 @@ from notify.config import AnyProvider, Settings
 from notify.core.times import utc
 from notify.limits import ProviderState
 from notify.operations.doctor.checks import Finding, critical, note, unless_fine, warning
+from notify.operations.providers import pending_changes
 from notify.stores import Stores
 
 
@@ -16,6 +17,8 @@ def check(settings: Settings) -> list[Finding]:
         for name, channel in settings.channels.items():
             states = stores.limits.states(name, [each.name for each in channel.providers])
             findings += check_channel(name, [(p, states[p.name]) for p in channel.providers])
+        for (name, provider), change in pending_changes(stores).items():
+            findings.append(warning("providers", f"{name} {provider}: {change}"))
     return unless_fine("providers", findings, "every provider is in use")
 
 

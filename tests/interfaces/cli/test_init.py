@@ -9,6 +9,7 @@ from notify.config import load_settings, shipped
 from tests.support.deployment import ROOT
 
 LINKS_SECRET = Path("secrets/links-secret")
+RECEIPTS_SECRET = Path("secrets/receipts-secret")
 ENCRYPTION_KEY = Path("secrets/encryption-key")
 
 
@@ -29,7 +30,7 @@ def test_it_writes_a_valid_configuration_and_never_overwrites(notify):
     assert notify("init").code == 0
     assert "templates are valid" in notify("config", "check").out
     written = files(Path("config"))
-    del written[LINKS_SECRET], written[ENCRYPTION_KEY]
+    del written[LINKS_SECRET], written[ENCRYPTION_KEY], written[RECEIPTS_SECRET]
     assert written == {name: (ROOT / "config" / name).read_bytes() for name in written}
 
     Path("config/notify.toml").write_text("# Mine\n")
@@ -78,7 +79,7 @@ def test_it_copies_everything_but_keys_users_and_secrets(notify, tmp_path, monke
         (source / name).write_text("private")
     monkeypatch.setattr(shipped, "shipped_config", lambda: source)
     notify("init")
-    generated = {LINKS_SECRET, ENCRYPTION_KEY}
+    generated = {LINKS_SECRET, RECEIPTS_SECRET, ENCRYPTION_KEY}
     assert files(Path("config")).keys() == files(source).keys() - private | generated
 
 

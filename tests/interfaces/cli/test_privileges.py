@@ -208,3 +208,14 @@ def test_a_bug_is_one_line_without_its_message(
     assert (ran.code, ran.err.count("\n")) == (1, 1)
     assert "ValueError at test_privileges.py" in ran.err
     assert "hunter2" not in ran.err
+
+
+def test_a_provider_that_root_adds_can_be_read_by_the_service(host):
+    os.chown(host / "config/notify.toml", 0, NOTIFY)
+    (host / "token").write_text("secret")
+    add = f"providers add generic-http --set url=https://sms.test --secret token={host}/token"
+    assert "use a root login" in run(host, add, **SUDO).err
+    assert "Added generic-http" in run(host, add).out
+    file = (host / "config/secrets/generic-http-token").stat()
+    assert (file.st_uid, file.st_gid, stat.filemode(file.st_mode)) == (0, NOTIFY, "-rw-r-----")
+    assert "dry run" in run(host, "providers test generic-http --to +491701234567").out

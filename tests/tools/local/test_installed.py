@@ -1,12 +1,13 @@
 """The wheel in a new virtual environment: what a new user does, from an empty directory.
 
-Two ``notify up`` start at the same moment and serve all tests. One has no configuration and starts
+Two ``notify up`` start at the same moment and serve most tests. One has no configuration and starts
 its own servers. The other follows ``notify init``, and uses the servers of the test session.
 """
 
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -25,6 +26,7 @@ from notify.local.servers.process import GuardedProcess
 from notify.testing.sandbox import read_record
 from notify.web.api.browser_scripts import SCRIPTS
 from tests.support.deployment import ROOT
+from tests.support.providers.submission import PASSWORD, submission_server
 from tests.support.waiting import eventually
 
 pytestmark = [
@@ -76,6 +78,12 @@ class Terminal:
         return [int(pid) for pid in re.findall(pattern, self.log.read_text(), re.MULTILINE)]
 
 
+def delete_virtual_host(terminal, servers):
+    """``notify up`` keeps its queues for its next run; here they would only slow the broker."""
+    name = (terminal.directory / "var/up/namespace").read_text()
+    requests.delete(f"{servers.management_url}/api/vhosts/{name}", timeout=30)
+
+
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory):
     """The environment variables of a user who has installed the wheel.
@@ -108,13 +116,8 @@ def both(installed, servers, tmp_path_factory):
     initialised.run("notify init")
     initialised.earlier_key = initialised.run(CREATE_KEY)
 
-    def delete_virtual_host():
-        """``notify up`` keeps its queues for its next run; here they would only slow the broker."""
-        name = (initialised.directory / "var/up/namespace").read_text()
-        requests.delete(f"{servers.management_url}/api/vhosts/{name}", timeout=30)
-
     with ExitStack() as stack:
-        stack.callback(delete_virtual_host)
+        stack.callback(delete_virtual_host, initialised, servers)
         running = [
             GuardedProcess(["notify", "up"], log=each.log, cwd=each.directory, env=each.environ)
             for each in (bare, initialised)
@@ -205,3 +208,36 @@ def test_a_process_that_exits_is_restarted(initialised):
     (first,) = eventually(lambda: initialised.worker_pids("urgent"), "the urgent worker")
     os.kill(first, signal.SIGKILL)
     eventually(lambda: len(initialised.worker_pids("urgent")) == 2, "a new urgent worker", 90)
+
+
+def test_three_commands_lead_to_an_email_at_a_real_mail_server(installed, servers, tmp_path):
+    user = Terminal(tmp_path / "shop", installed | servers.environment() | {"SECRET": PASSWORD})
+    user.directory.mkdir()
+    with ExitStack() as stack:
+        server = stack.enter_context(submission_server(tmp_path))
+        user.run("notify init")
+        options = shlex.join(server.options)
+        user.run(f'echo "$SECRET" | notify providers add smtp {options} --secret password=-')
+        up = GuardedProcess(["notify", "up"], log=user.log, cwd=user.directory, env=user.environ)
+        stack.callback(delete_virtual_host, user, servers)
+        stack.callback(up.stop, 60)
+        eventually(lambda: user.instructions() or not up.alive(), "the instructions", 240)
+        said = user.log.read_text()
+        assert f"email    the mail server 127.0.0.1:{server.port} (smtp)" in said
+        assert "sms      the sandbox (sandbox-sms)" in said
+        assert "warning: links.url leads to localhost" in said
+        assert "YOUR_ADDRESS" in said and "+49" not in said
+
+        user.run(". var/up/env; notify send email ada@example.com --subject Hi --body Real --id a")
+        (mail,) = eventually(lambda: list(server.mails), "the email", 60)
+        assert (mail["X-MailFrom"], mail["X-RcptTo"]) == ("shop@example.com", "ada@example.com")
+        assert (mail["Subject"], mail.get_payload().strip()) == ("Hi", "Real")
+        assert [each for each in user.received() if each.channel == "email"] == []
+        assert "sandbox" not in user.run(". var/up/env; notify status a")
+
+        user.run(". var/up/env; notify providers add generic-http --set url=http://127.0.0.1:1/")
+        stale = "sms.toml has changed, and the change is not in force"
+        eventually(lambda: stale in user.log.read_text(), "the warning")
+        rows = json.loads(user.run(". var/up/env; notify providers --json"))
+        assert [each["provider"] for each in rows if each["state"] != "in use"] == ["generic-http"]
+    assert PASSWORD not in user.log.read_text()

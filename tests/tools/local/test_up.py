@@ -16,6 +16,7 @@ from notify.config.environment import nearest_variable
 from notify.config.shipped import shipped_config
 from notify.errors import ConfigError
 from notify.local.application import SampleApplication
+from notify.local.changed_files import ChangedFiles
 from notify.local.linked_config import link_config, sync_api_keys
 from notify.local.processes import environment, find_config
 from notify.local.second_terminal import write_instructions
@@ -177,3 +178,20 @@ def test_a_sites_passwords_go_only_to_its_own_servers(sandbox, tmp_path, monkeyp
     assert private.broker.urls == ("amqp://a:ours@one/up",)
     assert private.broker.management_url == ours.management_url
     assert (private.redis.url, private.redis.durability) == (ours.redis_url, "disk")
+
+
+def test_only_a_change_that_needs_a_restart_is_reported(tmp_path):
+    config = shutil.copytree(ROOT / "config", tmp_path / "config")
+    changed, file = ChangedFiles(config), config / "channels/sms.toml"
+    original = file.read_text()
+    file.write_text(f"{original}# a comment")
+    (config / "secrets").mkdir(exist_ok=True)
+    for name in ("secrets/token", "categories.toml", "templates/code/sms.txt"):
+        (config / name).write_text("")
+    assert list(changed.warnings()) == []
+    for change in (lambda: file.write_text("not TOML"), file.unlink):
+        change()
+        (warning,) = [*changed.warnings(), *changed.warnings()]
+        assert warning.startswith(f"{file} has changed")
+    file.write_text(original)
+    assert list(changed.warnings()) == []

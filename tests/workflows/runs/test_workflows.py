@@ -10,7 +10,7 @@ from notify import InvalidNotification, Notification, load_settings
 from notify.cli import main
 from notify.templates import Templates, check_templates
 from notify.testing import FakeClient
-from notify.workflows.checks import check_workflows
+from notify.workflows.checks import check_workflows, workflow_warnings
 from tests.support.deployment import ROOT
 from tests.support.link_settings import links_environ
 from tests.support.workflows.people_site import sms_then_email, write_workflow
@@ -60,7 +60,7 @@ def site_problems(config, without=""):
     environ["NOTIFY_RECEIPTS_SECRET_FILE"] = environ["NOTIFY_LINKS_SECRET_FILE"]
     settings = load_settings(config, {k: v for k, v in environ.items() if f"_{without}_" not in k})
     assert not settings.problems
-    return check_workflows(settings)
+    return check_workflows(settings) + workflow_warnings(settings)
 
 
 def test_the_shipped_workflows_work_and_need_nothing_on_a_site_without_people(config):
@@ -72,7 +72,16 @@ def test_config_check_reports_a_workflow_that_cannot_work(config, capsys):
     with pytest.raises(SystemExit) as left:
         main(["--config", str(config), "config", "check"])
     assert left.value.code != 0
-    assert "login/workflow.toml: steps.1.until: delivered needs" in capsys.readouterr().err
+    assert "shipped/workflow.toml: category: emails of orders" in capsys.readouterr().err
+
+
+def test_missing_receipts_are_only_a_warning(config, capsys, monkeypatch):
+    for name, value in links_environ(config).items():
+        monkeypatch.setenv(name, value)
+    with pytest.raises(SystemExit) as left:
+        main(["--config", str(config), "config", "check"])
+    assert not left.value.code
+    assert "login/workflow.toml: steps.1.until: delivered needs" in capsys.readouterr().out
 
 
 def test_config_check_warns_before_the_channel_is_switched_on(config, capsys):

@@ -1,0 +1,260 @@
+"""``notify providers add``: configures a real provider."""
+
+import re
+import shlex
+import signal
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import click
+
+from notify.cli.context import Context, by_option, echo, pass_context
+from notify.cli.provider_answers import ask, option_for, read_options, read_secret
+from notify.cli.provider_trial import report_outcome, send_directly, trial_notification
+from notify.config import settings_directory
+from notify.config.adding import Addition, ChannelFile, nested
+from notify.config.destinations import destination, listed_providers
+from notify.config.hints import close_profile
+from notify.config.load import load_profiles
+from notify.config.provider_forms import SMTP, SMTP_FORM, Form, form_of, is_secret, secret_name
+from notify.config.provider_tables import table_text
+from notify.config.provider_warnings import BLANK, sandbox_warnings, warnings_of
+from notify.errors import ConfigError, NotFound, NotifyError, UsageError
+from notify.providers import build_provider
+
+
+@click.command()
+@click.argument("provider", metavar="smtp|PROFILE")
+@click.option("--name", help="Give the provider this name (default: smtp, or the profile's name).")
+@click.option("--channel", help="Name the channel if the profile serves several.")
+@click.option(
+    "--set",
+    "values",
+    multiple=True,
+    metavar="KEY=VALUE",
+    help="Set a value, such as host=smtp.example.com, or another key, such as limits.rate=10/s.",
+)
+@click.option(
+    "--secret",
+    "secrets",
+    multiple=True,
+    metavar="NAME=FILE",
+    help='Copy a secret from FILE, or from standard input for "-". With env:VARIABLE, the'
+    " configuration refers to that variable instead.",
+)
+@click.option("--test-to", help="Send a test to this recipient, and save only if it is accepted.")
+@click.option("--replace", is_flag=True, help="Replace the provider that has this name.")
+@click.option("--print", "form", is_flag=True, help="Store nothing; only print the block.")
+@by_option
+@pass_context
+def add(
+    context: Context,
+    /,
+    provider: str,
+    name: str | None,
+    channel: str | None,
+    values: tuple[str, ...],
+    secrets: tuple[str, ...],
+    test_to: str | None,
+    replace: bool,
+    form: bool,
+) -> None:
+    """Add a mail server or a vendor's account, in place of the channel's sandbox.
+
+    At a terminal it asks for the settings, unless the options have all that is required, and offers
+    a test. Secrets go to private files in the folder secrets. If the check or the test fails,
+    nothing is changed. "notify providers profiles" lists the profiles. In a script:
+
+    \b
+      notify providers add smtp --set host=smtp.example.com \\
+        --set sender=shop@example.com --set username=shop --secret password=FILE
+    """
+    from notify.local.linked_config import editable_config
+
+    directory = editable_config(settings_directory(context.directory))
+    kind = find_form(directory, provider)
+    if name is not None:
+        _checked_name(name)
+    answers = read_options(kind, values, secrets)
+    if form:
+        if test_to:
+            raise UsageError("--test-to: cannot be combined with --print")
+        echo(_block(kind, name, answers))
+        return
+    context.caller.refuse_if_restricted("providers add")
+    file = ChannelFile(directory, _channel(kind, channel))
+    missing = kind.missing(answers)
+    asks = sys.stdin.isatty() and bool(missing or not answers)
+    if missing and not asks:
+        raise UsageError(f"without a terminal, it needs {' '.join(map(option_for, missing))}")
+    name = name or file.default_name(kind)
+    try:
+        answers |= {key: read_secret(key, each) for key, each in answers.items() if is_secret(key)}
+        while asks and file.has_real(name) and not replace:
+            if not (replace := click.confirm(f"There is a provider {name} already. Replace it?")):
+                name = click.prompt("Name of the new one", value_proc=_checked_name)
+        if asks:
+            addition = _interview(file, kind, name, answers, test_to)
+        else:
+            addition = _checked(file, kind, name, answers)
+            if file.has_real(name) and not (replace or file.has(addition)):
+                raise UsageError(
+                    f"{file.path} has a provider {name}; use --replace, or --name for a second one"
+                )
+            if test_to:
+                _test(file, addition, test_to)
+    except (NotifyError, click.Abort, KeyboardInterrupt):
+        echo("Nothing was changed.", err=True)
+        raise
+    if file.has(addition):
+        echo(f"{file.path} has {name} with these settings already; nothing was changed.")
+        return
+    with _uninterrupted():
+        try:
+            file.save(addition)
+        except OSError as error:
+            problem = f"cannot be changed: {error.strerror}; --print shows the block to add"
+            raise NotifyError(f"{directory}: {problem}") from None
+        echo("\n".join(_summary(file, addition)))
+
+
+def find_form(directory: Path, kind: str) -> Form:
+    """The form of a mail server or a profile. Raises ``NotFound`` and ``ConfigError``."""
+    if kind == SMTP:
+        return SMTP_FORM
+    profiles = load_profiles(directory, needed=kind)
+    if kind in profiles:
+        return form_of(profiles[kind])
+    names = [name for name, each in sorted(profiles.items()) if kind in each.channels]
+    names = [SMTP, *names] if kind == "email" else names
+    meant = ", ".join(names) or close_profile(kind, [SMTP, *profiles])
+    raise NotFound(f"there is no profile {kind}{f'; try {meant}' if meant else ''}")
+
+
+def _checked_name(name: str) -> str:
+    if not re.fullmatch(r"[a-z0-9][a-z0-9-]{0,31}", name):
+        raise click.UsageError("a name must be 1 to 32 lower-case letters, digits and hyphens")
+    return name
+
+
+def _channel(form: Form, given: str | None) -> str:
+    if given is None and len(form.channels) == 1:
+        return form.channels[0]
+    if given is None and sys.stdin.isatty():
+        given = click.prompt("channel", type=click.Choice(form.channels))
+    if given not in form.channels:
+        raise UsageError(f"--channel: must be {' or '.join(form.channels)} for {form.kind}")
+    return str(given)
+
+
+def _complete(form: Form, answers: dict[str, Any]) -> dict[str, Any]:
+    """The answers with their defaults, in the order of the form."""
+    values = form.defaults(answers) | answers
+    return {each.key: values[each.key] for each in form.questions if each.key in values} | values
+
+
+def _block(form: Form, name: str | None, answers: dict[str, Any]) -> str:
+    if not answers and not name:
+        return form.example()
+    name = name or form.kind
+    values = _complete(form, dict.fromkeys(form.missing(answers), BLANK) | answers)
+    for key in filter(is_secret, values):
+        if not re.fullmatch(r"env:[A-Z][A-Z0-9_]*", values[key]):
+            values[key] = secret_name(name, key)
+    return table_text(nested(values, form.start(name))).rstrip()
+
+
+def _checked(file: ChannelFile, form: Form, name: str, answers: dict[str, Any]) -> Addition:
+    addition = file.plan(form, name, _complete(form, answers))
+    build_provider(addition.provider)  # This parses keys and addresses, and contacts nobody.
+    if file.channel == "webhook" and (first := _preferred(file, addition)):
+        raise ConfigError(
+            [
+                f"match: {first} takes the same URLs, so {name} would get none; give its own hosts"
+                f" with --set match=HOST, or use --name {first} --replace"
+            ]
+        )
+    for line in warnings_of(addition.provider):
+        echo(f"warning: {line}")
+    return addition
+
+
+def _interview(
+    file: ChannelFile, form: Form, name: str, answers: dict[str, Any], test_to: str | None
+) -> Addition:
+    """Asks until the answers pass the check and the test, or the user gives up."""
+    ask(form, answers)
+    while True:
+        try:
+            addition = _checked(file, form, name, answers)
+            _offer_test(file, addition, test_to)
+            return addition
+        except NotifyError as error:
+            echo(f"\n{error}")
+            click.confirm("Change the answers and try again?", default=True, abort=True)
+        echo('Enter keeps an answer, and "-" removes it.')
+        ask(form, answers, again=True)
+
+
+def _offer_test(file: ChannelFile, addition: Addition, given: str | None) -> None:
+    kinds = {"email": "address", "sms": "number", "webhook": "URL"}
+    question = f"\nSend a real test to your own {kinds.get(file.channel, 'device')} (Enter skips)"
+    while recipient := given or click.prompt(question, "", show_default=False).strip():
+        try:
+            _test(file, addition, recipient)
+            return
+        except UsageError as error:
+            given = None
+            echo(str(error))
+
+
+def _test(file: ChannelFile, addition: Addition, recipient: str) -> None:
+    settings, provider = addition.settings, addition.provider
+    notification = trial_notification(settings, file.channel, provider, recipient)
+    echo(f"Sending a test to {destination(provider)} ...")
+    outcome = send_directly(provider, notification, settings.channel(file.channel).send.deadline)
+    if not report_outcome(outcome, settings, file.channel, provider):
+        raise NotifyError("the test has failed")
+
+
+def _preferred(file: ChannelFile, addition: Addition) -> str | None:
+    """The name of a provider that gets the new one's recipients first."""
+    new, is_earlier = addition.provider, True
+    if new.weight or file.channel == "push":
+        return None
+    for each in listed_providers(addition.settings.channel(file.channel)):
+        is_earlier &= each is not new
+        takes_all = not each.countries and each.senders is None and each.matches == new.matches
+        if takes_all and (is_earlier or each.weight):
+            return each.name
+    return None
+
+
+def _summary(file: ChannelFile, addition: Addition) -> Iterator[str]:
+    name = addition.provider.name
+    instead = f", in place of {', '.join(addition.replaced)}" if addition.replaced else ""
+    yield f"Added {name} to {file.path}{instead}. It sends to {destination(addition.provider)}."
+    yield from (f"Stored a secret in {file.directory / 'secrets' / e}" for e in addition.secrets)
+    if first := _preferred(file, addition):
+        yield (
+            f"It is a standby, used only when {first} fails. To change that, reorder the providers"
+            " in the file, or give each a weight."
+        )
+    yield from (f"warning: {each}" for each in sandbox_warnings(addition.settings))
+    is_default = file.directory.resolve() == Path("config").resolve()
+    option = "" if is_default else f" --config {shlex.quote(str(file.directory))}"
+    prepare = 'run "notify prepare" and ' if file.is_new else ""
+    yield f'To use it, start or restart "notify{option} up".'
+    yield f"On a server, {prepare}restart the services."
+
+
+@contextmanager
+def _uninterrupted() -> Iterator[None]:
+    """Ignores the signals that would leave a change half done, or done but reported as aborted."""
+    with ExitStack() as stack:
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            stack.callback(signal.signal, number, signal.signal(number, signal.SIG_IGN))
+        yield

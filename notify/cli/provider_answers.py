@@ -1,0 +1,200 @@
+"""Gets a new provider's settings from options, and from questions at a terminal."""
+
+import os
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import click
+from pydantic import SecretStr
+
+from notify.cli.context import echo, pairs
+from notify.config.environment import FROM_VARIABLE
+from notify.config.profile_keys import Choice
+from notify.config.provider_forms import Form, Question, is_secret, short_name
+from notify.config.providers import ProfileProvider, SmtpProvider
+from notify.config.toml_files import decode_text, parse_toml
+from notify.errors import UsageError
+
+# The secrets for which no form asks.
+_OTHER_SECRETS: Final = (
+    *("dkim.key_file", "oauth2.client_secret_file"),
+    *("receipts_secret_file", "url_file"),
+)
+_LISTS: Final = ("countries", "senders", "ignores", "receipts_topics", "schemes", "ports")
+_SOURCES: Final = 'a file, "-" for standard input, or env:VARIABLE'
+_MAX_SECRET_BYTES: Final = 1 << 16
+
+
+def option_for(key: str) -> str:
+    """The option that gives this key in a script."""
+    name = short_name(key)
+    return f"--secret {name}=FILE" if is_secret(key) else f"--set {name}=VALUE"
+
+
+def read_options(form: Form, settings: Sequence[str], secrets: Sequence[str]) -> dict[str, Any]:
+    """Returns the answers by key; for a secret, its source. Raises ``UsageError``."""
+    fields = (ProfileProvider if form.profile else SmtpProvider).model_fields
+    others = [each for each in _OTHER_SECRETS if each.partition(".")[0] in fields]
+    keys = [*others, *(each.key for each in form.questions)]
+    secret_keys = {short_name(key): key for key in keys if is_secret(key)}
+    value_keys = {short_name(key): key for key in keys if not is_secret(key)}
+    answers: dict[str, Any] = {}
+    for name, text in pairs(settings, "--set").items():
+        name = name if "." in name else name.replace("-", "_")
+        key = value_keys.get(name) or secret_keys.get(short_name(name), name)
+        if is_secret(key) or key == "secrets":
+            raise UsageError(f"--set {name}: is a secret; use {option_for(key)}")
+        if key in ("name", "type", "profile") or key.partition(".")[0] not in fields:
+            known = ", ".join(value_keys) or "no values"
+            raise UsageError(f"--set {name}: cannot be set; {form.kind} takes {known}")
+        answers[key] = _value(form, key, text)
+    for name, source in pairs(secrets, "--secret").items():
+        # Neither part is quoted in an error, because it may be the secret itself.
+        if (name := short_name(name.replace("-", "_"))) not in secret_keys:
+            raise UsageError(f"--secret: NAME must be one of {', '.join(secret_keys)}")
+        answers[secret_keys[name]] = source
+    if sum(is_secret(key) and source == "-" for key, source in answers.items()) > 1:
+        raise UsageError("--secret: only one secret can come from standard input")
+    return answers
+
+
+def read_secret(key: str, source: str) -> SecretStr | str:
+    """Reads a secret from its source; ``env:NAME`` stays a reference. Raises ``UsageError``."""
+    name = short_name(key)
+    if source.startswith(FROM_VARIABLE):
+        return source
+    try:
+        if source != "-":
+            with Path(source).expanduser().open("rb") as file:
+                content = file.read(_MAX_SECRET_BYTES)
+        elif sys.stdin.isatty():
+            content = _ask_hidden(name).encode()
+        else:
+            content = sys.stdin.buffer.read(_MAX_SECRET_BYTES)
+        text = decode_text(content).strip("\n")
+    except (OSError, RuntimeError) as error:
+        cause = getattr(error, "strerror", "No such directory")
+        raise UsageError(f"{name}: {cause}; give {_SOURCES}, never the secret itself") from None
+    except ValueError as error:
+        raise UsageError(f"{name}: {error}") from None
+    if not text.strip() or len(content) == _MAX_SECRET_BYTES:
+        raise UsageError(f"{name}: is {'too large for a secret' if text.strip() else 'empty'}")
+    return SecretStr(text)
+
+
+def ask(form: Form, answers: dict[str, Any], *, again: bool = False) -> None:
+    """Adds what ``answers`` lacks. ``again`` asks for everything, with the answers as defaults."""
+    chosen = {key for choice in form.choices for key in _choose(choice, answers, again)}
+    unused = {key for c in form.choices for each in c.options for key in each.needs} - chosen
+    if form.profile and form.profile.receipts:  # This secret verifies receipts in any case.
+        unused.discard(f"secrets.{form.profile.receipts.secret}_file")
+    if "aws_role" in chosen:
+        answers["aws_role"] = True
+    for key in unused if again else ():
+        answers.pop(key, None)
+    for question in form.questions:
+        key = question.key
+        if key in unused or (key in answers and not again):
+            continue
+        last = answers.pop(key, None)
+        required = question.required or key in chosen
+        if key == "password_file" and not (required := key in form.missing(answers)):
+            continue
+        echo(f"\n{question.about}")
+        usual = form.defaults(answers).get(key)
+        value = _ask_one(form, question, last or usual, required)
+        # The usual security is not kept, so that it follows a port that is corrected later.
+        if value is not None and (key, value) != ("security", usual):
+            answers[key] = value
+
+
+def _choose(choice: Choice, answers: dict[str, Any], again: bool) -> tuple[str, ...]:
+    begun = [n for n, e in enumerate(choice.options, 1) if answers.keys() & e.needs]
+    number = max(begun, default=1)
+    if again or not begun:
+        echo(f"\n{choice.about}")
+        for each, option in enumerate(choice.options, 1):
+            echo(f"  {each}. {option.about}")
+        number = click.prompt("choice", number, type=click.IntRange(1, len(choice.options)))
+    return choice.options[number - 1].needs
+
+
+def _ask_one(form: Form, question: Question, last: Any, required: bool) -> Any:
+    key, shown = question.key, last or question.default
+    label = short_name(key)
+    if question.key_file:
+        label += " (the file's path, not shown)"
+    if shown:
+        label += f" [{'unchanged' if is_secret(key) else shown}]"
+    elif not required:
+        label += " (optional)"
+    while True:
+        text = _ask_hidden(label) if is_secret(key) else click.prompt(label, "", show_default=False)
+        if text.strip() in ("", "-"):
+            kept = None if text.strip() else last
+            if kept or not required:
+                return kept
+            continue
+        try:
+            if question.key_file or (is_secret(key) and text.startswith(FROM_VARIABLE)):
+                return read_secret(key, text.strip())
+            return SecretStr(text) if is_secret(key) else _value(form, key, text)
+        except UsageError as error:
+            echo(str(error))
+
+
+def _ask_hidden(label: str) -> str:
+    text: str = click.prompt(label, "", hide_input=True, show_default=False)
+    if not text.isprintable():
+        raise UsageError("a secret with control characters must come from a file; use --secret")
+    return text
+
+
+def _value(form: Form, key: str, text: str) -> Any:
+    """Converts what was typed to the key's value. Raises ``UsageError``."""
+    name, text = short_name(key), text.strip()
+    if not text or any(
+        each < " " or each == "\x7f" or "\ud800" <= each <= "\udfff" for each in text
+    ):
+        raise UsageError(f"{name}: must be one line of text, and not empty")
+    if key.startswith("values."):
+        declared = form.profile.values.get(name) if form.profile else None
+        if declared and "${" not in text and (problem := declared.problem(text)):
+            raise UsageError(f"{name}: {problem}")
+        return text
+    if key.endswith("_file"):  # Workers run in another directory.
+        path = Path(os.path.expanduser(text))  # noqa: PTH111
+        return str(path.absolute()) if os.path.lexists(path) else text
+    if key == "security":
+        return text.lower()
+    if text.startswith("[") and key in (*_LISTS, "match", "allow", "oauth2.command"):
+        return _literal(text)
+    if key == "match":
+        return [_match(each.strip()) for each in text.split(",")]
+    if key in _LISTS:
+        return [each.strip() for each in text.split(",")]
+    is_text = any(each.key == key for each in form.questions) or key.startswith(
+        ("dkim.", "oauth2.")
+    )
+    return text if is_text and key != "port" else _literal(text)
+
+
+def _literal(text: str) -> Any:
+    """A number, a truth value, a list or a table as TOML writes it; otherwise the text."""
+    with suppress(ValueError):
+        if isinstance(value := parse_toml(f"value = {text}")["value"], int | float | list | dict):
+            return value
+    return text
+
+
+def _match(text: str) -> dict[str, str]:
+    """The pattern for a host. Of a URL, the path is left out, because it may hold a token."""
+    try:
+        url = urlsplit(text if "://" in text else f"https://{text}")
+    except ValueError:
+        raise UsageError("match: must be a host, such as hooks.example.com") from None
+    return {"host": url.hostname or ""} | ({} if url.scheme == "https" else {"scheme": url.scheme})

@@ -1,0 +1,101 @@
+"""Edits the ``[[providers]]`` tables of a channel's file, and keeps its comments. Pure."""
+
+import json
+import re
+import tomllib
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+HEADER: Final = "[[providers]]"
+Table = Mapping[str, Any]
+
+
+def assignment(key: str, value: Any) -> str:
+    """One line of TOML. Dots in ``key`` separate tables."""
+    return f"{'.'.join(map(_key, key.split('.')))} = {_value(value)}"
+
+
+def table_text(table: Table) -> str:
+    return "".join(f"{line}\n" for line in (HEADER, *(assignment(*e) for e in table.items())))
+
+
+def with_tables(text: str, tables: Sequence[Table | None]) -> str:
+    """Makes the n-th provider equal to ``tables[n]``, removes it for None, and appends the rest.
+
+    Raises ``ValueError`` if the file lists its providers in another way, such as an inline array.
+    """
+    before = tomllib.loads(text)
+    old = before.get("providers", [])
+    lines: list[str] = []
+    number, section = -1, None
+    # For each provider: the keys that have been written, and the line after which to add others.
+    written: dict[int, set[str]] = {}
+    ends: dict[int, int] = {}
+    for statement, parsed in _statements(text):
+        is_header = statement.lstrip().startswith("[")
+        if is_header:
+            within = parsed.get("providers")
+            number += isinstance(within, list)
+            section = "" if isinstance(within, list) else next(iter(within or ()), None)
+        if section is None or not parsed:
+            lines.append(statement)
+            continue
+        new, done = tables[number], written.setdefault(number, set())
+        key = section or ("" if is_header else next(iter(parsed)))
+        if new is not None and new.get(key) == old[number].get(key):
+            lines.append(statement)
+        elif new is not None and key in new and key not in done and not section:
+            lines += [*_comments(statement), f"{assignment(key, new[key])}\n"]
+        else:
+            lines += _comments(statement)
+            continue
+        done.add(key)
+        if not section:
+            ends[number] = len(lines) - 1
+    for number, end in ends.items():
+        rest = (each for each in (tables[number] or {}).items() if each[0] not in written[number])
+        lines[end] += "".join(f"{assignment(*each)}\n" for each in rest)
+    lines += [f"\n{table_text(each)}" for each in tables[len(old) :] if each]
+    edited = "".join(lines)
+    if tomllib.loads(edited) != before | {"providers": [each for each in tables if each]}:
+        raise ValueError("the providers are not [[providers]] tables")
+    return edited
+
+
+def _statements(text: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yields each header, assignment, comment and blank line of valid TOML, with its values."""
+    statement = ""
+    for line in text.removesuffix("\n").split("\n") if text else ():
+        statement += f"{line}\n"
+        if (parsed := _parsed(statement)) is not None:
+            yield statement, parsed
+            statement = ""
+
+
+def _comments(statement: str) -> Iterator[str]:
+    """Yields the comments within a statement: a # begins one if the rest of its line is unused."""
+    whole, end = _parsed(statement), 0
+    for mark in re.finditer("#", statement):
+        start, stop = mark.start(), statement.index("\n", mark.start())
+        if start >= end and _parsed(statement[:start] + statement[stop:]) == whole:
+            end = stop
+            yield statement[start : stop + 1]
+
+
+def _parsed(text: str) -> dict[str, Any] | None:
+    try:
+        return tomllib.loads(text)
+    except ValueError:
+        return None
+
+
+def _key(name: str) -> str:
+    return name if re.fullmatch(r"[0-9A-Za-z_-]+", name) else _value(name)
+
+
+def _value(value: Any) -> str:
+    if isinstance(value, dict):
+        return f"{{ {', '.join(f'{_key(k)} = {_value(v)}' for k, v in value.items())} }}"
+    if isinstance(value, list):
+        return f"[{', '.join(map(_value, value))}]"
+    return json.dumps(value, ensure_ascii=False, default=str)

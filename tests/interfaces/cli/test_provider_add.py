@@ -1,0 +1,283 @@
+"""``notify providers add``, on the configuration that ``notify init`` writes."""
+
+import errno
+import json
+import os
+import select
+import signal
+import stat
+import subprocess
+import sys
+import tomllib
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from notify.config import load_settings
+from notify.config.profiles import shipped, shipped_names
+from notify.local.linked_config import LINKED_CONFIG, link_config
+from tests.support.providers.push_values import EC_KEY, service_account
+from tests.support.providers.submission import PASSWORD, submission_server
+
+EMAIL = Path("config/channels/email.toml")
+SMTP = ("smtp", "--set=host=mail.test", "--set=sender=shop@example.com")
+LOGIN = ("--set=username=shop", "--secret=password=password")
+ACCOUNT = "AC" + "0" * 32
+VALUES = {"account": ACCOUNT, "contact": "mailto:ops@example.com"} | dict.fromkeys(
+    ("api", "url"), "https://vendor.test"
+)
+
+
+@pytest.fixture
+def add(offline, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("NOTIFY_CONFIG", "config")
+    assert offline("init").code == 0
+    Path("password").write_text(f"{PASSWORD}\n")
+
+    def run(*arguments, code=0):
+        before = files()
+        ran = offline("providers", "add", *arguments)
+        assert (ran.code, ran.crash) == (code, None), ran.err
+        assert PASSWORD not in ran.out + ran.err
+        assert code == 0 or files() == before
+        return ran.out + ran.err
+
+    return run
+
+
+@pytest.fixture
+def server(tmp_path):
+    with submission_server(tmp_path) as running:
+        yield running
+
+
+def files():
+    return {path: path.is_file() and path.read_bytes() for path in Path("config").rglob("*")}
+
+
+def providers(channel="email"):
+    return {each.name: each for each in load_settings("config").channel(channel).providers}
+
+
+def comments(text):
+    return [line[line.index("# ") :] for line in text.splitlines() if "# " in line]
+
+
+def test_it_replaces_the_sandbox_after_a_real_test(add, server, offline):
+    before = EMAIL.read_text()
+    said = add("smtp", *server.options, *LOGIN, "--test-to=ada@example.com")
+    assert "in place of sandbox-mail" in said
+    assert [each["To"] for each in server.mails] == ["ada@example.com"]
+    assert list(providers()) == ["smtp"]
+    assert comments(EMAIL.read_text()) == comments(before)
+    assert stat.filemode(Path("config/secrets/smtp-password").stat().st_mode) == "-rw-------"
+    assert "warning" not in offline("config", "check").out
+
+
+@pytest.mark.parametrize("name", sorted(shipped_names()))
+def test_every_profile_can_be_added_with_the_keys_of_its_block(name, add, offline):
+    (table,) = tomllib.loads(offline("providers", "profiles", name).out)["providers"]
+    channel = shipped(name).channels[0]
+    values = VALUES | {"sender": "shop@example.com" if channel == "email" else "Shop"}
+    options = [f"--set={key}={values.get(key, '12345')}" for key in table.get("values", ())]
+    for key in table.get("secrets", ()):
+        keys = {"key_file": EC_KEY, "service_account_file": json.dumps(service_account())}
+        Path(key).write_text(keys.get(key, "secret" * 8))
+        options.append(f"--secret={key.removesuffix('_file')}={key}")
+    if channel == "webhook" and not shipped(name).match:
+        assert "would get none" in add(name, *options, code=3)
+        options.append("--set=match=hooks.test")
+    add(name, *options)
+    found = providers(channel).values()
+    assert len(found) == {"push": 3, "webhook": 2}.get(channel, 1)
+    assert [each for each in found if each.profile.name == name][-1].sandbox is None
+
+
+def test_a_profile_of_ones_own_and_other_keys(add, monkeypatch):
+    monkeypatch.setenv("TOKEN", "secret")
+    Path("config/providers/ours.toml").write_text(
+        'title = "Ours"\nsource = "https://ours.test/"\nchannels = ["sms", "webhook"]\n'
+        'values.app.about = "App"\nsecrets.token.about = "Token"\n'
+        'request = { url = "https://ours.test/{value.app}", bearer = "{secret.token}" }'
+    )
+    options = ("ours", "--set=app=007", "--secret=token=env:TOKEN", "--set=countries=+49,+43")
+    assert "--channel: must be sms or webhook" in add(*options, code=2)
+    add(*options, "--channel=sms", "--set=limits.rate=10/s")
+    (ours,) = providers("sms").values()
+    assert (ours.values, ours.countries, ours.limits.rate) == ({"app": "007"}, ("+49", "+43"), 10)
+    assert not Path("config/secrets/ours-token").exists()
+
+
+def test_a_role_needs_no_key(add):
+    add("amazon-sns", "--set=region=eu-west-1", "--set=aws_role=true")
+    assert providers("sms")["amazon-sns"].aws_role
+
+
+def test_a_repeat_a_second_provider_and_a_replacement(add):
+    add(*SMTP, *LOGIN, "--set=limits.daily=500")
+    before = files()
+    assert "nothing was changed" in add(*SMTP, *LOGIN)
+    assert files() == before
+    Path("password").write_bytes(b"\xef\xbb\xbfanother\r\n")
+    assert "--replace" in add(*SMTP, *LOGIN, code=2)
+    assert "standby, used only when smtp fails" in add(*SMTP, "--name=spare", "--set=port=465")
+    add(*SMTP, *LOGIN, "--replace")
+    first, spare = providers().values()
+    assert (first.password_file.get_secret_value(), first.limits.daily) == ("another", 500)
+    assert (first.port, first.security, spare.security) == (587, "starttls", "tls")
+    # Running workers still log in with it.
+    assert Path("config/secrets/smtp-password").read_text() == f"{PASSWORD}\n"
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda text: "\ufeff" + text.replace("\n", "\r\n"),
+        lambda text: text.replace("\n", "\n\t").rstrip(),
+        lambda text: text.replace("[[providers]]", '[[ "providers" ]]  # ours'),
+        lambda text: text.replace('"Notify"', '"""\n[[providers]]\n#1"""  # two lines'),
+        lambda text: text.replace("sandbox-mail", "renamed") + '[send]\ndeadline = "9s"  # short',
+    ],
+)
+def test_a_file_keeps_its_comments_and_its_encoding(change, add):
+    before = change(EMAIL.read_text())
+    EMAIL.write_bytes(before.encode())
+    add(*SMTP, '--set=sender_name=Café "7" 📦')
+    after = EMAIL.read_bytes().decode()
+    assert (after[0], comments(after)) == (before[0], comments(before))
+    assert after.count("\r\n") == (after.count("\n") if "\r" in before else 0)
+    assert [each.sender_name for each in providers().values()] == ['Café "7" 📦']
+
+
+def test_a_real_server_under_the_sandboxs_name_stays(add):
+    EMAIL.write_text(EMAIL.read_text().replace("127.0.0.1", "relay.test"))
+    add(*SMTP)
+    assert list(providers()) == ["sandbox-mail", "smtp"]
+
+
+def test_an_inline_array_is_left_alone(add):
+    EMAIL.write_text('providers = [{ name = "a", type = "smtp", host = "a", sender = "a@b.c" }]')
+    assert "--print" in add(*SMTP, code=3)
+
+
+def test_in_the_second_terminal_it_edits_the_users_files(add, monkeypatch):
+    link_config(Path("config"), Path(LINKED_CONFIG))
+    monkeypatch.setenv("NOTIFY_CONFIG", LINKED_CONFIG)
+    Path("key").write_text(EC_KEY)
+    add("web-push", "--set=contact=mailto:ops@example.com", "--secret=key=key")
+    assert providers("push")["web"].sandbox is None
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        (("smtp",), 2, "needs --set host=VALUE --set sender=VALUE"),
+        (("sendgrid",), 1, "try sendgrid-api"),
+        (("email",), 1, "try smtp, "),
+        ((*SMTP, LOGIN[0]), 2, "needs --secret password=FILE"),
+        ((*SMTP, f"--set=password={PASSWORD}"), 2, "use --secret password=FILE"),
+        ((*SMTP, LOGIN[0], f"--secret=password={PASSWORD}"), 2, "never the secret itself"),
+        ((*SMTP, f"--secret={PASSWORD}=="), 2, "NAME must be one of"),
+        ((*SMTP, LOGIN[0], "--secret=password=/dev/null"), 2, "password: is empty"),
+        ((*SMTP, "--set=hots=x"), 2, "smtp takes host, port"),
+        ((*SMTP, "--set=host.name=x"), 2, "host has a value"),
+        ((*SMTP, "--name=../x"), 2, "a name must be"),
+        ((*SMTP, *LOGIN, "--set=host=mail.test:587"), 3, "the port goes into port"),
+        ((*SMTP, *LOGIN, "--set=port=many"), 3, "port: must be a valid integer"),
+        ((*SMTP, "--test-to=ada"), 2, "recipient"),
+        (("twilio", "--set=account=SK" + "0" * 32), 2, "is an API key"),
+        (("fcm", "--set=project=p", "--secret=service_account=password"), 3, "service_account"),
+    ],
+)
+def test_a_mistake_changes_nothing(arguments, code, message, add):
+    assert message in add(*arguments, code=code)
+
+
+def test_a_failed_test_changes_nothing_and_names_the_setting(add, server):
+    test = (*LOGIN, "--test-to=ada@example.com")
+    assert "set ca_file" in add("smtp", *server.options[:-1], *test, code=1)
+    Path("password").write_text("wrong")
+    assert "check username and password_file" in add("smtp", *server.options, *test, code=1)
+
+
+def test_a_full_disk_leaves_no_secret_behind(add, monkeypatch):
+    def sync(_):
+        if Path("config/secrets/smtp-password").exists():
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(os, "fsync", sync)
+    assert "No space left" in add(*SMTP, *LOGIN, code=1)
+
+
+def test_print_only_shows_the_block(add):
+    before = files()
+    (table,) = tomllib.loads(add(*SMTP, *LOGIN, "--print"))["providers"]
+    assert (table["host"], table["password_file"]) == ("mail.test", "smtp-password")
+    assert files() == before
+
+
+def converse(kind, *dialogue):
+    """Types each answer after its prompt, or Ctrl-C for None. Returns the exit code and screen."""
+    ours, theirs = os.openpty()
+    command = [sys.executable, "-m", "notify", "providers", "add", kind]
+    streams = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
+    screen = ""
+
+    def read():
+        assert select.select([ours], [], [], 60)[0], screen
+        return os.read(ours, 4096).decode()
+
+    def default_interrupt():
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+
+    with subprocess.Popen(
+        command, **streams, start_new_session=True, preexec_fn=default_interrupt
+    ) as process:
+        os.close(theirs)
+        try:
+            for prompt, answer in dialogue:
+                start = len(screen)
+                while not screen[start:].endswith(": "):
+                    screen += read()
+                assert screen.splitlines()[-1].startswith(prompt), screen
+                if answer is None:
+                    process.send_signal(signal.SIGINT)
+                else:
+                    os.write(ours, f"{answer}\n".encode())
+            with suppress(OSError):
+                while True:
+                    screen += read()
+            return process.wait(60), screen
+        finally:
+            process.kill()
+            os.close(ours)
+
+
+@pytest.mark.needs_terminal
+def test_it_asks_and_a_wrong_password_can_be_corrected(add, server):
+    answers = {"host": "127.0.0.1", "port [": server.port, "security [starttls]": ""}
+    answers |= {"username": "shop", "password": "mistyped", "sender": "shop@example.com"}
+    answers |= {"sender_name": "", "ca_file": server.certificate}
+    again = dict.fromkeys(answers, "") | {"password": PASSWORD}
+    test = [("Send a real test", "ada"), ("Send a real test", "ada@example.com")]
+    code, screen = converse(
+        "smtp", *answers.items(), *test, ("Change", ""), *again.items(), test[1]
+    )
+    assert (code, len(server.mails), list(providers())) == (0, 1, ["smtp"])
+    assert PASSWORD not in screen and "mistyped" not in screen
+
+
+@pytest.mark.needs_terminal
+@pytest.mark.parametrize("last", ["", None])
+def test_it_offers_a_profiles_choices_and_can_be_interrupted(last, add):
+    before = files()
+    answers = {"account": ACCOUNT, "messaging_service": "MG1", "api_key": "SK1", "api [": ""}
+    answers |= {"auth_token (optional)": "", "api_secret": PASSWORD, "Send a real test": last}
+    code, screen = converse("twilio", ("choice", 2), ("choice", 2), *answers.items())
+    assert PASSWORD not in screen
+    if last is None:
+        assert (code, files()) == (1, before)
+    else:
+        assert (code, list(providers("sms")["twilio"].secrets)) == (0, ["api_secret_file"])

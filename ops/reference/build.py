@@ -2,7 +2,7 @@
 
     .venv/bin/python ops/reference/build.py
 
-To change a page, change its source (a help text, a docstring or a constant) and run this again.
+To change a page, change its source (a help text, a docstring, a profile) and run this again.
 The HTTP API's page is made from ops/openapi.json, so renew that first.
 tests/operations/manual/test_reference.py fails while a page is out of date.
 """
@@ -23,6 +23,7 @@ from http_page import http_page
 from markup import escaped, table
 from prometheus_client import Counter
 from prometheus_client.metrics import MetricWrapperBase
+from vendor_pages import vendor_pages
 
 import notify
 from notify.cli.main import cli
@@ -375,6 +376,7 @@ def pages() -> dict[str, str]:
         "metrics.md": metrics_page(),
         "states.md": states_page(),
         "limits.md": limits_page(),
+        **vendor_pages(),
     }
     return {
         name: "\n\n".join(filter(None, (_NOTICE, *page))) + "\n" for name, page in blocks.items()

@@ -1,6 +1,6 @@
 """Sphinx's configuration for ops/docs. The pages are the repository's Markdown files, as they are.
 
-The navigation is read from the two index pages, so a page that they do not list is an orphan, and
+The navigation is read from the index pages, so a page that they do not list is an orphan, and
 fails the build.
 """
 
@@ -13,6 +13,7 @@ from typing import Any, Final
 _ROOT: Final = Path(__file__).parents[3]
 _MANUAL: Final = "ops/guides/README"
 _RUNBOOKS: Final = "ops/runbooks/README"
+_VENDORS: Final = "ops/reference/vendors"
 _LINK: Final = re.compile(r"\[([^]]+)\]\(([^):#]+)\.md\)")
 _FIRST_CELL: Final = re.compile(rf"^\| {_LINK.pattern}", re.MULTILINE)
 _NAMED_BLOCK: Final = re.compile(r"^```(\w+) (\S+)$", re.MULTILINE)
@@ -23,7 +24,7 @@ root_doc = "README"
 source_suffix = ".md"
 include_patterns = [
     *("*.md", "config/providers/*.md", "notify/*.md", "systemd/**.md", "tests/*.md"),
-    *("ops/*.md", "ops/*/*.md"),
+    *("ops/*.md", "ops/*/*.md", "ops/reference/vendors/*.md"),
 ]
 exclude_patterns = [".*", "var", "**/node_modules"]
 myst_heading_anchors = 4
@@ -58,6 +59,8 @@ def _add_navigation(_app: Any, page: str, source: list[str]) -> None:
         for caption, pages in sections.items():
             entries = (f"{label} </{name}>" for name, label in pages.items() if name != root_doc)
             source[0] += _tree(entries, caption)
+    elif page == _VENDORS:
+        source[0] += _tree(f"/{name}" for name in dict(_links(page, source[0], _FIRST_CELL)))
     elif page == _RUNBOOKS:
         listed = {name for pages in sections.values() for name in pages}
         linked = dict(_links(page, source[0], _LINK)).keys() - listed

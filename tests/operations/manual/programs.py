@@ -98,6 +98,7 @@ NOTIFY_NOT_RUN: Final = {
     ("dead", "copy"): "needs a PostgreSQL: tests/stores/archive/test_copying.py",
     ("ledger", "move"): "needs a cluster: tests/stores/redis_cluster/test_deployment.py",
     ("drill",): "takes minutes: tests/tools/drills",
+    ("providers", "add"): "asks, or needs an account: tests/interfaces/cli/test_provider_add.py",
     ("providers", "receipts"): "needs a public URL: tests/interfaces/web/test_receipt_intake.py",
     (
         "providers",

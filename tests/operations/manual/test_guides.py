@@ -119,7 +119,7 @@ def test_each_part_of_the_configuration_is_valid(page: Path, tmp_path: Path) -> 
 
 @pytest.mark.parametrize(
     "page",
-    [*GUIDES, *ALL, *sorted(REFERENCE.glob("*.md")), *OTHERS],
+    [*GUIDES, *ALL, *sorted(REFERENCE.rglob("*.md")), *OTHERS],
     ids=lambda path: str(path.relative_to(ROOT)),
 )
 def test_each_link_leads_somewhere(page: Path) -> None:

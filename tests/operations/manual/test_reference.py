@@ -15,7 +15,10 @@ from notify.core.record import State
 from tests.operations.manual.metrics import metrics
 from tests.support.manual import MANUAL, REFERENCE
 
-PAGES = {path.name: path.read_text(encoding="utf-8") for path in REFERENCE.glob("*.md")}
+PAGES = {
+    str(path.relative_to(REFERENCE)): path.read_text(encoding="utf-8")
+    for path in REFERENCE.rglob("*.md")
+}
 
 
 def test_the_pages_are_up_to_date() -> None:
@@ -77,4 +80,5 @@ def test_the_metrics_are_listed_under_the_names_that_prometheus_sees() -> None:
 
 def test_the_index_links_to_every_page() -> None:
     index = MANUAL.read_text(encoding="utf-8")
+    index += PAGES["vendors.md"].replace("](vendors/", "](../reference/vendors/")
     assert [name for name in PAGES if f"](../reference/{name})" not in index] == []

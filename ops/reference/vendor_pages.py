@@ -1,0 +1,99 @@
+"""A page for each built-in profile, and their index."""
+
+from collections.abc import Iterator
+from importlib.resources import files
+from itertools import takewhile
+from typing import Final
+
+from markup import escaped, table
+
+from notify.cli.provider_answers import option_for
+from notify.config.profiles import RECEIPT_URL, CodeRule, Profile, shipped, shipped_names
+from notify.config.provider_forms import Form, form_of, short_name
+
+_CHANNELS: Final = {"email": "Email", "sms": "SMS", "push": "Push", "webhook": "Chat and webhooks"}
+_GUIDES: Final = "../../guides"
+
+
+def vendor_pages() -> dict[str, Iterator[str]]:
+    profiles = [shipped(name) for name in sorted(shipped_names())]
+    return {"vendors.md": _index(profiles)} | {f"vendors/{e.name}.md": _page(e) for e in profiles}
+
+
+def _index(profiles: list[Profile]) -> Iterator[str]:
+    yield "# Vendors"
+    yield (
+        "Each page has a profile's settings, receipts and error codes. A mail server needs no"
+        " profile: see\n[Send real messages](../guides/real-messages.md)."
+        " [Built-in providers](providers.md) compares the features."
+    )
+    for channel, title in _CHANNELS.items():
+        yield f"## {title}"
+        rows = [
+            (f"[{each.title}](vendors/{each.name}.md)", f"`{each.name}`")
+            for each in profiles
+            if channel in each.channels
+        ]
+        yield table(("Vendor", "Profile"), rows)
+
+
+def _page(profile: Profile) -> Iterator[str]:
+    form, channel = form_of(profile), profile.channels[0]
+    yield f"# {profile.title}"
+    source = files("notify").joinpath(f"providers/profiles/{channel}/{profile.name}.toml")
+    comment = takewhile(lambda line: line.startswith("#"), source.read_text("utf-8").splitlines())
+    yield escaped("\n".join(line[2:] for line in comment))
+    yield f"The profile follows [this documentation]({profile.source})."
+    yield "## Set it up"
+    yield f"This command [asks for the settings]({_GUIDES}/real-messages.md), and offers a test:"
+    command = f"    notify providers add {profile.name}"
+    yield command
+    if needed := [*form.missing(()), *(e.key for e in form.questions if e.key == "match")]:
+        yield "In a script:"
+        yield " \\\n      ".join((command, *map(option_for, needed)))
+    yield f"Or fill in this block in `channels/{channel}.toml`, in place of any sandbox:"
+    yield f"```toml\n{form.example()}\n```"
+    if profile.match:
+        urls = ", ".join(f"`{each.scheme}://{each.host}{each.path}`" for each in profile.match)
+        yield f"It gets the webhooks whose URLs begin with {urls}, unless you set `match`."
+    yield from _choices(form)
+    yield "## Receipts"
+    yield from _receipts(profile)
+    if rules := [each for each in profile.answers.codes if each.means]:
+        yield "## Response codes"
+        yield "[Failure reasons](../states.md#failure-reasons) explains the last column."
+        yield table(("Code", "Meaning", "Outcome", "Reason"), map(_code_row, rules))
+
+
+def _choices(form: Form) -> Iterator[str]:
+    for choice in form.choices:
+        rows = [
+            (each.about, ", ".join(f"`{short_name(key)}`" for key in each.needs))
+            for each in choice.options
+        ]
+        yield table((choice.about, "Needs"), rows)
+
+
+def _receipts(profile: Profile) -> Iterator[str]:
+    if (spec := profile.receipts) is None:
+        yield "This profile reads no receipts, so a message that was accepted stays `sent`."
+        return
+    enter = f"enter the URL that `notify providers receipts {profile.name}` prints"
+    then = f"Then {enter} at the vendor."
+    if RECEIPT_URL in profile.placeholders():
+        then = "Notify then passes the receipt URL with each message."
+    elif spec.format == "sns":
+        then = f"Then {enter} as a subscription of an SNS topic, and set `receipts_topics`."
+    yield f"For the status `delivered`, [enable receipts]({_GUIDES}/receipts.md).\n{then}"
+    if spec.secret:
+        yield f"Their signatures are verified if `secrets.{spec.secret}_file` is set."
+    if profile.replies:
+        yield f"For [STOP and START]({_GUIDES}/opt-outs.md), {enter} for incoming messages."
+
+
+def _code_row(rule: CodeRule) -> tuple[str, ...]:
+    code = f"HTTP {rule.status}" if rule.status else "any"
+    if rule.prefix or rule.code is not None:
+        code = f"`{rule.prefix}…`" if rule.prefix else f"`{rule.code}`"
+    outcome = "next provider" if rule.outcome == "next" else rule.outcome
+    return code, escaped(rule.means), outcome, f"`{rule.reason}`" if rule.reason else ""

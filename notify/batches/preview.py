@@ -19,7 +19,7 @@ from notify.errors import InvalidNotification
 from notify.intake import prepare
 from notify.recipients import normalise_phone
 
-_DAY: Final = 86400.0
+_DAY: Final = 86400
 _MOST_CHANGED: Final = 20
 _FIRST_ROWS: Final = 3
 

@@ -6,7 +6,7 @@ import pytest
 
 from notify.config import load_settings
 from tests.compat.upgrade.releases import BEFORE_TENANTS, PREVIOUS, release
-from tests.compat.upgrade.shop import FILES, Shop
+from tests.support.workflows.shop import FILES, Shop
 
 
 @pytest.fixture(params=[PREVIOUS, BEFORE_TENANTS])

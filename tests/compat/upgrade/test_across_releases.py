@@ -10,9 +10,9 @@ import pytest
 
 from notify.archive import DeadLetterStore
 from tests.compat.upgrade.releases import TODAY, Release, feed, logged_errors
-from tests.compat.upgrade.shop import SCOPES, Shop
 from tests.compat.upgrade.traffic import Traffic
 from tests.support.waiting import eventually
+from tests.support.workflows.shop import SCOPES, Shop
 
 pytestmark = [
     pytest.mark.drill,

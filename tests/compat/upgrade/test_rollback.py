@@ -25,11 +25,11 @@ from tests.compat.upgrade.releases import (
     logged_errors,
     release,
 )
-from tests.compat.upgrade.shop import SCOPES
 from tests.support.deployment import sms
 from tests.support.rabbitmq.amqp_client import connect
 from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import KEY, verifies
+from tests.support.workflows.shop import SCOPES
 
 pytestmark = [pytest.mark.drill, pytest.mark.upgrade, pytest.mark.broker, pytest.mark.redis]
 # What the archive's values mean does not depend on the database.

@@ -9,7 +9,7 @@ from email import message_from_bytes, policy
 from urllib.parse import urlsplit
 
 from notify.testing.sandbox import Answer
-from tests.compat.upgrade.shop import WAIT, Shop
+from tests.support.workflows.shop import WAIT, Shop
 
 ARRIVED = ("sent", "delivered")
 

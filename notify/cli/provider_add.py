@@ -15,7 +15,7 @@ from notify.cli.context import Context, by_option, echo, pass_context
 from notify.cli.provider_answers import ask, option_for, read_options, read_secret
 from notify.cli.provider_trial import report_outcome, send_directly, trial_notification
 from notify.config import settings_directory
-from notify.config.adding import Addition, ChannelFile, nested
+from notify.config.adding import ChannelFile, NewProvider, nested
 from notify.config.destinations import destination, listed_providers
 from notify.config.hints import close_profile
 from notify.config.load import load_profiles
@@ -62,7 +62,7 @@ def add(
     replace: bool,
     form: bool,
 ) -> None:
-    """Add a mail server or a vendor's account, in place of the channel's sandbox.
+    """Add a real provider, in place of the channel's sandbox.
 
     At a terminal it asks for the settings, unless the options have all that is required, and offers
     a test. Secrets go to private files in the folder secrets. If the check or the test fails,
@@ -167,7 +167,7 @@ def _block(form: Form, name: str | None, answers: dict[str, Any]) -> str:
     return table_text(nested(values, form.start(name))).rstrip()
 
 
-def _checked(file: ChannelFile, form: Form, name: str, answers: dict[str, Any]) -> Addition:
+def _checked(file: ChannelFile, form: Form, name: str, answers: dict[str, Any]) -> NewProvider:
     addition = file.plan(form, name, _complete(form, answers))
     build_provider(addition.provider)  # This parses keys and addresses, and contacts nobody.
     if file.channel == "webhook" and (first := _preferred(file, addition)):
@@ -184,7 +184,7 @@ def _checked(file: ChannelFile, form: Form, name: str, answers: dict[str, Any]) 
 
 def _interview(
     file: ChannelFile, form: Form, name: str, answers: dict[str, Any], test_to: str | None
-) -> Addition:
+) -> NewProvider:
     """Asks until the answers pass the check and the test, or the user gives up."""
     ask(form, answers)
     while True:
@@ -199,7 +199,7 @@ def _interview(
         ask(form, answers, again=True)
 
 
-def _offer_test(file: ChannelFile, addition: Addition, given: str | None) -> None:
+def _offer_test(file: ChannelFile, addition: NewProvider, given: str | None) -> None:
     kinds = {"email": "address", "sms": "number", "webhook": "URL"}
     question = f"\nSend a real test to your own {kinds.get(file.channel, 'device')} (Enter skips)"
     while recipient := given or click.prompt(question, "", show_default=False).strip():
@@ -211,7 +211,7 @@ def _offer_test(file: ChannelFile, addition: Addition, given: str | None) -> Non
             echo(str(error))
 
 
-def _test(file: ChannelFile, addition: Addition, recipient: str) -> None:
+def _test(file: ChannelFile, addition: NewProvider, recipient: str) -> None:
     settings, provider = addition.settings, addition.provider
     notification = trial_notification(settings, file.channel, provider, recipient)
     echo(f"Sending a test to {destination(provider)} ...")
@@ -220,7 +220,7 @@ def _test(file: ChannelFile, addition: Addition, recipient: str) -> None:
         raise NotifyError("the test has failed")
 
 
-def _preferred(file: ChannelFile, addition: Addition) -> str | None:
+def _preferred(file: ChannelFile, addition: NewProvider) -> str | None:
     """The name of a provider that gets the new one's recipients first."""
     new, is_earlier = addition.provider, True
     if new.weight or file.channel == "push":
@@ -233,7 +233,7 @@ def _preferred(file: ChannelFile, addition: Addition) -> str | None:
     return None
 
 
-def _summary(file: ChannelFile, addition: Addition) -> Iterator[str]:
+def _summary(file: ChannelFile, addition: NewProvider) -> Iterator[str]:
     name = addition.provider.name
     instead = f", in place of {', '.join(addition.replaced)}" if addition.replaced else ""
     yield f"Added {name} to {file.path}{instead}. It sends to {destination(addition.provider)}."

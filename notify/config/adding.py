@@ -47,7 +47,7 @@ def nested(answers: Answers, start: Table | None = None) -> dict[str, Any]:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Addition:
+class NewProvider:
     """A checked change. ``secrets`` has the new files by name, and ``settings`` the result."""
 
     text: str
@@ -89,7 +89,7 @@ class ChannelFile:
         """Whether a provider other than the sandbox has this name."""
         return any(e.get("name") == name and not self._is_sandbox(e) for e in self._tables)
 
-    def plan(self, form: Form, name: str, answers: Answers) -> Addition:
+    def plan(self, form: Form, name: str, answers: Answers) -> NewProvider:
         """Replaces the sandbox and any provider of that name, in memory."""
         secrets: dict[str, SecretStr] = {}
         values = form.start(name) | dict(answers)
@@ -121,17 +121,17 @@ class ChannelFile:
         if problems := [*unusable_values(vars(provider), {})]:
             raise ConfigError(problems)
         replaced = [str(old[n].get("name")) for n in sorted(set(places))]
-        return Addition(
+        return NewProvider(
             text=text, secrets=secrets, replaced=replaced, settings=settings, provider=provider
         )
 
-    def has(self, addition: Addition) -> bool:
+    def has(self, addition: NewProvider) -> bool:
         """Whether saving it would change nothing."""
         return parse_toml(addition.text) == parse_toml(self._text) and not (
             addition.secrets or self.is_new
         )
 
-    def save(self, addition: Addition) -> None:
+    def save(self, addition: NewProvider) -> None:
         """Writes the secrets, and then the file in one step. A failure removes what was written."""
         folder, content = self.directory / "secrets", addition.text.encode()
         if b"\r\n" in self._content:

@@ -50,7 +50,7 @@ def explain_error(
     if isinstance(cause, OSError) and cause.errno in _NO_SUCH_FILE:
         match item["loc"]:
             case (*_, "secrets", str(name)) if not name.endswith("_file"):
-                return f"unknown key; {_use(f'secrets.{name}_file', root)}"
+                return f"{problem}; {_use(f'secrets.{name}_file', root)}"
         return f"{problem}; {_file_remedy(str(item['input']), root)}"
     match item["type"], item["loc"]:
         case "union_tag_invalid" | "union_tag_not_found", ("providers", int()):

@@ -2,10 +2,16 @@
 
 import os
 import signal
+import sys
+
+_SERVICES = ("worker", "archiver", "beat", "api", "exporter")
 
 
 def run() -> None:
-    """Takes care of SIGTERM before the imports, which take a second."""
+    """Takes care of SIGTERM and SIGHUP before the imports, which take a second."""
+    if _command(sys.argv[1:]) in _SERVICES:
+        # It waits until the process can reload; see ``Reloader.watch``.
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
     # The kernel drops a signal to PID 1 unless it has a handler.
     if os.getpid() == 1:
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
@@ -14,6 +20,12 @@ def run() -> None:
     from notify.cli import main
 
     main()
+
+
+def _command(arguments: list[str]) -> str:
+    while arguments and arguments[0].startswith("-"):
+        arguments = arguments[2 if arguments[0] == "--config" else 1 :]
+    return arguments[0] if arguments else ""
 
 
 if __name__ == "__main__":

@@ -45,8 +45,9 @@ class Reloader:
         self._lock = threading.Lock()
 
     def watch(self) -> None:
-        """Reloads at each SIGHUP from now on; called in the main thread."""
+        """Reloads at each SIGHUP, also at one from during the start. For the main thread."""
         signal.signal(signal.SIGHUP, lambda *_: threading.Thread(target=self.reload).start())
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])
 
     def reload(self) -> None:
         with self._lock:

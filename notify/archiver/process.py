@@ -19,13 +19,12 @@ from notify.archiver.erasures import LateLetters
 from notify.archiver.inbox import inbox_jobs
 from notify.archiver.letters import CountedArchive, Redriver
 from notify.archiver.mover import linking, moving
-from notify.archiver.retention import purging
+from notify.archiver.retention import purging_when_valid
 from notify.archiver.settling import ReceiptArchive
 from notify.broker.queues import count_queues
 from notify.broker.topology import DEAD
 from notify.config import Settings
 from notify.config.platform import require_shared_archive, waits_for_servers
-from notify.core.inbox import INBOX_CHANNEL
 from notify.stores import Stores
 from notify.stores.clock import following_clock
 from notify.stores.sharing import announcing_archive
@@ -97,14 +96,9 @@ def run_archiver(settings: Settings) -> None:
             "stray receipts": repeating(receipts.sweep, _SWEEP_SECONDS, stop),
             "callbacks": repeating(lambda: relay.publish(callbacks), _OUTBOX_SECONDS, stop),
             "waiting callbacks": repeating(lambda: relay.watch(callbacks), _SWEEP_SECONDS, stop),
+            "retention": purging_when_valid(store, settings, stop, metrics.purged.inc),
         }
         tune_garbage_collector()
-        # If a channel's file is invalid, we cannot tell how long that channel needs its letters.
-        if not settings.problems:
-            keep_inbox = settings.inbox.keep if INBOX_CHANNEL in settings.channels else None
-            jobs["retention"] = purging(
-                store, settings.archive, stop, metrics.purged.inc, keep_inbox
-            )
         with Jobs(jobs, stop) as running:
             Archiver(
                 settings.broker,

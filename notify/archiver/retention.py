@@ -10,6 +10,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
@@ -20,8 +21,9 @@ from notify.archive.inbox import InboxStore
 from notify.archive.records import RecordStore
 from notify.archive.search import DeadLetterFilter
 from notify.archive.store import DeadLetterStore, Purge
-from notify.config import ArchiveSettings
-from notify.errors import NotifyError
+from notify.config import ArchiveSettings, Settings, load_settings
+from notify.core.inbox import INBOX_CHANNEL
+from notify.errors import ConfigError, NotifyError
 from notify.telemetry.jobs import Job
 from notify.telemetry.logs import event, safe_traceback
 
@@ -137,5 +139,30 @@ def purging(
                 log.warning("not purged", extra=event(problem=str(error)))
             except Exception as error:  # a bug here must not end the archiver
                 log.error("purging is broken", extra=event(error=safe_traceback(error)))
+
+    return run
+
+
+def purging_when_valid(
+    store: DeadLetterStore,
+    settings: Settings,
+    stop: threading.Event,
+    on_purged: Callable[[int], None],
+) -> Job:
+    """Like ``purging``, once no file is invalid: such a file may say how long something is kept."""
+
+    def run(on_alive: Callable[[], None]) -> None:
+        found = settings
+        if found.problems:
+            log.warning("not purged", extra=event(problem="part of the configuration is invalid"))
+        while found.problems:
+            if stop.wait(_ROUND):
+                return
+            on_alive()
+            with suppress(ConfigError):
+                found = load_settings(settings.directory)
+        keep_inbox = found.inbox.keep if INBOX_CHANNEL in found.channels else None
+        # The loader has compared these limits with the channels' needs.
+        purging(store, found.archive, stop, on_purged, keep_inbox)(on_alive)
 
     return run

@@ -15,11 +15,12 @@ from notify.archiver import retention
 from notify.archiver.mover import LARGEST_BATCH
 from notify.batches.batch import PAUSED, PUBLISHED, Batch
 from notify.batches.store import BatchStore, StoredRow
-from notify.config import ArchiveSettings
+from notify.config import ArchiveSettings, load_settings
 from notify.core.outcomes import Reason
 from notify.telemetry.jobs import Jobs
 from tests.support.archive.dead_letters import dead
 from tests.support.archive.records import sent
+from tests.support.configs import EMAIL, write
 
 NOW = datetime.now(UTC)
 DAY = timedelta(days=1)
@@ -138,3 +139,19 @@ def test_a_batch_stays_until_it_has_ended_and_has_no_letter(store: DeadLetterSto
     assert left(keep_batches="90d") == {"failed", "paused", "replay"}
     assert left(keep_batches="90d", keep="90d") == {"paused"}
     assert len([*batches.stored_rows("paused")]) == 5
+
+
+def test_purging_begins_once_an_invalid_channel_is_fixed(filled, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(retention, "FIRST_DELAY", 0.0)
+    monkeypatch.setattr(retention, "_ROUND", 0.01)
+    files = {"notify.toml": '[archive]\nkeep = "55d"', "channels/email.toml": "wrong = 1"}
+    settings = load_settings(write(tmp_path, files), {})
+    purged, stop = SimpleQueue(), threading.Event()
+    job = retention.purging_when_valid(filled, settings, stop, purged.put)
+    with Jobs({"retention": job}, stop):
+        assert not stop.wait(0.3)
+        assert filled.count(DeadLetterFilter()) == 12
+
+        (tmp_path / "channels/email.toml").write_text(EMAIL)
+
+        assert purged.get(timeout=20) == 6

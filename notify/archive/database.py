@@ -47,8 +47,10 @@ from notify.archive.schema import METADATA
 from notify.archive.sqlalchemy_internals import write_hints
 from notify.archive.subscriptions import Subscriptions
 from notify.compat.archive.tables import kept_tables
+from notify.core import lifetimes
 from notify.errors import QueryTimeout, StoreUnavailable
 from notify.telemetry.logs import event as fields
+from notify.telemetry.rotation import rotating
 
 log = logging.getLogger(__name__)
 
@@ -57,6 +59,7 @@ RowValues: TypeAlias = Mapping[str, Any]
 # A value of PostgreSQL is at most 1 GB; the largest message that RabbitMQ takes is an eighth.
 _MAX_JSON_BYTES: Final = 64_000_000
 _MAX_PARAMETERS: Final = 2000
+_MAX_LOG_BYTES: Final = 48 * 1024 * 1024
 _BUSY_SECONDS: Final = 10.0
 # A process keeps five connections open, and opens up to this many more under load. The API, the
 # console and its background replays all use one pool.
@@ -123,9 +126,12 @@ class Database:
         with translated():
             self.url: URL = source.url if isinstance(source, Database) else make_url(source)
             self.dialect = self.url.get_backend_name()
-            make_engine = _postgresql_engine if self.dialect == "postgresql" else _sqlite_engine
-            shared = source._engine if isinstance(source, Database) else None
-            self._engine: Engine = shared or make_engine(self.url)
+            if isinstance(source, Database):
+                self._engine: Engine = source._engine
+            elif self.dialect == "postgresql":
+                self._engine = _postgresql_engine(source)
+            else:
+                self._engine = _sqlite_engine(self.url)
             self._writer = self._engine.execution_options(**{_WRITES: True})
         self.subscriptions: Subscriptions = (
             source.subscriptions if isinstance(source, Database) else Subscriptions()
@@ -193,6 +199,7 @@ class Database:
             # VACUUM cannot run inside a transaction.
             autocommit = self._engine.execution_options(isolation_level="AUTOCOMMIT")
             with translated(), autocommit.connect() as connection:
+                disable_timeouts(connection)
                 for name in (*METADATA.tables, *kept_tables(connection)):
                     connection.exec_driver_sql(f"VACUUM {name}")
             return False
@@ -246,9 +253,11 @@ def _limited(connection: Connection) -> Iterator[None]:
 
 
 def disable_timeouts(connection: Connection) -> None:
-    """Lift PostgreSQL's time limits for the current transaction."""
+    """Lift the time limits of PostgreSQL and of its client for the current transaction."""
     if connection.dialect.name == "postgresql":
         connection.exec_driver_sql(_NO_TIMEOUTS)
+        driver: Any = connection.connection.driver_connection
+        driver.is_patient = True
 
 
 def chunks(values: Collection[Any]) -> list[list[Any]]:
@@ -345,23 +354,46 @@ def _hexadecimal(value: Any) -> str:
 # Connecting.
 
 
-def _postgresql_engine(url: URL) -> Engine:
+def _postgresql_engine(configured: str) -> Engine:
     """Create the engine. Connection options in the URL, such as those for TLS, override ours."""
+    url = make_url(configured)
     if "+" not in url.drivername:
         url = url.set(drivername=_DRIVER)
     engine = create_engine(
         url.update_query_dict({**_CONNECTION_OPTIONS, **url.query}),
         hide_parameters=True,
         pool_pre_ping=True,
+        pool_recycle=lifetimes.LIFETIME,
         max_overflow=_MAX_OVERFLOW,
         isolation_level="READ COMMITTED",
         # psycopg would prepare repeated statements in the server's session. Behind PgBouncer in
         # transaction mode, the next transaction may get another session.
         connect_args={"prepare_threshold": None},
     )
+    event.listen(engine, "do_connect", lambda _, __, *given: _connect(configured, *given))
+    event.listen(engine, "checkin", _forget_transaction)
     event.listen(engine, "begin", _begin_on_postgresql)
     event.listen(engine, "handle_error", _reconnect_if_read_only)
     return engine
+
+
+def _connect(url: str, arguments: Sequence[Any], options: Mapping[str, Any]) -> Any:
+    """Open a connection to PostgreSQL. libpq reads the certificates' files anew for each."""
+    # The import is late, so that a site with SQLite does not load psycopg.
+    from notify.archive.psycopg_internals import WatchedConnection, may_be_refusal
+
+    def log_in(current: str) -> WatchedConnection:
+        rotated = {} if current == url else {"password": make_url(current).password}
+        return WatchedConnection.connect(*arguments, **{**options, **rotated})
+
+    connection = rotating(url).call(log_in, may_be_refusal)
+    connection.another = lambda: _connect(url, arguments, options)
+    return connection
+
+
+def _forget_transaction(driver: Any, _: Any) -> None:
+    if driver is not None:
+        driver.backend, driver.is_patient = None, False
 
 
 def _reconnect_if_read_only(context: ExceptionContext) -> None:
@@ -376,7 +408,9 @@ def _reconnect_if_read_only(context: ExceptionContext) -> None:
 def _begin_on_postgresql(connection: Connection) -> None:
     """Make our commits survive a power cut, whatever the server's settings are."""
     writes = connection.get_execution_options().get(_WRITES)
-    connection.exec_driver_sql(_WRITE_SETTINGS if writes else _READ_SETTINGS)
+    driver: Any = connection.connection.driver_connection
+    settings = _WRITE_SETTINGS if writes else _READ_SETTINGS
+    driver.backend = connection.exec_driver_sql(f"{settings}, pg_backend_pid()").one()[-1]
 
 
 def _sqlite_engine(url: URL) -> Engine:
@@ -423,6 +457,8 @@ def _configure_sqlite(connection: sqlite3.Connection, _: Any) -> None:
     # MB) needs fewer checkpoints.
     connection.execute("PRAGMA cache_size=-65536")
     connection.execute("PRAGMA wal_autocheckpoint=8000")
+    # The log grows while a reader is open, and would otherwise keep that size.
+    connection.execute(f"PRAGMA journal_size_limit={_MAX_LOG_BYTES}")
     # Overwrite deleted rows, because they hold personal data.
     connection.execute("PRAGMA secure_delete=ON")
     _use_wal(connection)

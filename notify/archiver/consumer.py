@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 from pika.exceptions import ChannelClosedByBroker
@@ -17,6 +18,7 @@ from notify.broker.connection import connect as connect_to_broker
 from notify.broker.pika_internals import tolerate_undecodable_headers
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter, read
+from notify.core.lifetimes import has_expired
 from notify.errors import BrokerUnavailable
 
 _NOT_FOUND: Final = 404
@@ -49,7 +51,8 @@ class ArchiveConsumer:
         self._read = read
         self._timeout = broker.confirm_timeout
         self._woken = False
-        self._connection = connect_to_broker(broker, consumer="notify-archiver")
+        self._connect = partial(connect_to_broker, broker, consumer="notify-archiver")
+        self._connection = self._connect()
         try:
             self._consume()
         except BaseException:
@@ -87,9 +90,15 @@ class ArchiveConsumer:
 
         If a queue is deleted and declared again at once, RabbitMQ 3.10 sends no cancellation. Until
         the old channel closes, it counts the new queue's messages as delivered to the old consumer,
-        which never receives them.
+        which never receives them. Silence may also mean that RabbitMQ has a new address, so an old
+        connection is replaced.
         """
-        self._connection.renew_channel(time.monotonic() + self._timeout)
+        if has_expired(self._connection.opened):
+            old, self._connection = self._connection, self._connect()
+            old.close()
+            self.received.clear()  # RabbitMQ takes back what arrived meanwhile
+        else:
+            self._connection.renew_channel(time.monotonic() + self._timeout)
         self._consume()
 
     def acknowledge(self, tag: int) -> None:

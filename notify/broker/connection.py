@@ -35,6 +35,7 @@ from notify.errors import (
     Unroutable,
 )
 from notify.telemetry.logs import recurring
+from notify.telemetry.rotation import rotating
 
 log = logging.getLogger(__name__)
 
@@ -65,7 +66,6 @@ class Connection:
         A ``consumer`` keeps calling ``run``, so its connection has heartbeats; RabbitMQ lists it
         under that name. Raises ``BrokerUnavailable``.
         """
-        parameters = _parameters(broker, url, timeout, consumer)
         self.url = url
         self.lost: BrokerUnavailable | None = None
         self.blocked = ""
@@ -81,7 +81,10 @@ class Connection:
         self._channel: Any = None
         self._loop = SteppedLoop()
         try:
-            self._connection = self._connect(parameters)
+            self._connection = rotating((url, broker.ca_file)).call(
+                lambda login: self._connect(_parameters(broker, *login, timeout, consumer)),
+                _is_refusal,
+            )
         except BaseException:
             self._loop.close()
             raise
@@ -378,12 +381,17 @@ def connect(
     raise failed[-1] if failed else BrokerUnavailable("RabbitMQ: no time was left to connect")
 
 
+def _is_refusal(error: Exception) -> bool:
+    refused = isinstance(error, BrokerUnavailable) and error.lasting
+    return refused or isinstance(error, BrokerUntrusted)
+
+
 def _parameters(
-    broker: BrokerSettings, url: str, timeout: float, consumer: str
+    broker: BrokerSettings, url: str, trusted: str | None, timeout: float, consumer: str
 ) -> pika.ConnectionParameters:
     """pika's parameters for one node.
 
-    Over TLS the node needs a certificate for the URL's host, signed by one of ``broker.ca_file``
+    Over TLS the node needs a certificate for the URL's host, signed by one of ``trusted``
     or, by default, by one that this machine trusts. pika's own parser of URLs is not used: it
     rejects a user without a password, and lets a URL weaken that verification.
     """
@@ -397,7 +405,7 @@ def _parameters(
         credentials=pika.PlainCredentials(
             unquote(parts.username or "guest"), unquote(parts.password or "guest")
         ),
-        ssl_options=pika.SSLOptions(verifying_context(broker.ca_file), host) if encrypted else None,
+        ssl_options=pika.SSLOptions(verifying_context(trusted), host) if encrypted else None,
         # No thread would answer heartbeats between publishes; every wait is bounded instead.
         heartbeat=broker.heartbeat if consumer else 0,
         connection_attempts=1,

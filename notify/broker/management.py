@@ -1,6 +1,7 @@
 """A client of RabbitMQ's management API, for what AMQP lacks: policies, alarms, virtual hosts."""
 
 import re
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,7 +18,9 @@ from requests.auth import HTTPBasicAuth
 from notify.broker.topology import Policy, Topology
 from notify.config import BrokerSettings
 from notify.config.certificates import certificate_problem, verifying_context
+from notify.core.lifetimes import has_expired
 from notify.errors import ManagementUnavailable, TopologyMismatch
+from notify.telemetry.rotation import rotating
 
 _TIMEOUT = 10.0
 _NOT_ALLOWED = "the user lacks a tag or permission"
@@ -59,6 +62,11 @@ class QueueStatus:
     arguments: Mapping[str, Any]
 
 
+class _Unauthorized(Exception):
+    def __init__(self, response: requests.Response) -> None:
+        self.response = response
+
+
 class Management:
     """Notify's virtual host through the management API. Raises ``ManagementUnavailable``.
 
@@ -67,12 +75,18 @@ class Management:
     """
 
     def __init__(self, broker: BrokerSettings) -> None:
-        self._nodes = [_Node.at(each.strip()) for each in broker.management_url.split(",")]
         self._vhost = quote(unquote(urlsplit(broker.urls[0]).path[1:]) or "/", safe="")
+        self._logins = rotating((broker.management_url, broker.ca_file))
+        self._open(self._logins.current)
+
+    def _open(self, login: tuple[str, str | None]) -> None:
+        urls, trusted = self._login = login
+        self._opened = time.monotonic()
+        self._nodes = [_Node.at(each.strip()) for each in urls.split(",")]
         self._session = requests.Session()
         self._session.trust_env = False
         if any(node.base.startswith("https:") for node in self._nodes):
-            self._session.mount("https://", _TlsAdapter(broker.ca_file))
+            self._session.mount("https://", _TlsAdapter(trusted))
 
     @property
     def _base(self) -> str:
@@ -229,6 +243,24 @@ class Management:
 
     def _request(
         self, method: str, path: str, body: Mapping[str, Any] | None = None
+    ) -> requests.Response:
+        def attempt(login: tuple[str, str | None]) -> requests.Response:
+            if login != self._login or has_expired(self._opened):
+                self._session.close()
+                self._open(login)
+            response = self._ask_nodes(method, path, body)
+            if response.status_code == 401:
+                raise _Unauthorized(response)
+            return response
+
+        try:
+            # The error of the last node may hide an earlier one's certificate.
+            return self._logins.call(attempt, lambda _: True)
+        except _Unauthorized as refusal:
+            return refusal.response
+
+    def _ask_nodes(
+        self, method: str, path: str, body: Mapping[str, Any] | None
     ) -> requests.Response:
         # All our requests are idempotent, so a failed one is repeated on the next node.
         for remaining in range(len(self._nodes) - 1, -1, -1):

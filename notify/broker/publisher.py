@@ -32,6 +32,7 @@ from notify.broker.connection import Connection, connect
 from notify.broker.topology import work_queue
 from notify.config import BrokerSettings
 from notify.core.channels import CHANNELS
+from notify.core.lifetimes import has_expired
 from notify.core.message import Message
 from notify.core.notification import PRIORITIES
 from notify.errors import (
@@ -246,9 +247,12 @@ class Publisher:
         while idle:
             since, connection = idle.pop()
             connection.run(0)
-            if connection.lost is None and time.monotonic() - since < _MAX_IDLE:
+            if connection.lost is not None or time.monotonic() - since >= _MAX_IDLE:
+                connection.abort()
+            elif has_expired(connection.opened):
+                connection.close()
+            else:
                 return connection
-            connection.abort()
         return self._connect(deadline)
 
     def _shared(self, deadline: float) -> "_SharedConnection":
@@ -395,6 +399,7 @@ class _SharedConnection:
             now = time.monotonic()
             with self._lock:
                 new, self._new = self._new, []
+                self.retired = self.retired or has_expired(connection.opened)
                 if new or connection.unconfirmed:
                     last_used, end = now, self._last_deadline
                 else:

@@ -15,6 +15,7 @@ from pika.exceptions import ChannelClosedByBroker
 from notify.broker.connection import Connection, connect
 from notify.broker.topology import Topology
 from notify.config import BrokerSettings
+from notify.core.lifetimes import has_expired
 from notify.errors import BrokerUnavailable, TopologyMismatch
 
 # Seconds: how long ``SharedDepths`` waits for an answer, and then leaves RabbitMQ alone.
@@ -98,6 +99,9 @@ class QueueDepth:
 
     def ready(self, queue: str) -> int | None:
         """The number of ready messages; None where the broker or the queue does not answer."""
+        if self._connection is not None and has_expired(self._connection.opened):
+            self._connection.close()
+            self._connection = None
         try:
             if self._connection is None:
                 self._connection = connect(self._broker)

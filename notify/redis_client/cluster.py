@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import redis
 from redis.exceptions import ClusterDownError, MovedError
 
+from notify.config.file_values import composed
 from notify.config.settings import RedisSettings
 from notify.config.types import read_cluster_url
 from notify.errors import LedgerUnavailable, ShardUnavailable
@@ -54,7 +55,7 @@ class Cluster:
     def __init__(self, url: str, timeout: float) -> None:
         self._url = read_cluster_url(url)
         self._timeout = timeout
-        options = connection_options(self._url.of_node(self._url.nodes[0]), timeout)
+        options = connection_options(self.url_of(self._url.nodes[0]), timeout)
         self._map = SlotMap(self._url.nodes, options)
         self._servers: dict[str, SharedRedis] = {}
         self._outages: dict[str, _Outage] = {}
@@ -72,7 +73,7 @@ class Cluster:
         return shard or NO_SHARD
 
     def url_of(self, shard: str) -> str:
-        return self._url.of_node(shard)
+        return composed(lambda url: read_cluster_url(url).of_node(shard), self._url.url)
 
     def refresh(self) -> None:
         """Reads the map again. If no node answers, it stays as it is."""

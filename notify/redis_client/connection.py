@@ -20,6 +20,7 @@ from redis.exceptions import NoPermissionError, NoScriptError, OutOfMemoryError
 from redis.retry import Retry
 
 from notify.config.certificates import SINCE_PYTHON_313
+from notify.config.file_values import composed
 from notify.config.types import read_sentinel_url
 from notify.errors import LedgerUnavailable
 from notify.loop import Batcher, in_thread, on_loop
@@ -28,10 +29,13 @@ from notify.redis_client.commands import Script as Script
 from notify.redis_client.commands import Trip
 from notify.redis_client.redis_internals import (
     EncryptedMasterConnection,
+    EncryptedServerConnection,
     MajoritySentinels,
     MasterConnection,
+    ServerConnection,
     write_without_hiredis,
 )
+from notify.telemetry.rotation import Rotating
 
 _Commands = Sequence[Command[Any]]
 
@@ -289,18 +293,17 @@ def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Re
     ``errors`` says what happens to bytes that are not UTF-8, as in ``bytes.decode``.
     """
     found = read_sentinel_url(url)
-    options = connection_options(found.server_url if found else url, timeout, errors)
+    options = connection_options(url, timeout, errors)
     sentinel_login = {key: options.pop(f"sentinel_{key}", None) for key in ("username", "password")}
     if found is None:
         client = _Client.from_pool(redis.ConnectionPool(**options))
     else:
-        encrypted = options.pop("connection_class") is SSLConnection
+        encrypted = options.pop("connection_class") is EncryptedServerConnection
         tls = {key: value for key, value in options.items() if encrypted and key.startswith("ssl_")}
         # All sentinels are asked within the time for one answer.
         sentinel_options = _socket_options(timeout / len(found.sentinels)) | sentinel_login | tls
-        sentinels = MajoritySentinels(
-            found.sentinels, sentinel_kwargs=sentinel_options | {"ssl": encrypted}
-        )
+        sentinel_options |= _login_options(url, "sentinel_password", encrypted)
+        sentinels = MajoritySentinels(found.sentinels, **sentinel_options)
         for key in ("host", "port"):  # of a sentinel
             options.pop(key, None)
         managed = EncryptedMasterConnection if encrypted else MasterConnection
@@ -311,14 +314,28 @@ def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Re
 
 
 def connection_options(url: str, timeout: float, errors: str = "replace") -> dict[str, Any]:
-    """Returns the arguments of a pool of connections to the server at a plain URL."""
-    options: dict[str, Any] = parse_url(url) | _socket_options(timeout)
-    if options.setdefault("connection_class", redis.Connection) is SSLConnection:
+    """Returns the arguments of a pool of connections to the server at a URL."""
+    options: dict[str, Any] = _url_options(url) | _socket_options(timeout)
+    if encrypted := options.get("connection_class") is SSLConnection:
         options |= _tls_options(options)
+    options |= _login_options(url, "password", encrypted)
     return options | {
         "decode_responses": True,
         "encoding_errors": errors,
         "max_connections": _MAX_CONNECTIONS,
+    }
+
+
+def _url_options(url: str) -> dict[str, Any]:
+    found = read_sentinel_url(url)
+    return dict(parse_url(found.server_url if found else url))
+
+
+def _login_options(url: str, key: str, encrypted: bool) -> dict[str, Any]:
+    password = composed(lambda each: _url_options(each).get(key, ""), url)
+    return {
+        "connection_class": EncryptedServerConnection if encrypted else ServerConnection,
+        "passwords": Rotating(password),
     }
 
 

@@ -1,10 +1,12 @@
-"""The adapter for redis-py's internals: its searches for primaries, its reads, and its serializer.
+"""The adapter for redis-py's internals: its connections, searches for primaries, and serializer.
 
 Each part works around a fault for which redis-py has no option.
 """
 
 import threading
+import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import redis
@@ -19,6 +21,10 @@ from redis.exceptions import (
 )
 from redis.sentinel import MasterNotFoundError, Sentinel, SentinelManagedConnection
 
+from notify.core.lifetimes import has_expired
+from notify.redis_client.identity import identity_at
+from notify.telemetry.rotation import Rotating
+
 # Longer values are written without being copied into one buffer, as in redis-py.
 _BUFFER_CUTOFF: Final = 6000
 
@@ -30,6 +36,12 @@ class MajoritySentinels(Sentinel):
     master goes on naming that one, so a client that reaches both sides would never find the new
     one. redis-py's search is not safe for threads either (github.com/redis/redis-py/pull/4331).
     """
+
+    def __init__(self, addresses: Sequence[tuple[str, int]], **options: Any) -> None:
+        """``options`` are those of a pool, because a client takes no class for its connections."""
+        super().__init__([])
+        pools = (redis.ConnectionPool(host=host, port=port, **options) for host, port in addresses)
+        self.sentinels = [redis.Redis.from_pool(pool) for pool in pools]
 
     def discover_master(self, service_name: str) -> tuple[str, int]:
         sentinels, silent, states = self.sentinels, [], []
@@ -56,7 +68,52 @@ class MajoritySentinels(Sentinel):
         return next((each for each in latest if self.check_master_state(each, service_name)), None)
 
 
-class MasterConnection(SentinelManagedConnection):
+class ServerConnection(redis.Connection):
+    """A connection with a lifetime, which follows its password's file and its address."""
+
+    _sock: Any
+
+    def __init__(self, passwords: Rotating[str], **options: Any) -> None:
+        super().__init__(**options)
+        self._passwords = passwords
+        self._opened = 0.0
+
+    @property
+    def is_superseded(self) -> bool:
+        """Whether a newer connection to the same address has reached another primary."""
+        return self._opened < identity_at(self.host, self.port).changed_at
+
+    def connect(self) -> None:
+        """The pool calls this whenever it lends the connection, so no command is under way."""
+        if self._sock and (has_expired(self._opened) or self.is_superseded):
+            self.disconnect()
+        super().connect()
+
+    def connect_check_health(self, *arguments: Any, **options: Any) -> None:
+        if self._sock:
+            return
+        connect = super().connect_check_health
+
+        def log_in(password: str) -> None:
+            self.password = str(password) or None
+            connect(*arguments, **options)
+
+        self._passwords.call(log_in, lambda error: isinstance(error, redis.AuthenticationError))
+
+    def on_connect_check_health(self, check_health: bool = True) -> None:
+        super().on_connect_check_health(check_health)
+        with suppress(redis.ResponseError):  # not allowed, or renamed
+            self.send_command("INFO", check_health=False)
+            lines = str(self.read_response()).splitlines()
+            identity_at(self.host, self.port).note(dict(e.partition(":")[::2] for e in lines))
+        self._opened = time.monotonic()
+
+
+class EncryptedServerConnection(ServerConnection, SSLConnection):
+    """The same over TLS. redis-py reads the certificates' files anew for each connection."""
+
+
+class MasterConnection(ServerConnection, SentinelManagedConnection):
     """Disconnects when a read fails, as redis-py's other connections do.
 
     Otherwise the next command would get the late reply

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 import amqp.transport
-from amqp.exceptions import RecoverableConnectionError
+from amqp.exceptions import AccessRefused, RecoverableConnectionError
 from amqp.serialization import PROPERTY_CLASSES, decode_properties_basic
 from amqp.spec import Basic
 
@@ -24,6 +24,8 @@ _ACK_FRAME: Final = struct.Struct(">BHI HHQ? B")
 _METHOD_FRAME: Final = 1
 _ACK_PAYLOAD_SIZE: Final = 13
 _FRAME_END: Final = 0xCE
+
+LoginRefused: Final = AccessRefused
 
 
 class UntrustedServer(OSError):

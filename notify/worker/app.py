@@ -31,6 +31,7 @@ def make_app(settings: Settings) -> Celery:
     """Returns an application without tasks; a worker registers its own."""
     app = Celery("notify", set_as_current=False, fixups=[], amqp=VerifiedAmqp)
     app.config_from_object(celery_settings(settings))
+    app.amqp.Connection = VerifiedConnection.with_password(settings.broker.password_file)
     return app
 
 

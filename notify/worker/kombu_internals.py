@@ -15,8 +15,17 @@ from kombu.exceptions import DecodeError
 from kombu.pidbox import Mailbox as KombuMailbox
 from kombu.transport import pyamqp
 
+from notify.config.file_values import files_of
+from notify.config.types import SecretFile
 from notify.core.untrusted_json import check_depth
-from notify.worker.amqp_internals import TlsSocket, read_arrived, write_acks
+from notify.telemetry.rotation import rotating
+from notify.worker.amqp_internals import (
+    LoginRefused,
+    TlsSocket,
+    UntrustedServer,
+    read_arrived,
+    write_acks,
+)
 
 
 class PrefetchQueue(Queue):
@@ -94,9 +103,25 @@ class AmqpTransport(pyamqp.Transport):
         The transport option ``trusted`` (a PEM file) replaces the authorities of this machine.
         """
         client: Any = self.client
+        logins = rotating((client.password_file, client.transport_options.get("trusted")))
+        try:
+            return logins.call(
+                lambda login: self._log_in(*login),
+                lambda error: isinstance(error, LoginRefused | UntrustedServer),
+            )
+        except LoginRefused as error:
+            if not any(files_of(client.password_file)):
+                raise
+            # Celery tries again after this error, and the file may be rotated by then.
+            raise ConnectionRefusedError(str(error)) from error
+
+    def _log_in(self, password: SecretFile | None, trusted: str | None) -> Any:
+        client: Any = self.client
         hostname, encrypted = client.hostname, client.ssl
+        if password is not None:
+            client.password = password.get_secret_value()
         if encrypted:
-            client.ssl = {"name": hostname, "trusted": client.transport_options.get("trusted")}
+            client.ssl = {"name": hostname, "trusted": trusted}
         try:
             return super().establish_connection()
         finally:
@@ -110,6 +135,13 @@ class AmqpsTransport(AmqpTransport, pyamqp.SSLTransport):
 
 class VerifiedConnection(KombuConnection):
     """A connection for one URL or several; kombu chooses the transport anew for each."""
+
+    password_file: SecretFile | None = None
+
+    @classmethod
+    def with_password(cls, password_file: SecretFile | None) -> type["VerifiedConnection"]:
+        """A subclass that follows this file. ``celery inspect`` would show a transport option."""
+        return type(cls.__name__, (cls,), {"password_file": password_file})
 
     def get_transport_cls(self) -> Any:
         usual = super().get_transport_cls()

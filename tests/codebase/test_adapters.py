@@ -28,6 +28,7 @@ from prometheus_client import CollectorRegistry
 from pydantic import BaseModel
 from redbeat.schedulers import acquire_distributed_beat_lock, get_redis
 
+from notify.archive import psycopg_internals
 from notify.archive.sqlalchemy_internals import write_hints
 from notify.broker import pika_internals
 from notify.core.deadletter import UNDECODABLE
@@ -62,6 +63,8 @@ OVERRIDES = {
     kombu_internals.VerifiedConnection: "get_transport_cls",
     pika_internals.JoiningConnection: "_adapter_emit_data",
     redis_internals.MajoritySentinels: "discover_master",
+    redis_internals.ServerConnection: "connect connect_check_health on_connect_check_health",
+    psycopg_internals.WatchedConnection: "wait",
     redis_internals.MasterConnection: "read_response",
     uvicorn_internals.BoundedProtocol: (
         "connection_made data_received on_headers_complete on_body on_message_complete"

@@ -42,6 +42,7 @@ OWNERS = {
     "pika": {"broker", "archiver"},
     "prometheus_client": {"telemetry"},
     "publicsuffixlist": {"templates"},
+    "psycopg": {"archive"},
     "pycurl": {"providers"},
     "pydantic": {"config", "templates", "schedules", "operations", "web", "cli"},
     "pydantic_core": {"config", "templates", "schedules"},

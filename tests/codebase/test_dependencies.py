@@ -42,6 +42,7 @@ DOCUMENTED = {
     "kombu": "common entity messaging",
     "pika": "exceptions",
     "prometheus_client": "",
+    "psycopg": "errors",
     "pycurl": "",
     "redbeat": "",
     "redis": "backoff connection exceptions retry",

@@ -23,6 +23,7 @@ class Proxy:
         self._pairs: list[tuple[socket.socket, socket.socket]] = []
         self._pumps: list[threading.Thread] = []
         self._after: tuple[bytes, Callable[[], None]] = b"", self.pause
+        self._forgotten: set[socket.socket] = set()
         self.accepted = 0
         self.sent = b""
         """What clients have sent, as far as it was forwarded."""
@@ -57,6 +58,10 @@ class Proxy:
     def cut_after(self, answer: bytes) -> None:
         """Resets all connections when it has forwarded an answer that holds these bytes."""
         self._after = answer, self.cut
+
+    def forget(self) -> None:
+        """Silently drops all that the open connections send from now on. New ones work."""
+        self._forgotten.update(*self._pairs)
 
     def flow(self) -> None:
         """Lets everything through again."""
@@ -112,6 +117,8 @@ class Proxy:
         with suppress(OSError):
             while data := source.recv(65536):
                 gate.wait()
+                if source in self._forgotten:
+                    continue
                 target.sendall(data)
                 if gate is self._requests:
                     self.sent += data

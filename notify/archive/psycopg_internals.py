@@ -1,0 +1,78 @@
+"""The adapter for psycopg's internals: the one method in which a connection waits for its server.
+
+Neither psycopg nor libpq has a deadline for a reply. TCP's timeouts do not help behind a proxy that
+acknowledges packets and no longer forwards them.
+"""
+
+import time
+from collections.abc import Callable, Generator
+from contextlib import closing
+from typing import Any, Final
+
+import psycopg
+from psycopg.errors import ConnectionTimeout
+
+PATIENCE = 10.0
+"""The seconds for which a server may be silent, unless it is working on the statement."""
+# For a reply that was sent just before the server was asked.
+_GRACE: Final = 1.0
+_WAITS_FOR_US: Final = "SELECT wait_event_type = 'Client' FROM pg_stat_activity WHERE pid = %s"
+
+
+class _Silent(psycopg.OperationalError):
+    """The connection was given up."""
+
+
+class WatchedConnection(psycopg.Connection[Any]):
+    """Closes itself if the server stays silent, and does not limit how long a statement runs.
+
+    To tell the two apart, it asks over ``another`` connection what its ``backend`` is doing.
+    """
+
+    another: Callable[[], "WatchedConnection"]
+    backend: int | None = None
+    """The server's process for the current transaction. PgBouncer may change it for the next."""
+    is_patient = False
+    """Whether the current transaction waits without a limit."""
+
+    def wait(self, gen: Any, *arguments: Any, **options: Any) -> Any:
+        try:
+            return super().wait(self._watched(gen), *arguments, **options)
+        except _Silent:
+            self.pgconn.finish()
+            raise
+
+    def _watched(self, steps: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+        """psycopg resumes this ten times a second, and says whether the socket is ready."""
+        ends, is_lost = time.monotonic() + PATIENCE, False
+        try:
+            wanted = next(steps)
+            while True:
+                if ready := (yield wanted):
+                    ends, is_lost = time.monotonic() + PATIENCE, False
+                elif time.monotonic() > ends and not self.is_patient:
+                    if is_lost:
+                        raise _Silent(f"PostgreSQL did not answer within {PATIENCE:g} s")
+                    is_lost = not self._is_working()
+                    ends = time.monotonic() + (_GRACE if is_lost else PATIENCE)
+                wanted = steps.send(ready)
+        except StopIteration as end:
+            return end.value
+
+    def _is_working(self) -> bool:
+        if self.backend is None:
+            return False
+        try:
+            with closing(self.another()) as other:
+                other.autocommit = True
+                row = other.execute(_WAITS_FOR_US, [self.backend]).fetchone()
+        except (_Silent, ConnectionTimeout):
+            return False
+        except psycopg.Error:  # a refusal, such as "too many clients", proves nothing
+            return True
+        return row is not None and not row[0]
+
+
+def may_be_refusal(error: Exception) -> bool:
+    """A refused login has no SQLSTATE, and its text is in the server's language."""
+    return isinstance(error, psycopg.OperationalError) and not isinstance(error, ConnectionTimeout)

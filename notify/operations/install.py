@@ -17,6 +17,7 @@ from notify.config import Settings, load_settings
 from notify.core.times import utc
 from notify.errors import NotifyError
 from notify.operations.downgrade import describe_losses, downgrade, generalise_opt_outs
+from notify.operations.rotation_check import rotation_problems
 from notify.stores import Stores
 
 
@@ -55,6 +56,8 @@ def run(options: argparse.Namespace, settings: Settings) -> list[str]:
         reach(settings.broker)
         with Stores(settings) as stores:
             return [f"Redis: {problem}" for problem in stores.ledger.check()]
+    if options.step == "check-rotation":
+        return rotation_problems(settings, options.files)
     if options.step == "check-uncompacted":
         return _compaction_problems(settings)
     if options.step == "generalise-opt-outs":
@@ -87,6 +90,7 @@ def main() -> None:
         steps.add_parser(step)
     for step in ("downgrade-losses", "downgrade-archive"):
         steps.add_parser(step).add_argument("schema", type=int)
+    steps.add_parser("check-rotation").add_argument("files", nargs="+")
     os.umask(0o027)
     try:
         sys.exit("\n".join(run(parser.parse_args(), load_settings())) or 0)

@@ -11,7 +11,8 @@ from tests.operations.systemd.machine import Machine
 from tests.operations.systemd.runbook import first_step
 
 _IMAGE = os.environ.get("NOTIFY_SYSTEMD_ROOT", "")
-collect_ignore = [] if _IMAGE else ["test_on_systemd.py", "test_package.py", "test_second_hour.py"]
+_BOOTED = ["test_on_systemd.py", "test_package.py", "test_rotating.py", "test_second_hour.py"]
+collect_ignore = [] if _IMAGE else _BOOTED
 
 
 @pytest.fixture(scope="module")

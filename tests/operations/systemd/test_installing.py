@@ -92,7 +92,7 @@ def test_what_this_version_does_not_have_goes_unless_it_was_edited(
     assert mine.read_text() == "# mine\n"
 
 
-@pytest.mark.parametrize("name", ["links-secret", "encryption-key"])
+@pytest.mark.parametrize("name", ["links-secret", "receipts-secret", "encryption-key"])
 def test_a_random_secret_is_created_once(configure, tmp_path, name):
     assert f"create /etc/notify/secrets/{name}" in configure()
     path = tmp_path / "etc/notify/secrets" / name

@@ -102,6 +102,7 @@ def test_a_unit_has_the_secrets_that_it_uses_and_no_others(host: Host) -> None:
             "broker-password": True,
             "encryption-key": False,
             "links-secret": False,
+            "receipts-secret": False,
             "mail-token": False,
             "management-password": True,
             "publisher-password": False,

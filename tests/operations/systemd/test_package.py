@@ -156,6 +156,7 @@ def test_a_purge_leaves_only_data_passwords_and_own_files(bare: Host) -> None:
         "/etc/notify/templates/mine/sms.txt",
         "/etc/notify/secrets/encryption-key",
         "/etc/notify/secrets/links-secret",
+        "/etc/notify/secrets/receipts-secret",
         *(
             f"/etc/notify/secrets/{x}-password"
             for x in ("broker", "management", "publisher", "redis")

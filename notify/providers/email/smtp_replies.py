@@ -614,11 +614,11 @@ def connection_failure(
 
 
 _ABOUT_CONNECTION: Final = phrases(
-    "(?:per|this|one|single|same|current|new|each) (?:smtp )?(?:connection|session)",
-    "(?:connection|session) ... (?:limit*|quota|expired)",
-    "reconnect*",
+    "(?:connection|session)s?",
+    "(?:re|dis)connect*",
     "too many (?:recipients|rcpts?|transactions|commands|errors)",
 )
+_NAMES_MAILBOX: Final = phrases("mailbox", "user", "recipient", "address", "domain")
 
 
 def may_concern_connection(stage: SmtpStage, code: int, text: str) -> bool:
@@ -633,7 +633,11 @@ def may_concern_connection(stage: SmtpStage, code: int, text: str) -> bool:
     if code == 421 or stage in (SmtpStage.MAIL, SmtpStage.DATA):
         return True
     words = own_words(text[:_MAX_EXAMINED])
-    return refusal(stage, code, text).at_provider or bool(_ABOUT_CONNECTION.search(words))
+    if refusal(stage, code, text).at_provider or _ABOUT_CONNECTION.search(words):
+        return True
+    # A temporary refusal that gives no known cause may state such a limit in another language.
+    verdict = judge(stage, code, text)
+    return code < 500 and not (verdict.status or verdict.by_words or _NAMES_MAILBOX.search(words))
 
 
 def is_reusable_after(stage: SmtpStage, code: int) -> bool:

@@ -34,6 +34,10 @@ def limited_server(word, reply, accepted, *, allowed=3, greeting=OK):
         "421 Service not available, closing transmission channel",
         "451 Zu viele Nachrichten",
         "450 Requested action not taken, please reconnect",
+        "450 Limite atteinte",
+        "452 Requested action not taken",
+        "450 4.7.1 Message count exceeded for connection",
+        "554 5.7.0 Maximum messages for the connection reached",
         "452 Too many recipients",
         "452 4.5.3 Too many recipients",
         "550 Only 3 mails are allowed in one session",
@@ -93,6 +97,7 @@ def test_a_limit_on_the_account_still_slows_the_provider():
     [
         ("RCPT", b"550 5.1.1 User unknown\r\n"),
         ("RCPT", b"450 4.2.0 Greylisted\r\n"),
+        ("RCPT", b"450 Mailbox busy\r\n"),
         (".", b"452 4.2.2 Mailbox full\r\n"),
         (".", b"550 5.7.1 Spam\r\n"),
     ],

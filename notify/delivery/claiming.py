@@ -298,6 +298,8 @@ class BasePipeline(ABC):
                         return found.failure
                     if isinstance(error, Suppressed):
                         continue  # the suppression has just been removed
+                    if notification.expired(self.now()):
+                        return EXPIRED
                     if self.pause(0):
                         raise Requeue(str(error)) from error
                     if error.everywhere:

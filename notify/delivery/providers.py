@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any, Final, cast
 
 from notify.config import ChannelSettings
@@ -433,6 +434,8 @@ class Providers:
         others = {each.availability for each in statuses if each.name not in eligible}
         for_others = others & {Availability.USABLE, Availability.ON_TRIAL}
         if quota_wait < math.inf:
+            if notification.expired(datetime.now(UTC)):
+                raise NoProvider("it expired while a quota was reached")
             if (for_others or pinned) and quota_wait > _SHORT_QUOTA_WAIT:
                 raise NoProvider("quota reached")
         elif for_others or not on_trial:

@@ -288,6 +288,8 @@ for _, quota in ipairs(read_quotas(ARGV[2], 1)) do
   local reserved = quota_bucket(quota, lease_end)
   local amount = math.min(cost, quota_amount(quota, reserved))
   if amount > 0 then
+    -- A full Redis runs a script only if its first write frees memory.
+    redis.call('ZREM', quota.buckets, reserved)
     change_quota(quota, reserved, -amount)
     if unused == 0 then change_quota(quota, quota_bucket(quota, now), amount) end
   end

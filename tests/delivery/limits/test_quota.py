@@ -1,6 +1,7 @@
 """Rolling quotas: at most so many in any period, and no waiting below that."""
 
 import random
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from pydantic import ValidationError
@@ -68,6 +69,19 @@ def test_an_unused_reservation_is_given_back_and_that_of_a_dead_worker_expires(d
     assert driver.denied().reason == "quota"
     driver.clock.pass_(2)
     assert send_all(driver) == 1
+
+
+def test_a_full_redis_takes_an_unused_reservation_back(restartable_redis, driver):
+    driver.settings = limited(quota="2/h")
+    first, _ = driver.granted(), driver.granted()
+    driver.raw.config_set("maxmemory", 1)
+    try:
+        driver.release(first, unused=True)
+    finally:
+        driver.raw.config_set("maxmemory", 0)
+    assert used(driver) == {"2/h": 1}
+    driver.clock.pass_(3700)
+    assert used(driver) == {"2/h": 0}
 
 
 def test_another_limit_that_denies_uses_nothing_of_the_quota(driver):
@@ -153,3 +167,14 @@ def test_the_excess_goes_to_a_standby_or_waits_without_holding_up_other_provider
     assert deployment.until_sent(french.id).provider == "c"
     assert [deployment.until_sent(each.id).provider for each in texts[:4]] == [*"aabb"]
     assert len(deployment.sandbox.received()) == 5
+
+
+@pytest.mark.broker
+def test_a_notification_expires_while_it_waits_for_a_quota(deploy):
+    deployment = deploy(providers={"sms": PROVIDERS["sms"] + 'limits.quota = "1/h"\n'})
+    worker = deployment.worker()
+    deployment.send(first := sms())
+    deployment.until_sent(first.id)
+    deployment.send(sms(expires_at=datetime.now(UTC) + timedelta(seconds=2)))
+    deployment.until_logged(worker, '"dead_reason":"expired"')
+    assert len(deployment.sandbox.received()) == 1

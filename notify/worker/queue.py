@@ -65,7 +65,7 @@ class WorkQueue:
         self.taken = 0
         """How many messages are being delivered now, and have been in all; for the watchdog."""
         self._noted = 0.0
-        # The reason of a pause that a full Redis has caused.
+        # The reason of a pause that a full Redis may have caused.
         self._full_redis = ""
 
     def handle(self, message: Any, on_trial: bool) -> Settlement:
@@ -130,7 +130,8 @@ class WorkQueue:
         delivery limit. Such a message is therefore published again, and then acknowledged.
         """
         pause = str(reason) if isinstance(reason, PauseQueue) else ""
-        if pause and is_due_to_full_redis(reason):
+        # The process that delivers a message alone does not report the cause of its pause.
+        if pause and (envelope.alone or is_due_to_full_redis(reason)):
             self._full_redis = pause
             with suppress(Requeue):
                 copy = envelope.evolve(redelivered=envelope.redelivered or redelivered)

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+import redis
 
 from notify.core.message import Envelope
 from tests.support.deployment import Deployment, sms
@@ -64,3 +65,17 @@ def test_it_is_handed_back_when_its_worker_stops(deploy: Callable[..., Deploymen
     deployment.until_depth("notify.sms.normal", 1)
     assert deployment.depth("notify.dead") == 0
     assert deployment.ledger.record(patient.notification.id) is None
+
+
+def test_a_full_redis_uses_up_none_of_its_deliveries(deploy, restartable_redis) -> None:
+    deployment = deploy()
+    worker, patient = deployment.worker(), alone()
+    with redis.Redis.from_url(deployment.settings.redis.url) as server:
+        server.config_set("maxmemory", 1)
+        try:
+            deployment.publish_raw(patient)
+            deployment.until_logged(worker, '"event":"paused"')
+        finally:
+            server.config_set("maxmemory", 0)
+    assert deployment.until_sent(patient.notification.id).attempt == 1
+    assert '"event":"requeued"' not in worker.text()

@@ -149,10 +149,12 @@ class HttpClient:
         """``certificates`` (PEM) replace this machine's trusted certificates.
 
         Without a guard, requests may go anywhere: that is for URLs which the operator configured.
-        With ``http2`` it speaks only HTTP/2. ``max_idle`` replaces ``MAX_IDLE``.
+        With ``http2`` it speaks only HTTP/2. ``max_idle`` replaces ``MAX_IDLE``, and also
+        ``MAX_LIFETIME`` if it is longer.
         """
         self._guard = guard
         self._http2 = http2
+        self._lifetime = max(MAX_LIFETIME, max_idle or 0)
         self._options: dict[int, Any] = {
             # Signals would hit other threads.
             pycurl.NOSIGNAL: 1,
@@ -186,11 +188,11 @@ class HttpClient:
         else:
             self._options |= _system_certificates()
         self._proxied = proxy is not None
-        self._pool = _Pool()
+        self._pool = _Pool(created_at=monotonic())
 
     def drop_connections(self) -> None:
         """Make later requests use new connections. Requests in flight are not affected."""
-        dropped, self._pool = self._pool, _Pool()
+        dropped, self._pool = self._pool, _Pool(created_at=monotonic())
         if on_loop():
             dropped.close_if_idle()
 
@@ -274,7 +276,7 @@ class HttpClient:
         connect_timeout: float = 0.0,
     ) -> Response:
         """Run the transfer. A proxy must reach ``address`` within ``connect_timeout`` seconds."""
-        if monotonic() - self._pool.created_at >= MAX_LIFETIME:
+        if monotonic() - self._pool.created_at >= self._lifetime:
             self.drop_connections()
         pool = self._pool
         handle = self._handle(pool)
@@ -386,7 +388,7 @@ class HttpClient:
 class _Pool:
     """A client's handles, which own its connections."""
 
-    created_at: float = field(default_factory=monotonic)
+    created_at: float
     of_thread: local = field(default_factory=local)
     idle_on_loop: list["_Handle"] = field(default_factory=list)
     handles_on_loop: int = 0

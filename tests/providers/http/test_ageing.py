@@ -2,6 +2,7 @@
 
 import gc
 import sys
+import time
 from contextlib import suppress
 from functools import partial
 
@@ -23,15 +24,21 @@ def run(request, loop):
     gc.enable()
 
 
-def test_connections_are_replaced_after_their_lifetime_and_closed(run, monkeypatch, open_files):
+@pytest.mark.parametrize(("max_idle", "lifetime"), [(60, 300), (21_600, 21_600)])
+def test_connections_are_replaced_after_their_lifetime_and_closed(
+    run, monkeypatch, open_files, max_idle, lifetime
+):
+    skipped = 0
+    monkeypatch.setattr(http, "monotonic", lambda: time.monotonic() + skipped)
     with Peer(answering(OK, OK, OK)) as peer:
-        send = partial(http.HttpClient(max_idle=60).send, http.Request(url=peer.url), 30)
+        send = partial(http.HttpClient(max_idle=max_idle).send, http.Request(url=peer.url), 30)
         run(send)
+        skipped += lifetime - 60
         run(send)
         assert peer.connections == 1
         before = open_files()
-        monkeypatch.setattr(http, "MAX_LIFETIME", 0)
         for _ in range(5):
+            skipped += lifetime
             run(send)
         assert peer.connections == 6
         eventually(lambda: open_files() <= before, "the old connections are closed")

@@ -3,6 +3,7 @@
 import gc
 import json
 import subprocess
+import time
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -140,7 +141,7 @@ def test_a_connection_that_is_never_idle_is_replaced_after_its_lifetime(apple, l
     slow = to_new_device({"together": 2})
     (in_flight,) = start(loop, partial(provider.send, slow, deadline=60))
     eventually(lambda: apple.seen(slow), "the request is in flight")
-    monkeypatch.setattr(http, "MAX_LIFETIME", 0)
+    monkeypatch.setattr(http, "monotonic", lambda: time.monotonic() + 6 * 3600)
     (later,) = results(loop, partial(sent, provider, {"together": 2}))
     assert in_flight.result(60).code == "200"
     (old,) = apple.sessions(first, slow)

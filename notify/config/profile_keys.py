@@ -12,10 +12,12 @@ from notify.config.types import Strict
 
 
 class Mistake(Strict):
-    """A form that a value can never have, and what to do instead."""
+    """A form that a value should not have, and what to do instead."""
 
     pattern: re.Pattern[str]
     advice: str
+    # A warning, for a form that another vendor's compatible API may accept.
+    tolerated: bool = False
 
 
 class ProfileValue(Strict):
@@ -27,8 +29,12 @@ class ProfileValue(Strict):
     mistakes: tuple[Mistake, ...] = ()
 
     def problem(self, text: str) -> str | None:
-        """Returns the advice for the first mistake that matches the whole text."""
-        return next((each.advice for each in self.mistakes if each.pattern.fullmatch(text)), None)
+        """Returns the advice for the text's mistake, even a tolerated one."""
+        return found.advice if (found := self.mistake(text)) else None
+
+    def mistake(self, text: str) -> Mistake | None:
+        """Returns the first mistake that matches the whole text."""
+        return next((each for each in self.mistakes if each.pattern.fullmatch(text)), None)
 
 
 class ProfileSecret(Strict):

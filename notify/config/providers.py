@@ -323,9 +323,13 @@ class ProfileProvider(AnyProvider):
                 yield f"{key}: is required by the profile"
         for choice in profile.choices:
             yield from choice.problems(given)
-        for name, text in self.values.items():
-            if name in profile.values and (problem := profile.values[name].problem(text)):
-                yield f"values.{name}: {problem}"
+        yield from self._mistakes(tolerated=False)
+
+    def _mistakes(self, *, tolerated: bool) -> Iterator[str]:
+        for name, declared in self.profile.values.items():
+            found = declared.mistake(self.values[name]) if name in self.values else None
+            if found and found.tolerated == tolerated:
+                yield f"values.{name}: {found.advice}"
 
     @model_validator(mode="after")
     def _check_names(self) -> Self:
@@ -460,6 +464,8 @@ class ProfileProvider(AnyProvider):
         """A setting that ``config check`` recommends, if there is one."""
         if self.aws_role and find_spec("botocore") is None:
             return NEEDS_BOTOCORE
+        if mistakes := "; ".join(self._mistakes(tolerated=True)):
+            return mistakes
         contact = self._values.get("contact", "")
         if self.profile.request.signer == "web-push" and _LOCAL_CONTACT.search(contact):
             return "set values.contact to a public address; Apple refuses every push with this one"

@@ -5,6 +5,7 @@ from urllib.parse import urlencode
 
 import pytest
 
+from notify.config.provider_warnings import warnings_of
 from notify.providers.receipts.reading import ForgedReceipt, read_events
 from notify.providers.receipts.signatures import VendorRequest
 from tests.support.configs import problems
@@ -29,12 +30,8 @@ def twilio_problems(root, values, *secrets, rest=""):
     [
         ({"account": f"SK{HEX}"}, [TOKEN], "values.account", "values.api_key"),
         ({"account": f"MG{HEX}"}, [TOKEN], "values.account", "values.messaging_service"),
-        ({"account": HEX}, [TOKEN], "values.account", TOKEN),
-        ({"account": f"US{HEX}"}, [TOKEN], "values.account", "account SID"),
-        ({"account": "ada@example.com"}, [TOKEN], "values.account", "account SID"),
         ({"sender": f"PN{HEX}"}, [TOKEN], "values.sender", "the phone number itself"),
         ({"sender": None}, [TOKEN], "values.sender", "values.messaging_service"),
-        ({"sender": ""}, [TOKEN], "values.sender", "values.messaging_service"),
         ({"messaging_service": "+1500"}, [TOKEN], "values.messaging_service", "values.sender"),
         ({"api_key": HEX}, [SECRET], "values.api_key", SECRET),
         ({"api_key": ""}, [SECRET], "values.api_key", "begins with SK"),
@@ -50,6 +47,24 @@ def test_a_mistake_names_the_setting_and_the_remedy(tmp_path, values, secrets, k
     assert problem.startswith(f"{key}: ")
     assert remedy in problem
     assert HEX not in problem
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "remedy"),
+    [
+        ("account", HEX, TOKEN),
+        ("account", f"US{HEX}", "account SID"),
+        ("account", "ada@example.com", "account SID"),
+        ("sender", "", "values.messaging_service"),
+    ],
+)
+def test_a_value_that_a_compatible_api_may_accept_gets_only_a_warning(name, text, remedy):
+    values = {"account": f"AC{HEX}", "sender": "Shop", name: text}
+    provider = settings_of("twilio", {"values": values, "secrets": {"auth_token": "token"}})
+    (warning,) = warnings_of(provider)
+    assert f"values.{name}: " in warning
+    assert remedy in warning
+    assert HEX not in warning
 
 
 def test_all_wrong_keys_are_reported_at_once(tmp_path):

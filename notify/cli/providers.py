@@ -88,7 +88,7 @@ _add_mode_command("enable", "enabled", "Use a provider again.")
 @json_option
 @pass_context
 def profiles(context: Context, name: str | None, as_json: bool) -> None:
-    """List the HTTP profiles, or print the block that configures one.
+    """List the HTTP profiles, or print the block for one.
 
     The list includes the built-in profiles, and your own in the folder providers. The NAME smtp
     prints the block for a mail server.

@@ -213,7 +213,7 @@ def _advise_own(story: Story, now: datetime) -> Advice:
 
 def _advise_sandbox(story: Story) -> Advice:
     real = "up --real-webhooks" if story.details.channel == "webhook" else "providers add"
-    text = "nothing: only the sandbox got it, and no real recipient"
+    text = "nothing: it went to the sandbox, so nothing left this machine"
     return Advice(f'{text}. For real messages, use "notify {real}"')
 
 

@@ -325,8 +325,6 @@ def _headline(story: Story, settings: Settings, now: datetime) -> str:
         return f"{_HEADLINES[state]}; it is in the dead-letter archive"
     if story.awaits_letter:
         return f"{_HEADLINES[state]}; it is not (or not yet) in the dead-letter archive"
-    if story.in_sandbox:
-        return f"{_HEADLINES[state]} (sandbox only: nothing left this machine)"
     if state is State.SENT and record and record.sent_at:
         channel = settings.channel(record.channel) if record.channel in settings.channels else None
         reporting = [p.name for p in channel.providers if p.receipt_spec] if channel else []

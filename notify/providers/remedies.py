@@ -39,6 +39,8 @@ def setup_remedy(reason: str, provider: AnyProvider | None = None) -> str:
     account, address = "the password or token", "the server's address"
     if isinstance(provider, SmtpProvider):
         account = f"username and {'oauth2' if provider.oauth2 else 'password_file'}"
+        if provider.security == "none":
+            account = f"security, {account}"
         address = "host, port and security"
     elif isinstance(provider, ProfileProvider):
         urls = [name for name in provider.profile.values if name in ("api", "url", "token_url")]

@@ -18,13 +18,13 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import Any, Final, cast
 
 from notify.config import ChannelSettings
 from notify.config.channels import SmsSettings
 from notify.config.providers import CallbackProvider, capable
 from notify.config.receipts import ReceiptScope, ReceiptSettings
+from notify.core.clock import site_now
 from notify.core.kinds import Kind
 from notify.core.notification import Notification
 from notify.core.outcomes import (
@@ -434,7 +434,7 @@ class Providers:
         others = {each.availability for each in statuses if each.name not in eligible}
         for_others = others & {Availability.USABLE, Availability.ON_TRIAL}
         if quota_wait < math.inf:
-            if notification.expired(datetime.now(UTC)):
+            if notification.expired(site_now()):
                 raise NoProvider("it expired while a quota was reached")
             if (for_others or pinned) and quota_wait > _SHORT_QUOTA_WAIT:
                 raise NoProvider("quota reached")

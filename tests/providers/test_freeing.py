@@ -3,6 +3,7 @@
 import gc
 import sys
 from contextlib import contextmanager
+from itertools import cycle
 from unittest.mock import Mock
 
 import pytest
@@ -77,6 +78,23 @@ def test_a_mail_server_whose_token_cannot_be_had(fails_and_frees, tmp_path):
     with Peer(mail_server({"EHLO": b"250-peer\r\n250 AUTH XOAUTH2\r\n"})) as peer:
         settings = mail_settings(peer.port, username="a", oauth2={"token_file": tmp_path / "none"})
         fails_and_frees(build_provider(settings), mail())
+
+
+def test_a_failure_that_the_attempt_has_overcome():
+    """The first way to log in is refused, and then the second email on the connection."""
+    logins = cycle([b"535 no\r\n", b"235 welcome\r\n"])
+    senders = cycle([b"250 ok\r\n", b"421 bye\r\n"])
+    replies = {
+        "EHLO": b"250-peer\r\n250 AUTH PLAIN LOGIN\r\n",
+        "AUTH": lambda _: next(logins),
+        "MAIL": lambda _: next(senders),
+    }
+    with Peer(mail_server(replies)) as peer, freeing(email := mail()):
+        login = {"host": "localhost", "username": "shop", "password_file": SecretStr("secret")}
+        provider = build_provider(mail_settings(peer.port, **login))
+        for _ in range(2):
+            provider.send(email, deadline=30)
+        assert peer.connections == 2
 
 
 def test_an_untrusted_certificate(fails_and_frees, hooks, server_tls):

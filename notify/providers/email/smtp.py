@@ -34,6 +34,7 @@ from notify.config.certificates import tls_reason, verifying_context
 from notify.config.providers import SmtpProvider
 from notify.config.receipts import ReceiptAddress
 from notify.core.copies import LeftOut
+from notify.core.lifetimes import has_expired
 from notify.core.notification import Notification
 from notify.core.outcomes import (
     DeliveryFailure,
@@ -41,6 +42,7 @@ from notify.core.outcomes import (
     Reason,
     Receipt,
     TemporaryFailure,
+    drop_tracebacks,
 )
 from notify.providers.email.message import Mail, MailComposer
 from notify.providers.email.smtp_hints import NO_STARTTLS, connection_hint, login_hint
@@ -61,8 +63,6 @@ if TYPE_CHECKING:
 
 # Servers close a connection that is idle for a few minutes.
 MAX_IDLE: Final = 60.0
-# A busy connection is replaced too, so that a changed address of the server is followed.
-MAX_LIFETIME: Final = 300.0
 _MAX_REPLY: Final = 100_000
 # A chunk fits one TLS record, so that Python's timeout covers all of it.
 _CHUNK: Final = 16_384
@@ -233,7 +233,7 @@ class SmtpPool:
                 raise _Stale from None
             raise connection.failure(error, timed_out=monotonic() >= ends) from None
         finally:
-            if connection.reusable and monotonic() - connection.opened < MAX_LIFETIME:
+            if connection.reusable and not has_expired(connection.opened):
                 connection.idle_since = monotonic()
                 with self._lock:
                     self._idle.append(connection)
@@ -279,6 +279,7 @@ class SmtpConnection(OwnSocketSMTP):
         password = settings.password_file
         self._secrets: tuple[str, ...] = (password.get_secret_value(),) if password else ()
         self._tls = tls
+        self._refused_logins: list[Exception] = []
 
     def __del__(self) -> None:
         self.close()
@@ -346,6 +347,10 @@ class SmtpConnection(OwnSocketSMTP):
             hint = login_hint(self._settings, self.esmtp_features)
             detail = f"no way to log in that both sides know; {hint}"
             raise TemporaryFailure(Reason.PROVIDER_DENIED, detail) from None
+        finally:
+            # ``login`` keeps a mechanism's refusal in a variable, even if the next one succeeds.
+            while self._refused_logins:
+                drop_tracebacks(self._refused_logins.pop())
         # The library takes 503 for "logged in already".
         if code != 235:
             raise self._refusal(code, text)
@@ -507,7 +512,11 @@ class SmtpConnection(OwnSocketSMTP):
             return None if text is None else _Utf8(text)
 
         in_utf8: Any = answer
-        return super().auth(mechanism, in_utf8, initial_response_ok=initial_response_ok)
+        try:
+            return super().auth(mechanism, in_utf8, initial_response_ok=initial_response_ok)
+        except smtplib.SMTPAuthenticationError as error:
+            self._refused_logins.append(error)
+            raise
 
     # The following overrides limit each step of smtplib to the remaining time.
 

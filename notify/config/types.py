@@ -30,7 +30,8 @@ class Strict(BaseModel):
     A derived value that is needed for each notification is a ``cached_property``.
     """
 
-    model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
+    # Most models are only parts of others. Validators of their own would take 3 MB per process.
+    model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True, defer_build=True)
 
     def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
         """A copy without the cached properties, which may not fit the updated fields."""

@@ -31,7 +31,7 @@ from notify.stores.sharing import announcing_archive
 from notify.stores.waiting import when_available
 from notify.telemetry.jobs import Job, Jobs, repeating
 from notify.telemetry.logs import set_up_logging
-from notify.telemetry.memory import tune_garbage_collector
+from notify.telemetry.memory import release_large_buffers, tune_garbage_collector
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.telemetry.port import open_port
 from notify.telemetry.reloading import Reloader, adopt_log
@@ -99,6 +99,7 @@ def run_archiver(settings: Settings) -> None:
             "retention": purging_when_valid(store, settings, stop, metrics.purged.inc),
         }
         tune_garbage_collector()
+        release_large_buffers()
         with Jobs(jobs, stop) as running:
             Archiver(
                 settings.broker,

@@ -24,11 +24,11 @@ def tune_garbage_collector(deliveries: int = 0) -> None:
 
 
 def release_large_buffers() -> None:
-    """Makes glibc return every freed buffer of a megabyte or more to the system.
+    """Makes glibc return every freed buffer of half a megabyte or more to the system.
 
     By default it raises this threshold to the largest buffer so far, and each thread then keeps the
     memory of the largest request that it has handled.
     """
     if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
-        mallopt(_M_MMAP_THRESHOLD, 1 << 20)
-        mallopt(_M_TRIM_THRESHOLD, 4 << 20)
+        mallopt(_M_MMAP_THRESHOLD, 1 << 19)
+        mallopt(_M_TRIM_THRESHOLD, 1 << 20)

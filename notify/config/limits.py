@@ -2,6 +2,7 @@
 
 import math
 import re
+from collections.abc import Mapping
 from functools import cached_property
 from typing import Annotated, Any, Literal, NamedTuple, Self
 
@@ -118,6 +119,10 @@ class LimitSettings(Strict):
     def allowed_by(self, quota: Quota, *, urgent: bool) -> int:
         """How far notifications of this priority may fill a quota."""
         return quota.amount if urgent else _without_share(quota.amount, self.quota_urgent_share)
+
+    def reached_quotas(self, used: Mapping[Quota, int]) -> list[Quota]:
+        """The quotas that have no room for normal notifications."""
+        return [each for each in used if used[each] >= self.allowed_by(each, urgent=False)]
 
     def largest_cost(self, *, urgent: bool) -> float:
         """The cost of the largest notification that fits the quotas and the daily cap."""

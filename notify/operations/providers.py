@@ -4,9 +4,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from notify.config import AnyProvider, Settings
+from notify.config.limits import Quota
 from notify.core.times import utc
 from notify.errors import NotFound, UsageError
-from notify.limits import Limits, ProviderState
+from notify.limits import Limits, ProviderAccount, ProviderState
 from notify.stores import Stores
 from notify.stores.loaded_providers import LoadedProviders, fingerprints
 
@@ -18,7 +19,10 @@ def provider_health(
     rows = []
     for channel, configured in settings.channels.items():
         states = limits.states(channel, [each.name for each in configured.providers])
-        rows += [_health_row(channel, each, states[each.name]) for each in configured.providers]
+        for each in configured.providers:
+            account = ProviderAccount(channel=channel, provider=each.name)
+            used = limits.quotas_used(account, each.limits)
+            rows.append(_health_row(channel, each, states[each.name], used))
     for row in rows:
         if note := (pending or {}).get((row["channel"], row["provider"])):
             row["notes"] = "; ".join(filter(None, (note, row["notes"])))
@@ -61,7 +65,9 @@ def find_provider(settings: Settings, name: str, channel: str | None) -> tuple[s
     return found[0]
 
 
-def _health_row(channel: str, provider: AnyProvider, state: ProviderState) -> dict[str, Any]:
+def _health_row(
+    channel: str, provider: AnyProvider, state: ProviderState, quotas: Mapping[Quota, int]
+) -> dict[str, Any]:
     sends = state.ok + state.failed
     is_open = state.breaker == "open"
     until = utc(state.until) if state.until else None
@@ -73,9 +79,12 @@ def _health_row(channel: str, provider: AnyProvider, state: ProviderState) -> di
         notes.append(f"down since {opened_at} UTC, tried in {state.retry_in:.0f} s")
     if state.slowed:
         notes.append(f"it asked for less: {state.factor:.0%} of the rate")
+    notes += [f"quota {quota}: {used} used" for quota, used in quotas.items()]
     status: str = state.mode
     if state.mode == "enabled":
         usual = "slowed down" if state.slowed else "in use"
+        if provider.limits.reached_quotas(quotas):
+            usual = "quota reached"
         by_breaker = {"closed": usual, "open": "breaker open", "half_open": "on trial"}
         status = by_breaker[state.breaker]
     return {
@@ -99,5 +108,6 @@ def _health_row(channel: str, provider: AnyProvider, state: ProviderState) -> di
         "concurrency": provider.limits.concurrency,
         "today": round(state.daily_used) if provider.limits.daily else None,
         "daily": provider.limits.daily,
+        "quotas": [{**quota._asdict(), "used": used} for quota, used in quotas.items()],
         "notes": "; ".join(notes),
     }

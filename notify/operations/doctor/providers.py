@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from notify.config import AnyProvider, Settings
 from notify.core.times import utc
-from notify.limits import ProviderState
+from notify.limits import Limits, ProviderAccount, ProviderState
 from notify.operations.doctor.checks import Finding, critical, note, unless_fine, warning
 from notify.operations.providers import pending_changes
 from notify.stores import Stores
@@ -17,6 +17,7 @@ def check(settings: Settings) -> list[Finding]:
         for name, channel in settings.channels.items():
             states = stores.limits.states(name, [each.name for each in channel.providers])
             findings += check_channel(name, [(p, states[p.name]) for p in channel.providers])
+            findings += _check_quotas(name, channel.providers, stores.limits)
         for (name, provider), change in pending_changes(stores).items():
             findings.append(warning("providers", f"{name} {provider}: {change}"))
     return unless_fine("providers", findings, "every provider is in use")
@@ -41,6 +42,15 @@ def check_channel(
             yield warning("providers", f"{name}: {failures}")
         elif state.slowed:
             yield note("providers", f"{name}: asked for less, gets {state.factor:.0%} of its rate")
+
+
+def _check_quotas(
+    channel: str, providers: Sequence[AnyProvider], limits: Limits
+) -> Iterator[Finding]:
+    for each in providers:
+        used = limits.quotas_used(ProviderAccount(channel=channel, provider=each.name), each.limits)
+        for quota in each.limits.reached_quotas(used):
+            yield warning("providers", f"{channel} {each.name}: quota {quota} reached")
 
 
 def _out_of_use(provider: AnyProvider, state: ProviderState) -> str:

@@ -170,7 +170,8 @@ def _queue_lines(queues: Queues) -> Iterator[str]:
     if queues is None:
         yield f"{unknown} waits in RabbitMQ, which does not answer"
         return
-    yield f"{unknown} is" if queues else f"{unknown} has only just reached a worker"
+    in_worker = "has only just reached a worker, or waits there for a provider's limit or quota"
+    yield f"{unknown} {'is' if queues else in_worker}"
     for queue in queues:
         count = queue["messages"]
         which = "the one that waits" if count == 1 else f"one of {count} that wait"

@@ -1,6 +1,7 @@
 """Rolling quotas: at most so many in any period, and no waiting below that."""
 
 import random
+import signal
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -167,6 +168,20 @@ def test_the_excess_goes_to_a_standby_or_waits_without_holding_up_other_provider
     assert deployment.until_sent(french.id).provider == "c"
     assert [deployment.until_sent(each.id).provider for each in texts[:4]] == [*"aabb"]
     assert len(deployment.sandbox.received()) == 5
+    shown = deployment.cli("providers").stdout
+    assert (shown.count("quota reached"), shown.count("quota 2/h: 2 used")) == (2, 2)
+    assert "sms a: quota 2/h reached" in deployment.cli("doctor").stdout
+
+
+@pytest.mark.broker
+def test_a_reload_that_raises_the_quota_releases_what_waits(deploy):
+    deployment = deploy(providers={"sms": PROVIDERS["sms"] + 'limits.quota = "1/d"\n'})
+    worker, file = deployment.worker(), deployment.directory / "config/channels/sms.toml"
+    deployment.send(sms(), sms())
+    deployment.sandbox.wait_for(1, 30)
+    file.write_text(file.read_text().replace("1/d", "2/d"))
+    worker.popen.send_signal(signal.SIGHUP)
+    assert len(deployment.sandbox.wait_for(2, 30)) == 2
 
 
 @pytest.mark.broker

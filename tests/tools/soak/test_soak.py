@@ -72,6 +72,8 @@ def site(deploy, tmp_path):
             providers=providers, concurrency=32, give_up_after="20s", deadline="15s"
         )
         yield configure(deployment), mails, texts
+        for process in deployment.processes:  # aiosmtpd does not close its clients' connections.
+            process.kill()
 
 
 def configure(deployment):

@@ -22,7 +22,10 @@ _PASSWORD: Final = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
 # RabbitMQ's default password is public, so a file that contains it holds no secret.
 _DEFAULT_PASSWORD: Final = "guest"
 _SERVERS: Final = ("broker", "redis", "archive")
-_SIGNING_KEYS: Final = ("secret_file", "previous_file")
+_SIGNING_KEYS: Final = {
+    "standard-webhooks": ("secret_file", "previous_file"),
+    "web-push": ("key_file",),
+}
 
 
 def find_file(name: str, root: Path, environ: Mapping[str, str]) -> str:
@@ -116,14 +119,14 @@ def _redis_url(url: str, password: SecretStr | None, of_sentinels: SecretStr | N
 def credentials_of(provider: AnyProvider) -> dict[str, Any]:
     """The provider's fields that follow their files, by name.
 
-    Keys for DKIM and for webhooks' signatures do not, because others must learn of them first.
+    Keys for DKIM, VAPID and webhooks' signatures do not, because others must learn of them first.
     """
     fields = {name: getattr(provider, name) for name in type(provider).model_fields}
     fields.pop("dkim", None)
     signer = provider.profile.request.signer if isinstance(provider, ProfileProvider) else None
-    if signer == "standard-webhooks":
+    if keys := _SIGNING_KEYS.get(signer or ""):
         fields["secrets"] = {
-            name: SecretStr(each.get_secret_value()) if name in _SIGNING_KEYS else each
+            name: SecretStr(each.get_secret_value()) if name in keys else each
             for name, each in fields["secrets"].items()
         }
     return {name: value for name, value in fields.items() if any(files_of(value))}

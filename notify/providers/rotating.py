@@ -18,6 +18,7 @@ from notify.core.outcomes import (
     Reason,
     Receipt,
     TemporaryFailure,
+    drop_tracebacks,
 )
 from notify.errors import ConfigError
 from notify.loop import Lock, in_thread, on_loop
@@ -27,8 +28,8 @@ from notify.telemetry.rotation import Rotating, log_unusable
 
 log = logging.getLogger(__name__)
 
-# What an outdated secret, CA or URL can cause. Not every vendor answers a wrong token with 401.
-_REFUSALS: Final = frozenset(
+# What an outdated secret or URL can cause. Not every vendor answers a wrong token with 401.
+_ANSWERS: Final = frozenset(
     {
         Reason.PROVIDER_DENIED,
         Reason.PROVIDER_REFUSED,
@@ -36,13 +37,18 @@ _REFUSALS: Final = frozenset(
         Reason.RECIPIENT_REFUSED,
         Reason.ENDPOINT_GONE,
         Reason.REDIRECTED,
-        Reason.CONNECTION_FAILED,
-        Reason.TLS_FAILED,
-        Reason.TLS_EXPIRED,
-        Reason.TLS_WRONG_HOST,
-        Reason.TLS_UNTRUSTED,
     }
 )
+# An outdated CA can cause only the rest.
+_REFUSALS: Final = _ANSWERS | {
+    Reason.CONNECTION_FAILED,
+    Reason.TLS_FAILED,
+    Reason.TLS_EXPIRED,
+    Reason.TLS_WRONG_HOST,
+    Reason.TLS_UNTRUSTED,
+}
+# These are about the secret or the CA, and say nothing about the message.
+_DENIALS: Final = frozenset({Reason.PROVIDER_DENIED, Reason.TLS_UNTRUSTED})
 # The share of the deadline that a repeat needs. One that ran out of time would end as unknown.
 _TIME_FOR_REPEAT: Final = 0.25
 
@@ -81,6 +87,8 @@ class RotatingProvider:
         self.parks_on_loop = getattr(self._current.provider, "parks_on_loop", False)
         # It was built from the files, but may not have been accepted yet.
         self._newest = self._current
+        # It differs from the current one between a reload and the next success or denial.
+        self._accepted = self._current
         self._open = [self._current]
         self._building = Lock()
         # Nobody parks while holding this one.
@@ -96,25 +104,42 @@ class RotatingProvider:
         except (TemporaryFailure, PermanentFailure) as failure:
             if failure.reason not in _REFUSALS or failure.code == PARTLY_ACCEPTED:
                 raise
-            if (newer := self._take_newer(used)) is None:
+            is_denied = failure.reason in _DENIALS
+            if is_denied:
+                self._withdraw(used)
+            newer = self._take_newer(used, ignore_ca=failure.reason in _ANSWERS)
+            other = newer or (self._take_current(used) if is_denied else None)
+            if other is None:
                 raise
             if ends - monotonic() < deadline * _TIME_FOR_REPEAT:
                 if failure.reason is not Reason.CONNECTION_FAILED:
-                    self._accept(newer)
-                self._release(newer)
+                    self._prefer(other)
+                self._release(other)
                 raise
+            drop_tracebacks(failure)
+            try:
+                return self._send(other, notification, ends - monotonic(), options)
+            except (TemporaryFailure, PermanentFailure) as second:
+                # A wrong file must not hide the verdict on the message, such as an opt-out.
+                if second.reason not in _DENIALS or isinstance(failure, TemporaryFailure):
+                    raise
+                drop_tracebacks(second)
+            raise
         except Exception as error:
             # A user's class may let its library's refusal through. That proves nothing about the
-            # message, so only the next one gets the new values.
+            # message, so only the next one gets other values.
             if not isinstance(error, DeliveryFailure):
-                self.reload()
+                self._withdraw(used)
+                self._prefer_newer(used)
             raise
-        return self._send(newer, notification, ends - monotonic(), options)
 
     def reload(self) -> None:
-        """Switches to what the files hold now, without waiting for it to be accepted."""
-        if newer := self._take_newer(self._current):
-            self._accept(newer)
+        """Switches to what the files hold now. If that is denied, the accepted values return."""
+        self._prefer_newer(self._current)
+
+    def _prefer_newer(self, used: _Version) -> None:
+        if newer := self._take_newer(used):
+            self._prefer(newer)
             self._release(newer)
 
     def _send(
@@ -123,16 +148,19 @@ class RotatingProvider:
         version.used_on_loop = version.used_on_loop or on_loop()
         try:
             receipt: Receipt = version.provider.send(notification, deadline=deadline, **options)
-            if version is not self._current:
+            if version is not self._accepted:
                 self._accept(version)
             return receipt
         finally:
             self._release(version)
 
-    def _take_newer(self, used: _Version) -> _Version | None:
+    def _take_newer(self, used: _Version, *, ignore_ca: bool = False) -> _Version | None:
         """Returns the provider for the files' content if that differs, and counts a send for it."""
         credentials = self._credentials.newer_than(used.credentials)
         if credentials is None:
+            return None
+        changed = {name for name, value in credentials.items() if value != used.credentials[name]}
+        if ignore_ca and changed == {"ca_file"}:
             return None
         with self._building:
             version = self._newest
@@ -143,6 +171,9 @@ class RotatingProvider:
                 except ConfigError as error:
                     log_unusable(", ".join(self._credentials.files), "; ".join(error.problems))
                     return None
+                except Exception as error:  # its message may quote the secret
+                    log_unusable(", ".join(self._credentials.files), type(error).__name__)
+                    return None
             with self._counting:
                 if version is not self._newest:
                     self._newest = version
@@ -150,11 +181,31 @@ class RotatingProvider:
                 version.sends += 1
         return version
 
+    def _take_current(self, used: _Version) -> _Version | None:
+        with self._counting:
+            if self._current is used:
+                return None
+            self._current.sends += 1
+            return self._current
+
+    def _prefer(self, version: _Version) -> None:
+        with self._counting:
+            if version is self._newest:
+                self._current = version
+
+    def _withdraw(self, version: _Version) -> None:
+        with self._counting:
+            if version is not self._current or version is self._accepted:
+                return
+            self._current = self._accepted
+        log_unusable(", ".join(self._credentials.files), "a send with the new content failed")
+
     def _accept(self, version: _Version) -> None:
         with self._counting:
-            if version is not self._newest:  # a slow send must not bring back an old one
+            # A slow send must not bring back an old one.
+            if version not in (self._current, self._newest):
                 return
-            self._current = version
+            self._current = self._accepted = version
         self._credentials.accept(version.credentials)
 
     def _release(self, version: _Version) -> None:
@@ -172,5 +223,5 @@ class RotatingProvider:
 
     def _can_close(self, version: _Version) -> bool:
         """Connections of the event loop can be closed only there."""
-        is_needed = version.sends or version in (self._current, self._newest)
+        is_needed = version.sends or version in (self._current, self._newest, self._accepted)
         return not is_needed and (on_loop() or not version.used_on_loop)

@@ -4,6 +4,7 @@ import asyncio
 import gc
 import os
 import signal
+import sys
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -23,6 +24,7 @@ from notify.config import load_settings
 from notify.config.callbacks import CallbackSettings
 from notify.config.providers import EndpointProvider, ProfileProvider, PythonProvider
 from notify.config.receipts import ReceiptScope
+from notify.config.secrets import credentials_of
 from notify.core.endpoints import SIGNED, Credentials, new_secret
 from notify.core.notification import Notification
 from notify.core.outcomes import (
@@ -114,6 +116,23 @@ def test_a_bad_file_never_replaces_the_token(texts, files, gateway, content, cap
     assert texts.send(sms(), deadline=5)
 
 
+@pytest.mark.parametrize("then", ["second-token", "", "first-token"])
+def test_a_reload_keeps_the_accepted_token_in_reserve(texts, files, gateway, then):
+    for content in ("seco", "second-token"):
+        files.write(secret=content)
+        texts.reload()
+    files.write(secret=then)
+
+    assert all(texts.send(sms(), deadline=5) for _ in range(3))
+    assert (len(gateway.accepted), len(gateway.refused)) == (3, 1)
+
+    files.write(secret="second-token")
+    gateway.wanted = "second-token"
+    assert texts.send(sms(), deadline=5)
+    gateway.wanted = "first-token"
+    assert failure(texts, sms()).reason is Reason.PROVIDER_DENIED
+
+
 def test_nothing_is_repeated_while_the_file_is_unchanged(texts, gateway):
     gateway.wanted = "second-token"
 
@@ -121,11 +140,27 @@ def test_nothing_is_repeated_while_the_file_is_unchanged(texts, gateway):
     assert len(gateway.refused) == 1
 
 
+@pytest.mark.parametrize("status", [302, 400, 401, 404, 410])
+def test_a_new_ca_does_not_repeat_a_webhook_that_was_answered(
+    tmp_path, server_tls, ca_file, status
+):
+    files = Mount(tmp_path, ca=(trusted := Path(ca_file).read_text()))
+    provider = rotating_provider(hook_settings(ca_file=files["ca"]))
+    files.write(ca=trusted + make_certificate(tmp_path)[0].read_text())
+
+    with Gateway("something else", refusal=status, tls=server_tls) as receiver:
+        failure(provider, hook(receiver.url.replace("http", "https")))
+
+    assert len(receiver.refused) == 1
+
+
 def test_a_revoked_url_is_replaced(tmp_path):
     with Gateway("/hook/new", refusal=410) as robot:
         files = Mount(tmp_path, url=f"{robot.url}/old")
         values = {"profile": "plain", "match": HERE, "url_file": files["url"]}
         provider = rotating_provider(ProfileProvider(type="profile", name="robot", **values))
+        files.write(url="http://[::")
+        assert failure(provider, hook(robot.url)).reason is Reason.ENDPOINT_GONE
         files.write(url=f"{robot.url}/new")
 
         assert provider.send(hook(robot.url), deadline=5)
@@ -166,7 +201,8 @@ def test_the_client_secret_of_oauth_is_followed(files):
         assert provider.send(mail(), deadline=5)
 
 
-def test_a_push_key_is_followed_once_it_is_whole(tmp_path, gateway):
+@pytest.mark.parametrize("reloads", [False, True])
+def test_a_push_key_is_followed_once_it_is_whole(tmp_path, gateway, reloads):
     first, second = (make_certificate(tmp_path)[1].read_text() for _ in range(2))
     files = Mount(tmp_path, key=first)
     values = {"topic": "a.b", "team_id": "T" * 10, "key_id": "K" * 10, "api": gateway.url}
@@ -184,10 +220,20 @@ def test_a_push_key_is_followed_once_it_is_whole(tmp_path, gateway):
 
     for content, signer in ((second[:90], first), (second, second)):
         files.write(key=content)
+        gateway.refused.clear()
+        if reloads:
+            provider.reload()
         failure(provider, push)
-        token = gateway.refused[-1].partition("earer ")[2].split()[0]
+        token = gateway.refused[0 if reloads else -1].partition("earer ")[2].split()[0]
         key = load_pem_private_key(signer.encode(), None).public_key()
         assert jwt.decode(token, key, ["ES256"])["iss"] == "T" * 10
+
+
+def test_a_vapid_key_is_not_followed_because_subscriptions_depend_on_it(tmp_path):
+    secrets = {"key_file": str(make_certificate(tmp_path)[1])}
+    values = {"profile": "web-push", "values": {"contact": "mailto:ops@example.com"}}
+
+    assert not credentials_of(ProfileProvider(type="profile", name="a", secrets=secrets, **values))
 
 
 def test_callbacks_and_endpoints_follow_the_ca_but_keep_their_key(tmp_path, server_tls, ca_file):
@@ -219,8 +265,13 @@ class Own:
         self.events.append(f"made {self.token}")
 
     def send(self, notification, *, deadline):
-        if self.token == "first-token":
-            raise self.error
+        if self.token == "first-token" and self.error:
+            error = self.error() if callable(self.error) else self.error  # in a cycle
+            raise error
+        if self.token == "denied":
+            raise TemporaryFailure(Reason.PROVIDER_DENIED)
+        if self.token == "garbled":
+            raise PermissionError
         return Receipt(provider=self.name)
 
     def close(self):
@@ -263,6 +314,36 @@ def test_after_an_exception_of_a_library_the_next_message_gets_the_new_token(fil
     with pytest.raises(PermissionError):
         provider.send(sms(), deadline=5)
     assert provider.send(sms(), deadline=5)
+
+
+def test_after_an_exception_with_an_untried_token_the_accepted_one_returns(files):
+    provider = rotated_own(files, None)
+    files.write(secret="garbled")
+    provider.reload()
+
+    with pytest.raises(PermissionError):
+        provider.send(sms(), deadline=5)
+    assert provider.send(sms(), deadline=5)
+
+
+def test_a_token_that_is_not_valid_yet_does_not_hide_a_refused_recipient(files):
+    provider = rotated_own(files, refusal := PermanentFailure(Reason.RECIPIENT_REFUSED))
+    files.write(secret="denied")
+
+    assert failure(provider, sms()) is refusal
+
+
+def test_a_refusal_that_was_overcome_does_not_hold_the_message(files):
+    provider, text = rotated_own(files, lambda: TemporaryFailure(Reason.PROVIDER_DENIED)), sms()
+    before = sys.getrefcount(text)
+    gc.disable()
+    try:
+        provider.send(text, deadline=5)
+        after = sys.getrefcount(text)
+    finally:
+        gc.enable()
+
+    assert after == before
 
 
 @pytest.mark.broker

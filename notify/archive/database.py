@@ -51,6 +51,7 @@ from notify.core import lifetimes
 from notify.errors import QueryTimeout, StoreUnavailable
 from notify.telemetry.logs import event as fields
 from notify.telemetry.rotation import rotating
+from notify.telemetry.tls_files import tls_files
 
 log = logging.getLogger(__name__)
 
@@ -382,9 +383,14 @@ def _connect(url: str, arguments: Sequence[Any], options: Mapping[str, Any]) -> 
     # The import is late, so that a site with SQLite does not load psycopg.
     from notify.archive.psycopg_internals import WatchedConnection, may_be_refusal
 
+    files = tls_files(**{key: options.get(key) for key in ("sslrootcert", "sslcert", "sslkey")})
+
     def log_in(current: str) -> WatchedConnection:
         rotated = {} if current == url else {"password": make_url(current).password}
-        return WatchedConnection.connect(*arguments, **{**options, **rotated})
+        return files.call(
+            lambda paths: WatchedConnection.connect(*arguments, **{**options, **rotated, **paths}),
+            may_be_refusal,
+        )
 
     connection = rotating(url).call(log_in, may_be_refusal)
     connection.another = lambda: _connect(url, arguments, options)

@@ -14,9 +14,16 @@ from psycopg.errors import ConnectionTimeout
 
 PATIENCE = 10.0
 """The seconds for which a server may be silent, unless it is working on the statement."""
+MAX_DOUBT = 120.0
+"""The seconds for which it may be silent while a second connection cannot find that out."""
 # For a reply that was sent just before the server was asked.
 _GRACE: Final = 1.0
-_WAITS_FOR_US: Final = "SELECT wait_event_type = 'Client' FROM pg_stat_activity WHERE pid = %s"
+# Behind PgBouncer, a process that has finished our transaction may be the one that answers. The
+# state of another role's process is hidden.
+_IS_WORKING: Final = """
+SELECT CASE WHEN state IS NOT NULL THEN wait_event_type IS DISTINCT FROM 'Client' END
+FROM pg_stat_activity WHERE pid = %s AND pid <> pg_backend_pid()
+"""
 
 
 class _Silent(psycopg.OperationalError):
@@ -44,33 +51,38 @@ class WatchedConnection(psycopg.Connection[Any]):
 
     def _watched(self, steps: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
         """psycopg resumes this ten times a second, and says whether the socket is ready."""
-        ends, is_lost = time.monotonic() + PATIENCE, False
+        alive_at = time.monotonic()
+        ends, is_lost = alive_at + PATIENCE, False
         try:
             wanted = next(steps)
             while True:
                 if ready := (yield wanted):
-                    ends, is_lost = time.monotonic() + PATIENCE, False
+                    alive_at = time.monotonic()
+                    ends, is_lost = alive_at + PATIENCE, False
                 elif time.monotonic() > ends and not self.is_patient:
                     if is_lost:
                         raise _Silent(f"PostgreSQL did not answer within {PATIENCE:g} s")
-                    is_lost = not self._is_working()
+                    if is_working := self._is_working():
+                        alive_at = time.monotonic()
+                    is_lost = is_working is False or time.monotonic() - alive_at > MAX_DOUBT
                     ends = time.monotonic() + (_GRACE if is_lost else PATIENCE)
                 wanted = steps.send(ready)
         except StopIteration as end:
             return end.value
 
-    def _is_working(self) -> bool:
+    def _is_working(self) -> bool | None:
+        """None if that cannot be found out."""
         if self.backend is None:
             return False
         try:
             with closing(self.another()) as other:
                 other.autocommit = True
-                row = other.execute(_WAITS_FOR_US, [self.backend]).fetchone()
-        except (_Silent, ConnectionTimeout):
+                row = other.execute(_IS_WORKING, [self.backend]).fetchone()
+        except ConnectionTimeout:
             return False
-        except psycopg.Error:  # a refusal, such as "too many clients", proves nothing
-            return True
-        return row is not None and not row[0]
+        except psycopg.Error:  # such as "too many clients", or a wait for PgBouncer's full pool
+            return None
+        return False if row is None else row[0]
 
 
 def may_be_refusal(error: Exception) -> bool:

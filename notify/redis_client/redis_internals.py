@@ -24,6 +24,7 @@ from redis.sentinel import MasterNotFoundError, Sentinel, SentinelManagedConnect
 from notify.core.lifetimes import has_expired
 from notify.redis_client.identity import identity_at
 from notify.telemetry.rotation import Rotating
+from notify.telemetry.tls_files import tls_files
 
 # Longer values are written without being copied into one buffer, as in redis-py.
 _BUFFER_CUTOFF: Final = 6000
@@ -85,9 +86,12 @@ class ServerConnection(redis.Connection):
 
     def connect(self) -> None:
         """The pool calls this whenever it lends the connection, so no command is under way."""
-        if self._sock and (has_expired(self._opened) or self.is_superseded):
+        if self._sock and (self.is_superseded or self._is_due()):
             self.disconnect()
         super().connect()
+
+    def _is_due(self) -> bool:
+        return has_expired(self._opened)
 
     def connect_check_health(self, *arguments: Any, **options: Any) -> None:
         if self._sock:
@@ -112,6 +116,24 @@ class ServerConnection(redis.Connection):
 class EncryptedServerConnection(ServerConnection, SSLConnection):
     """The same over TLS. redis-py reads the certificates' files anew for each connection."""
 
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self._files = tls_files(
+            ca_certs=self.ca_certs, certfile=self.certfile, keyfile=self.keyfile
+        )
+
+    def connect_check_health(self, *arguments: Any, **options: Any) -> None:
+        if self._sock:
+            return
+        connect = super().connect_check_health
+
+        def connect_with(paths: Mapping[str, str]) -> None:
+            vars(self).update(paths)
+            connect(*arguments, **options)
+
+        # Its subclasses, such as a wrong password, come after TLS has succeeded.
+        self._files.call(connect_with, lambda error: type(error) is redis.ConnectionError)
+
 
 class MasterConnection(ServerConnection, SentinelManagedConnection):
     """Disconnects when a read fails, as redis-py's other connections do.
@@ -119,6 +141,19 @@ class MasterConnection(ServerConnection, SentinelManagedConnection):
     Otherwise the next command would get the late reply
     (https://github.com/redis/redis-py/pull/4292).
     """
+
+    _extended = 0.0
+
+    def _is_due(self) -> bool:
+        """Without the sentinels it would have no successor, so it then gets another lifetime."""
+        if not has_expired(max(self._opened, self._extended)):
+            return False
+        try:
+            self.connection_pool.get_master_address()
+        except MasterNotFoundError:
+            self._extended = time.monotonic()
+            return False
+        return True
 
     def read_response(
         self,
@@ -132,7 +167,7 @@ class MasterConnection(ServerConnection, SentinelManagedConnection):
         )
 
 
-class EncryptedMasterConnection(MasterConnection, SSLConnection):
+class EncryptedMasterConnection(MasterConnection, EncryptedServerConnection):
     """The same over TLS."""
 
 

@@ -41,9 +41,20 @@ def test_the_password_and_the_ca_file_are_followed(postgres, tmp_path):
         files.write(password=PASSWORD)
         assert ask(database)
 
-        files.write(password="")
-        database.close()
-        assert ask(database)
+        for ca in ("", "garbage", postgres.certificate.read_text()[:200]):
+            files.write(password="", ca=ca)
+            database.close()
+            assert ask(database)
+
+
+def test_a_client_certificate_outlasts_its_files(postgres, tmp_path):
+    certificate, key = make_certificate(tmp_path)
+    url = f"{postgres.url('postgres')}?sslmode=require&sslcert={certificate}&sslkey={key}"
+    with closing(Database(url)) as database:
+        for change in (key.touch, lambda: key.write_text("garbage"), key.unlink):
+            change()
+            database.close()
+            assert ask(database)
 
 
 @pytest.mark.parametrize(("lifetime", "connections"), [(300, 1), (0, 3)])
@@ -70,6 +81,21 @@ def test_silence_within_a_transaction_ends_it(proxy, fault):
         assert not raised.value.lasting
         proxy.flow()
         assert ask(database)
+
+
+def test_silence_ends_although_a_second_connection_is_refused(postgres, monkeypatch):
+    monkeypatch.setattr(psycopg_internals, "PATIENCE", 0.5)
+    monkeypatch.setattr(psycopg_internals, "MAX_DOUBT", 1.0)
+    with (
+        postgres.database(empty=True) as url,
+        Proxy(url) as proxy,
+        closing(Database(proxy.url)) as database,
+        pytest.raises(StoreUnavailable, match="did not answer"),
+        database.writing(),
+    ):
+        name = database.url.database
+        postgres.execute("postgres", f"ALTER DATABASE {name} ALLOW_CONNECTIONS false")
+        proxy.forget()
 
 
 def test_a_statement_may_take_as_long_as_the_server_works_on_it(proxy):

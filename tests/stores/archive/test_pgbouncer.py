@@ -11,15 +11,17 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
+from notify.archive import DeadLetterFilter, DeadLetterStore, psycopg_internals
 from notify.archive.copying import copy_archive
-from notify.archive.database import time_limit
+from notify.archive.database import Database, time_limit
 from notify.batches import Batch
 from notify.batches.store import BatchStore
+from notify.errors import StoreUnavailable
 from notify.local.servers import ports, programs
 from notify.local.servers.process import GuardedProcess
 from tests.support.archive.dead_letters import dead
 from tests.support.archive.postgres import ACCOUNT, PASSWORD, USER, as_account
+from tests.support.rabbitmq.proxy import Proxy
 from tests.support.waiting import eventually
 
 # With one server connection, each client meets whatever another has left in the session.
@@ -111,3 +113,22 @@ def test_an_archive_is_copied_in_and_out(url, tmp_path):
         copied = copy_archive(first, pooled, lambda *_: None)
         assert copy_archive(pooled, last, lambda *_: None) == copied
         assert copied["dead_letters"] == 600
+
+
+def test_a_long_statement_may_use_the_pools_last_connection(url, monkeypatch):
+    with closing(Database(url)) as database, database.reading() as connection:
+        monkeypatch.setattr(psycopg_internals, "PATIENCE", 0.3)
+
+        assert connection.exec_driver_sql("SELECT 7 FROM pg_sleep(3)").scalar() == 7
+
+
+def test_the_wait_for_the_lost_reply_to_a_commit_ends(url, monkeypatch):
+    """The question about the server's process is then answered by that very process."""
+    with (
+        Proxy(url) as proxy,
+        closing(Database(proxy.url)) as database,
+        pytest.raises(StoreUnavailable, match="did not answer"),
+        database.writing(),
+    ):
+        monkeypatch.setattr(psycopg_internals, "PATIENCE", 0.5)
+        proxy.forget(requests=False)

@@ -9,13 +9,15 @@ import redis
 
 from notify.config import RedisSettings, Settings
 from notify.config.secrets import with_passwords
-from notify.config.types import read_cluster_url
+from notify.config.types import read_cluster_url, read_sentinel_url
 from notify.core import lifetimes
 from notify.errors import LedgerUnavailable
+from notify.local.servers.ports import choose
 from notify.redis_client.cluster import Cluster
 from notify.redis_client.connection import Command, SharedRedis, open_redis
 from notify.stores.inbox_changes import InboxChanges
 from tests.support.mounts import Mount
+from tests.support.providers.peers import make_certificate
 from tests.support.redis.replicas import primary, replica_of, start
 from tests.support.redis.sentinels import PASSWORD, SENTINEL_PASSWORD, Watched
 from tests.support.waiting import eventually
@@ -54,7 +56,7 @@ def test_the_file_and_the_server_change_in_either_order(primary, tmp_path, monke
         assert shared.client.get("count") == "3"
 
 
-def test_both_passwords_of_a_site_with_sentinels_are_followed(tmp_path):
+def test_both_passwords_are_followed_and_the_sentinels_may_then_fail(tmp_path, monkeypatch):
     files = Mount(tmp_path, server="outdated", sentinels="outdated")
     with Watched(tmp_path) as watched:
         settings = configured(
@@ -67,6 +69,43 @@ def test_both_passwords_of_a_site_with_sentinels_are_followed(tmp_path):
                 client.ping()
             files.write(server=PASSWORD, sentinels=SENTINEL_PASSWORD)
             assert client.ping()
+
+            monkeypatch.setattr(lifetimes, "LIFETIME", 0)
+            assert client.client_id() != client.client_id()
+            for _, port in read_sentinel_url(watched.url).sentinels:
+                watched.kill(port)
+            eventually(lambda: client.client_id() == client.client_id(), "a lasting connection")
+
+
+def test_certificates_are_followed_and_bad_files_change_nothing(start, tmp_path, monkeypatch):
+    monkeypatch.setattr(lifetimes, "LIFETIME", 0)
+    (certificate, key), port = make_certificate(tmp_path), choose(["tls"])["tls"]
+    tls = {"port": port, "cert-file": certificate, "key-file": key, "ca-cert-file": certificate}
+    server = start("tls", *(word for k, v in tls.items() for word in (f"--tls-{k}", str(v))))
+
+    def issued():
+        public = certificate.read_text()
+        return {"ssl_ca_certs": public, "ssl_certfile": public, "ssl_keyfile": key.read_text()}
+
+    files = Mount(tmp_path, **issued())
+    query = "&".join(f"{name}={files[name]}" for name in issued())
+    with closing(open_redis(f"rediss://127.0.0.1:{port}/0?{query}", 5)) as client:
+        assert client.ping()
+        for name, text in issued().items():
+            for content in ("", text[:100], text):
+                files.write(**{name: content})
+                assert client.ping()
+
+        (tmp_path / "new").mkdir()
+        certificate, key = make_certificate(tmp_path / "new")
+        for name, text in issued().items():
+            files.write(**{name: text})
+            assert client.ping()
+        others = "tls-key-file", str(key), "tls-ca-cert-file", str(certificate)
+        server.client.config_set("tls-cert-file", str(certificate), *others)
+        assert client.ping()
+        (files.folder / "..data").unlink()
+        assert client.ping()
 
 
 def test_every_node_of_a_cluster_gets_the_new_password(redis_cluster, tmp_path):

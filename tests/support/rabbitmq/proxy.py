@@ -24,6 +24,8 @@ class Proxy:
         self._pumps: list[threading.Thread] = []
         self._after: tuple[bytes, Callable[[], None]] = b"", self.pause
         self._forgotten: set[socket.socket] = set()
+        self.rewrite: Callable[[bytes], bytes] = lambda data: data
+        """Changes what is forwarded."""
         self.accepted = 0
         self.sent = b""
         """What clients have sent, as far as it was forwarded."""
@@ -59,9 +61,9 @@ class Proxy:
         """Resets all connections when it has forwarded an answer that holds these bytes."""
         self._after = answer, self.cut
 
-    def forget(self) -> None:
+    def forget(self, *, requests: bool = True) -> None:
         """Silently drops all that the open connections send from now on. New ones work."""
-        self._forgotten.update(*self._pairs)
+        self._forgotten.update(*(pair if requests else pair[1:] for pair in self._pairs))
 
     def flow(self) -> None:
         """Lets everything through again."""
@@ -119,7 +121,7 @@ class Proxy:
                 gate.wait()
                 if source in self._forgotten:
                     continue
-                target.sendall(data)
+                target.sendall(self.rewrite(data))
                 if gate is self._requests:
                     self.sent += data
                 answer, act = self._after

@@ -12,13 +12,15 @@ from notify.broker import Outgoing, Publisher, QueueDepth
 from notify.broker.management import Management
 from notify.broker.queues import reach
 from notify.broker.topology import direct_to_queue, work_queue
+from notify.client import Client
 from notify.config import BrokerSettings, Settings
 from notify.config.secrets import with_passwords
 from notify.core import lifetimes
 from notify.core.message import Envelope, encode
 from notify.errors import BrokerUntrusted, ManagementUnavailable
+from notify.stores import provision
 from notify.worker.app import make_app
-from tests.support.deployment import sms
+from tests.support.deployment import Process, sms
 from tests.support.mounts import Mount
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.rabbitmq.tls_fronts import Fronts
@@ -114,3 +116,30 @@ def test_old_connections_are_replaced_and_nothing_is_lost_or_repeated(deployment
         with closing(consumer.connect(broker, work_queue("sms", "urgent"), 1)) as idle:
             uses_of_three_connections(idle.renew)
         eventually(lambda: proxy.open == 0, "all connections closed")
+
+
+def test_a_worker_follows_a_new_address_while_the_old_one_responds(deployment, tmp_path, request):
+    """Another virtual host stands for the new server: it has none of the old one's queues."""
+    old = urlsplit(deployment.vhost_url).path[1:]
+    new = old.upper()
+    changes = {"urls": (deployment.vhost_url.replace(old, new),), "confirm_timeout": 60.0}
+    broker = deployment.settings.broker.model_copy(update=changes)
+    moved = deployment.settings.model_copy(update={"broker": broker})
+    vhost = f"{deployment.servers.management_url}/api/vhosts/{new}"
+    requests.put(vhost, json={}, timeout=30).raise_for_status()
+    request.addfinalizer(lambda: requests.delete(vhost, timeout=30))
+    provision.declare_all(moved)
+
+    with Proxy(deployment.vhost_url) as proxy, Client(moved) as client:
+        environ = deployment.environ | {"NOTIFY_BROKER_URLS": proxy.url}
+        hasty = "tests.stores.rabbitmq.hasty_worker"
+        worker = Process(["worker", "sms", "normal"], environ, tmp_path / "log", module=hasty)
+        deployment.processes.append(worker)
+        deployment.until_logged(worker, '"event":"ready"')
+        client.send(text := sms())
+
+        proxy.rewrite = lambda data: data.replace(old.encode(), new.encode())
+
+        deployment.until_sent(text.id)
+        assert worker.popen.poll() is None
+    assert len(deployment.sandbox.received()) == 1

@@ -65,7 +65,8 @@ OVERRIDES = {
     redis_internals.MajoritySentinels: "discover_master",
     redis_internals.ServerConnection: "connect connect_check_health on_connect_check_health",
     psycopg_internals.WatchedConnection: "wait",
-    redis_internals.MasterConnection: "read_response",
+    redis_internals.EncryptedServerConnection: "connect_check_health",
+    redis_internals.MasterConnection: "_is_due read_response",
     uvicorn_internals.BoundedProtocol: (
         "connection_made data_received on_headers_complete on_body on_message_complete"
     ),

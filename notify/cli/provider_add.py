@@ -24,9 +24,11 @@ from notify.config.provider_tables import table_text
 from notify.config.provider_warnings import BLANK, sandbox_warnings, warnings_of
 from notify.errors import ConfigError, NotFound, NotifyError, UsageError
 from notify.providers import build_provider
+from notify.providers.remedies import TEMPLATE_REMEDY, needs_template
 
 
-@click.command()
+# Click would quote an extra argument, which may be a secret.
+@click.command(context_settings={"allow_extra_args": True})
 @click.argument("provider", metavar="smtp|PROFILE")
 @click.option("--name", help="Give the provider this name (default: smtp, or the profile's name).")
 @click.option("--channel", help="Name the channel if the profile serves several.")
@@ -74,6 +76,11 @@ def add(
     """
     from notify.local.linked_config import editable_config
 
+    if click.get_current_context().args:
+        raise UsageError(
+            "too many arguments; write --set KEY=VALUE, in quotation marks if it has spaces, and"
+            " --secret NAME=FILE"
+        )
     directory = editable_config(settings_directory(context.directory))
     kind = find_form(directory, provider)
     if name is not None:
@@ -200,6 +207,9 @@ def _interview(
 
 
 def _offer_test(file: ChannelFile, addition: NewProvider, given: str | None) -> None:
+    if needs_template(addition.provider) and not given:
+        echo("\nNo test is sent now, because this provider sends only approved templates.")
+        return
     kinds = {"email": "address", "sms": "number", "webhook": "URL"}
     question = f"\nSend a real test to your own {kinds.get(file.channel, 'device')} (Enter skips)"
     while recipient := given or click.prompt(question, "", show_default=False).strip():
@@ -235,7 +245,9 @@ def _preferred(file: ChannelFile, addition: NewProvider) -> str | None:
 
 def _summary(file: ChannelFile, addition: NewProvider) -> Iterator[str]:
     name = addition.provider.name
-    instead = f", in place of {', '.join(addition.replaced)}" if addition.replaced else ""
+    old = f"the {'earlier' if file.has_real(name) else 'sandbox'} {name}"
+    replaced = ", ".join(old if each == name else each for each in addition.replaced)
+    instead = f", in place of {replaced}" if replaced else ""
     yield f"Added {name} to {file.path}{instead}. It sends to {destination(addition.provider)}."
     yield from (f"Stored a secret in {file.directory / 'secrets' / e}" for e in addition.secrets)
     if first := _preferred(file, addition):
@@ -244,10 +256,14 @@ def _summary(file: ChannelFile, addition: NewProvider) -> Iterator[str]:
             " in the file, or give each a weight."
         )
     yield from (f"warning: {each}" for each in sandbox_warnings(addition.settings))
+    if needs_template(addition.provider):
+        yield f"To send or test, {TEMPLATE_REMEDY}."
     is_default = file.directory.resolve() == Path("config").resolve()
     option = "" if is_default else f" --config {shlex.quote(str(file.directory))}"
     prepare = 'run "notify prepare" and ' if file.is_new else ""
-    yield f'To use it, start or restart "notify{option} up".'
+    is_diverted = file.channel == "webhook" and getattr(addition.provider, "to_recipient", False)
+    up = "up --real-webhooks" if is_diverted else "up"
+    yield f'To use it, start or restart "notify{option} {up}".'
     yield f"On a server, {prepare}restart the services."
 
 

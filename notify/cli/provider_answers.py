@@ -1,6 +1,7 @@
 """Gets a new provider's settings from options, and from questions at a terminal."""
 
 import os
+import re
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
@@ -12,7 +13,9 @@ import click
 from pydantic import SecretStr
 
 from notify.cli.context import echo, pairs
+from notify.config.adding import nested
 from notify.config.environment import FROM_VARIABLE
+from notify.config.hints import unusable_values
 from notify.config.profile_keys import Choice
 from notify.config.provider_forms import Form, Question, is_secret, short_name
 from notify.config.providers import ProfileProvider, SmtpProvider
@@ -24,7 +27,11 @@ _OTHER_SECRETS: Final = (
     *("dkim.key_file", "oauth2.client_secret_file"),
     *("receipts_secret_file", "url_file"),
 )
-_LISTS: Final = ("countries", "senders", "ignores", "receipts_topics", "schemes", "ports")
+_LISTS: Final = (
+    *("countries", "senders", "ignores", "receipts_topics"),
+    *("schemes", "ports", "proxy_hosts", "limits.quota"),
+)
+_URL_PASSWORD: Final = re.compile(r"://[^/:@]*:(?!\$\{\w+\}@)[^/@]+@")
 _SOURCES: Final = 'a file, "-" for standard input, or env:VARIABLE'
 _MAX_SECRET_BYTES: Final = 1 << 16
 
@@ -52,6 +59,8 @@ def read_options(form: Form, settings: Sequence[str], secrets: Sequence[str]) ->
             known = ", ".join(value_keys) or "no values"
             raise UsageError(f"--set {name}: cannot be set; {form.kind} takes {known}")
         answers[key] = _value(form, key, text)
+    if not all("=" in each for each in secrets):
+        raise UsageError("--secret: must be NAME=FILE, never the secret itself")
     for name, source in pairs(secrets, "--secret").items():
         # Neither part is quoted in an error, because it may be the secret itself.
         if (name := short_name(name.replace("-", "_"))) not in secret_keys:
@@ -142,9 +151,21 @@ def _ask_one(form: Form, question: Question, last: Any, required: bool) -> Any:
         try:
             if question.key_file or (is_secret(key) and text.startswith(FROM_VARIABLE)):
                 return read_secret(key, text.strip())
-            return SecretStr(text) if is_secret(key) else _value(form, key, text)
+            return SecretStr(text) if is_secret(key) else _checked_value(form, key, text)
         except UsageError as error:
             echo(str(error))
+
+
+def _checked_value(form: Form, key: str, text: str) -> Any:
+    """Refuses a usual mistake at once, so that the other questions need not be repeated."""
+    value = _value(form, key, text)
+    table = nested({key: value}, form.start(form.kind))
+    if "${" not in text:
+        if problem := next(unusable_values(table, {form.kind: form.profile}), None):
+            raise UsageError(problem)
+        if key == "sender" and not re.fullmatch(r"[^@\s]+@[^@\s]+", value):
+            raise UsageError("sender: must be one address; a name goes into sender_name")
+    return value
 
 
 def _ask_hidden(label: str) -> str:
@@ -161,6 +182,8 @@ def _value(form: Form, key: str, text: str) -> Any:
         each < " " or each == "\x7f" or "\ud800" <= each <= "\udfff" for each in text
     ):
         raise UsageError(f"{name}: must be one line of text, and not empty")
+    if key == "proxy" and _URL_PASSWORD.search(text):
+        raise UsageError(f"{name}: has a password; write ${{VARIABLE}} for it, in single quotes")
     if key.startswith("values."):
         declared = form.profile.values.get(name) if form.profile else None
         if declared and "${" not in text and (problem := declared.problem(text)):

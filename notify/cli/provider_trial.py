@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from notify.cli.context import echo
 from notify.config import AnyProvider, Settings
+from notify.config.destinations import sandbox_names
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.devices import Device
 from notify.core.notification import Notification
@@ -75,7 +76,9 @@ def report_outcome(
         return True
     if isinstance(outcome, Receipt):
         echo(f"sent{f', as {outcome.provider_id}' if outcome.provider_id else ''}")
-        if went_to_sandbox(provider.name, outcome.provider_id):
+        if went_to_sandbox(
+            provider.name, outcome.provider_id, sandbox_names(settings.channel(channel))
+        ):
             echo("It went to the sandbox, so nothing left this machine.", err=True)
         return True
     words = [f"{outcome.kind} failure, {outcome.reason}", outcome.detail, outcome.code]

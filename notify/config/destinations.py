@@ -41,6 +41,11 @@ def is_sandbox(
     return diverted or any(f"{each}/".startswith(f"{url}/") for each in texts)
 
 
+def sandbox_names(channel: ChannelSettings | None) -> tuple[str, ...]:
+    """The names of the channel's providers that have the sandbox's address."""
+    return tuple(each.name for each in channel.providers if is_sandbox(each)) if channel else ()
+
+
 def destination(provider: AnyProvider, environ: Mapping[str, str] = os.environ) -> str:
     """Says in a few words where a provider sends, without any secret."""
     if is_sandbox(provider, environ):

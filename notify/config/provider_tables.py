@@ -46,6 +46,9 @@ def with_tables(text: str, tables: Sequence[Table | None]) -> str:
             lines.append(statement)
         elif new is not None and key in new and key not in done and not section:
             lines += [*_comments(statement), f"{assignment(key, new[key])}\n"]
+        elif new and isinstance(new.get(key), dict) and parsed == {"providers": {key: {}}}:
+            # The header stays, because the keys in the comments below it belong to its table.
+            lines += [statement, *(f"{_key(k)} = {_value(v)}\n" for k, v in new[key].items())]
         else:
             lines += _comments(statement)
             continue

@@ -4,6 +4,8 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from pydantic import SecretStr
+
 from notify.config.destinations import is_sandbox, listed_providers
 from notify.config.hints import unusable_values
 from notify.config.load import WEBHOOK_SANDBOX
@@ -16,6 +18,7 @@ TLS_PORTS: Final = (465, 2465)
 BLANK: Final = "..."
 """Stands for a value in a block to paste."""
 _STARTTLS_PORTS: Final = (25, 587, 2525, 2587)
+_READING_PORTS: Final = (110, 143, 993, 995)
 _MICROSOFT: Final = ("smtp.office365.com", "outlook.office365.com", "smtp-mail.outlook.com")
 
 
@@ -53,6 +56,7 @@ def warnings_of(provider: AnyProvider) -> list[str]:
     found = [*unusable_values(vars(provider), {})]
     values = {f"values.{name}": each for name, each in getattr(provider, "values", {}).items()}
     found += [f"fill in {key}" for key, each in (vars(provider) | values).items() if each == BLANK]
+    found += _secret_warnings(provider)
     if isinstance(provider, ProfileProvider | SmtpProvider) and provider.suggestion:
         found.append(provider.suggestion)
     if isinstance(provider, SmtpProvider):
@@ -60,8 +64,21 @@ def warnings_of(provider: AnyProvider) -> list[str]:
     return [f"provider {provider.name}: {each}" for each in found]
 
 
+def _secret_warnings(provider: AnyProvider) -> Iterator[str]:
+    """Finds the invisible characters that an editor or a paste adds to a password or token."""
+    secrets = {f"secrets.{name}": each for name, each in getattr(provider, "secrets", {}).items()}
+    for key, secret in (vars(provider) | secrets).items():
+        text = secret.get_secret_value() if isinstance(secret, SecretStr) else ""
+        if text.startswith("\ufeff"):
+            yield f"{key}: begins with a byte order mark; save the file as UTF-8 without one"
+        elif text != text.strip() and "\n" not in text.strip():
+            yield f"{key}: has a space or an empty line around it; remove that unless it is meant"
+
+
 def _mail_warnings(server: SmtpProvider) -> Iterator[str]:
-    if server.port in TLS_PORTS and server.security != "tls":
+    if server.port in _READING_PORTS:
+        yield f"set port to 587 or 465; {server.port} is for reading mail with IMAP or POP3"
+    elif server.port in TLS_PORTS and server.security != "tls":
         yield f'set security = "tls", because port {server.port} expects TLS from the start'
     elif server.port in _STARTTLS_PORTS and server.security == "tls":
         yield f'set security = "starttls" or port = 465; port {server.port} begins without TLS'

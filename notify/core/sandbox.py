@@ -1,6 +1,7 @@
 """Tells from a notification's record whether the sandbox got it instead of its recipient."""
 
 import re
+from collections.abc import Container
 from typing import Final
 
 DIVERTED: Final = "sandbox:"
@@ -8,11 +9,13 @@ DIVERTED: Final = "sandbox:"
 _SANDBOX_ID: Final = re.compile(r"(?:sms|email)-[0-9]{6,}")
 
 
-def went_to_sandbox(provider: str | None, provider_id: str | None) -> bool:
-    """The configuration cannot tell this, because it may have changed since.
+def went_to_sandbox(
+    provider: str | None, provider_id: str | None, names: Container[str] = ()
+) -> bool:
+    """Whether the sandbox gave this id. ``names`` are the providers that point at it now.
 
-    The name alone proves nothing: a shipped provider may have been pointed at a real server.
+    A name alone proves nothing, because the provider may have pointed at a real server then.
     """
     id = provider_id or ""
-    is_shipped = (provider or "").startswith("sandbox")
-    return id.startswith(DIVERTED) or (is_shipped and bool(_SANDBOX_ID.fullmatch(id)))
+    is_likely = provider is not None and (provider.startswith("sandbox") or provider in names)
+    return id.startswith(DIVERTED) or (is_likely and bool(_SANDBOX_ID.fullmatch(id)))

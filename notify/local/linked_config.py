@@ -34,6 +34,16 @@ def link_config(source: Path, config: Path) -> None:
     _link(config, source.iterdir())
 
 
+def follow_channels(source: Path, config: Path) -> None:
+    """Points an optional channel's link at the file that has since been put in its place."""
+    for path in source.absolute().joinpath(_CHANNELS).glob("*.toml"):
+        link = config / _CHANNELS / path.name
+        if link.is_symlink() and link.readlink() != path:
+            new = link.with_suffix(".new")
+            new.symlink_to(path)
+            new.replace(link)
+
+
 def editable_config(directory: Path) -> Path:
     """Returns the user's own configuration, if ``directory`` only links to it.
 

@@ -23,7 +23,7 @@ from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import ConfigError
 from notify.local.application import SampleApplication, replies_url
 from notify.local.changed_files import ChangedFiles
-from notify.local.linked_config import LINKED_CONFIG, link_config, sync_api_keys
+from notify.local.linked_config import LINKED_CONFIG, follow_channels, link_config, sync_api_keys
 from notify.local.processes import (
     Supervisor,
     api_with_viewer,
@@ -131,6 +131,7 @@ def run_up(
         reported = ""
         for step, _ in enumerate(following):
             for problem in () if step % _STEPS_PER_COMPARISON else changed.warnings():
+                follow_channels(source, config)
                 announce(f"warning: {problem}")
             try:
                 sync_api_keys(source, config)

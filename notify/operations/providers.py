@@ -59,7 +59,10 @@ def find_provider(settings: Settings, name: str, channel: str | None) -> tuple[s
     ]
     if not found:
         where = f" of {channel}" if channel else ""
-        raise NotFound(f"no provider {name}{where} is configured")
+        valid = (
+            ' in a valid file; fix what "notify config check" reports' if settings.problems else ""
+        )
+        raise NotFound(f"no provider {name}{where} is configured{valid}")
     if len(found) > 1:
         raise UsageError(f"--channel: is needed, {' and '.join(each for each, _ in found)} have it")
     return found[0]

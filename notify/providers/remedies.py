@@ -13,6 +13,10 @@ SETUP_FAULTS: Final = frozenset(
 )
 """The failures that waiting rarely ends."""
 
+TEMPLATE_REMEDY: Final = (
+    'name an approved template with --provider-template in "notify send" or "notify providers'
+    ' test", or set values.template to one that takes the body'
+)
 _UNREACHED: Final = "check {address}, and that no firewall or proxy is in the way"
 _REMEDIES: Final[dict[str, str]] = {
     Reason.PROVIDER_DENIED: "check {account}, and the account's credit and allowed senders",
@@ -34,8 +38,17 @@ _REMEDIES: Final[dict[str, str]] = {
 }
 
 
+def needs_template(provider: AnyProvider | None) -> bool:
+    """Whether the provider cannot send a notification that has only a body."""
+    if not isinstance(provider, ProfileProvider) or provider.profile.template is None:
+        return False
+    return not provider.given.get("value.template")
+
+
 def setup_remedy(reason: str, provider: AnyProvider | None = None) -> str:
     """Says what to check, by the keys of ``provider`` if it is given; "" if no setting helps."""
+    if reason == Reason.UNSUPPORTED and needs_template(provider):
+        return TEMPLATE_REMEDY
     account, address = "the password or token", "the server's address"
     if isinstance(provider, SmtpProvider):
         account = f"username and {'oauth2' if provider.oauth2 else 'password_file'}"

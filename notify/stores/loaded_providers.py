@@ -4,10 +4,12 @@ import hashlib
 import json
 from collections.abc import Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
-from notify.config import AnyProvider, ChannelSettings, ProfileProvider
+from notify.config import AnyProvider, ChannelSettings, ProfileProvider, SmtpProvider
 from notify.config.destinations import listed_providers
+from notify.config.file_values import files_of
 from notify.errors import Unavailable
 from notify.stores.archive_uses import ArchiveUses
 from notify.stores.stores import Stores
@@ -15,10 +17,11 @@ from notify.stores.stores import Stores
 Fingerprints = dict[str, dict[str, str]]
 """By channel and provider."""
 
-# The keys that say where and as whom a provider sends. Secrets and limits need no restart.
+# The keys that say where and as whom a provider sends. Limits need no restart.
 _KEYS: Final = (
     *("type", "class_name", "values", "countries", "senders", "host", "port"),
-    *("security", "username", "sender", "sender_name", "reply_to"),
+    *("security", "username", "sender", "sender_name", "reply_to", "unsubscribe_mailto"),
+    *("templates", "aws_role", "proxy_hosts"),
 )
 
 
@@ -34,6 +37,15 @@ def _fingerprint(provider: AnyProvider) -> str:
     facts += [[each.host, each.path] for each in provider.matches]
     if isinstance(provider, ProfileProvider):
         facts += [provider.profile.name, provider.is_push_sandbox, sorted(provider.secrets)]
+        facts.append((provider.proxy or "").rpartition("@")[2])
+    if isinstance(provider, SmtpProvider):
+        dkim, login = provider.dkim, provider.oauth2
+        facts.append(dkim and [dkim.domain, dkim.selector])
+        facts.append(login and [login.token_url, login.client_id, login.scope])
+    # A worker follows a file's content, but not a key that names another file. Under systemd it
+    # reads copies, which have another folder and may have a prefix.
+    names = (Path(each).name for each in files_of(provider))
+    facts.append(sorted(name.rpartition("notify_")[2] for name in names))
     return hashlib.sha256(json.dumps(facts, sort_keys=True, default=str).encode()).hexdigest()[:12]
 
 

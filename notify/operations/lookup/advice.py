@@ -1,9 +1,9 @@
 """What to do about a notification or a dead letter, for the command line and the console. Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
 from notify.archive import ArchivedLetter
 from notify.archive.letters import DELIVERED, DISMISSED, ERASED, OPEN, REPLAYED
@@ -220,14 +220,24 @@ def _advise_sandbox(story: Story) -> Advice:
 def _advise_setup(story: Story) -> Advice | None:
     """Advises on a retry that will fail again until somebody fixes the provider's settings."""
     attempt, channel = story.last_attempt, story.details.channel
-    if story.state is not State.WAITING or not attempt or attempt["reason"] not in SETUP_FAULTS:
+    if (
+        story.state is not State.WAITING
+        or not attempt
+        or not (text := _setup_fix(attempt, channel))
+    ):
         return None
     reason, name = attempt["reason"], attempt["provider"]
-    if channel == "webhook" and reason != Reason.PROVIDER_DENIED:
-        return None  # The certificate is the receiver's.
-    text = f"{setup_remedy(reason)}. That is the provider {name} in channels/{channel}.toml."
     command = f"notify providers test {name} --channel {channel} --to RECIPIENT --yes"
     return Advice(f"{text} Notify keeps retrying meanwhile", command, explain(reason).runbook)
+
+
+def _setup_fix(attempt: Mapping[str, Any], channel: str | None) -> str:
+    """Says which provider's settings to check after this attempt; "" if none would help."""
+    reason, name = str(attempt.get("reason")), attempt.get("provider")
+    # A webhook's certificate is the receiver's.
+    if reason not in SETUP_FAULTS or (channel == "webhook" and reason != Reason.PROVIDER_DENIED):
+        return ""
+    return f"{setup_remedy(reason)}. That is the provider {name} in channels/{channel}.toml."
 
 
 def _lacks_its_letter(story: Story) -> bool:
@@ -313,6 +323,9 @@ def advise_letter(
         )
     elif letter.reason == Reason.CONFLICT and parent_id(letter.id or "", letter.labels):
         text = _ID_TAKEN
+    elif letter.reason == Reason.RETRIES_EXHAUSTED and letter.attempts:
+        fix = _setup_fix(letter.attempts[-1], letter.channel)
+        text = f'{fix} Replay it once "notify providers test" succeeds' if fix else text
     if hopeless or not (letter.id and letter.notification):
         replay = ""
     elif explained is ADDRESS_LEFT:

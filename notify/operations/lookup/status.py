@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from notify.archive import ArchivedLetter
 from notify.config import Settings
+from notify.config.destinations import sandbox_names
 from notify.core.conditions import without_conditions
 from notify.core.kinds import PARENT_KINDS, Kind, kind_from_labels
 from notify.core.outcomes import Reason
@@ -219,6 +220,7 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
         letter=letters[row.seq] if row and replayable else None,
         scheduled=scheduled,
         cancellation=cancellation,
+        sandboxes=sandbox_names(stores.settings.channels.get(details.channel or "")),
     )
     return replace(story, headline=_headline(story, stores.settings, datetime.now(UTC)))
 

@@ -157,6 +157,8 @@ class Story:
     descendants: Descendants = field(default_factory=Descendants)
     implied_kind: Kind | None = None
     """Its kind according to its family, which holds even if no store has its details."""
+    sandboxes: tuple[str, ...] = ()
+    """The providers of its channel that point at the sandbox now."""
     id_is_taken: bool = False
     """Whether it is a child that has failed because an unrelated notification has its id."""
     unwanted: str = ""
@@ -196,7 +198,7 @@ class Story:
         """Whether it counts as sent, but only the sandbox has received it."""
         sent = (each for each in (self.record, self.ledger) if each)
         return self.state in (State.SENT, State.DELIVERED) and any(
-            went_to_sandbox(each.provider, each.provider_id) for each in sent
+            went_to_sandbox(each.provider, each.provider_id, self.sandboxes) for each in sent
         )
 
     @property

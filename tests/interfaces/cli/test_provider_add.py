@@ -23,6 +23,10 @@ from tests.support.providers.submission import PASSWORD, submission_server
 EMAIL = Path("config/channels/email.toml")
 SMTP = ("smtp", "--set=host=mail.test", "--set=sender=shop@example.com")
 LOGIN = ("--set=username=shop", "--secret=password=password")
+WHATSAPP = (
+    *("whatsapp", "--set=phone_number_id=1234567890123", "--set=api=http://127.0.0.1:1"),
+    *("--secret=token=password", "--set=language=de"),
+)
 ACCOUNT = "AC" + "0" * 32
 VALUES = {"account": ACCOUNT, "contact": "mailto:ops@example.com"} | dict.fromkeys(
     ("api", "url"), "https://vendor.test"
@@ -110,6 +114,24 @@ def test_a_profile_of_ones_own_and_other_keys(add, monkeypatch):
     assert not Path("config/secrets/ours-token").exists()
 
 
+def test_limits_stay_in_their_table_with_its_commented_keys(add):
+    add(*SMTP, "--set=limits.quota=100/h,2000/d")
+    EMAIL.write_text(EMAIL.read_text().replace("# rate =", "rate ="))
+    add(*SMTP, "--set=limits.daily=7", "--replace")
+    limits = providers()["smtp"].limits
+    assert (len(limits.quota), limits.rate, limits.daily) == (2, 50, 7)
+
+
+def test_a_chat_is_told_how_to_leave_the_sandbox(add, monkeypatch):
+    monkeypatch.setenv("LOGIN", "hunter2")
+    said = add(
+        "slack", "--set=proxy=http://me:${LOGIN}@proxy.test", "--set=proxy_hosts=a.test,b.test"
+    )
+    assert '"notify up --real-webhooks"' in said
+    assert providers("webhook")["slack"].proxy_hosts == ("a.test", "b.test")
+    assert '"notify up"' in add(*SMTP)
+
+
 def test_a_role_needs_no_key(add):
     add("amazon-sns", "--set=region=eu-west-1", "--set=aws_role=true")
     assert providers("sms")["amazon-sns"].aws_role
@@ -181,6 +203,10 @@ def test_in_the_second_terminal_it_edits_the_users_files(add, monkeypatch):
         ((*SMTP, LOGIN[0], f"--secret=password={PASSWORD}"), 2, "never the secret itself"),
         ((*SMTP, f"--secret={PASSWORD}=="), 2, "NAME must be one of"),
         ((*SMTP, LOGIN[0], "--secret=password=/dev/null"), 2, "password: is empty"),
+        ((*SMTP, "--secret", "password", PASSWORD), 2, "--secret NAME=FILE"),
+        ((*SMTP, "--secret", "hunter2"), 2, "never the secret itself"),
+        (("slack", "--set=proxy=http://me:hunter2@proxy.test"), 2, "write ${VARIABLE}"),
+        ((*WHATSAPP, "--test-to=+491701234567"), 1, "or set values.template"),
         ((*SMTP, "--set=hots=x"), 2, "smtp takes host, port"),
         ((*SMTP, "--set=host.name=x"), 2, "host has a value"),
         ((*SMTP, "--name=../x"), 2, "a name must be"),
@@ -221,7 +247,7 @@ def test_print_only_shows_the_block(add):
 def converse(kind, *dialogue):
     """Types each answer after its prompt, or Ctrl-C for None. Returns the exit code and screen."""
     ours, theirs = os.openpty()
-    command = [sys.executable, "-m", "notify", "providers", "add", kind]
+    command = [sys.executable, "-m", "notify", "providers", "add", *kind.split()]
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
     screen = ""
 
@@ -281,3 +307,25 @@ def test_it_offers_a_profiles_choices_and_can_be_interrupted(last, add):
         assert (code, files()) == (1, before)
     else:
         assert (code, list(providers("sms")["twilio"].secrets)) == (0, ["api_secret_file"])
+
+
+@pytest.mark.needs_terminal
+def test_a_wrong_host_or_sender_is_asked_for_again_at_once(add):
+    hosts = [("host", "mail.test:587"), ("host", "mail.test"), ("username", "")]
+    senders = [("sender:", "Shop <shop@example.com>"), ("sender:", None)]
+    _, screen = converse("smtp --set=port=587 --set=security=starttls", *hosts, *senders)
+    assert "goes into port" in screen and "goes into sender_name" in screen
+
+
+@pytest.mark.needs_terminal
+def test_no_test_is_offered_that_would_need_a_template(add):
+    answers = {
+        "template": "",
+        "parameter": "",
+        "language": "de",
+        "app_secret": "",
+        "verify_token": "",
+    }
+    code, screen = converse(" ".join(WHATSAPP[:-1]), *answers.items())
+    assert (code, list(providers("sms"))) == (0, ["whatsapp"])
+    assert "--provider-template" in screen

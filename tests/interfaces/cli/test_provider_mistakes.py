@@ -5,6 +5,8 @@ import json
 import pytest
 
 from notify import Notification
+from notify.config import load_settings
+from notify.stores.loaded_providers import fingerprints
 from notify.testing.sandbox import Answer
 from tests.support.cli.running import shell_of
 from tests.support.configs import EMAIL, SMS, WEBHOOK, write
@@ -95,6 +97,7 @@ def test_errors_do_not_hide_each_other(check):
         (EMAIL + SANDBOX, "gets the messages that a real provider fails to send"),
         (EMAIL + HOST_AND_PORT.replace("mails", "spare"), "provider spare: host: "),
         (EMAIL.replace("127.0.0.1", "..."), "fill in host"),
+        (EMAIL + "port = 993", "set port to 587 or 465"),
         (SANDBOX, ""),
         (EMAIL.replace("127.0.0.1", "::1"), ""),
         (LOGIN + 'port = 465\nsecurity = "tls"', ""),
@@ -104,6 +107,65 @@ def test_errors_do_not_hide_each_other(check):
 def test_what_may_work_gets_at_most_a_warning(text, warning, check):
     ran = check(text)
     assert (ran.code, warning in ran.out, "warning" in ran.out) == (0, True, bool(warning)), ran
+
+
+@pytest.mark.parametrize("secret", ["\ufeffhunter2", "hunter2 \n", "hunter2\n\n", "\thunter2"])
+def test_invisible_characters_around_a_password_get_a_warning(secret, check, monkeypatch):
+    monkeypatch.setenv("SMTP_PASSWORD", secret)
+    assert "warning: provider mails: password_file: " in check(LOGIN).out
+
+
+def test_a_provider_in_an_invalid_file_is_not_called_missing(check, offline):
+    check(SMS, "channels/sms.toml")
+    check(HOST_AND_PORT)
+    assert "in a valid file" in offline("providers", "test", "mails", "--to=a@example.com").err
+
+
+def test_another_file_login_or_proxy_needs_a_restart_but_a_rotation_does_not(check, tmp_path):
+    def loaded(text, **environ):
+        assert check(text).code == 0
+        return str(fingerprints(load_settings(tmp_path, environ=environ).channels))
+
+    for folder in ("secrets", "copies"):
+        (tmp_path / folder).mkdir()
+    write(tmp_path, {"secrets/old": "1", "secrets/new": "2", "copies/notify_old": "3"})
+    old = USER + 'password_file = "old"\n'
+    assert loaded(old) == loaded(old, CREDENTIALS_DIRECTORY=str(tmp_path / "copies"))
+    api = API + 'values.sender = "a@example.com"\nsecrets.api_key_file = "old"\n'
+    oauth2 = USER + 'oauth2.command = ["true"]'
+    texts = [
+        old,
+        old.replace("old", "new"),
+        LOGIN,
+        oauth2,
+        api,
+        api + 'proxy = "http://proxy.test"',
+    ]
+    assert len({loaded(each, SMTP_PASSWORD="1") for each in texts}) == len(texts)
+
+
+@pytest.mark.broker
+@pytest.mark.redis
+def test_the_advice_for_a_renamed_sandbox_and_for_a_login_that_was_given_up(
+    deploy, sandbox, monkeypatch, capsys
+):
+    site = deploy(providers={"sms": SMS.replace("http://127.0.0.1:8025", sandbox.http_url)})
+    shell = shell_of(site, monkeypatch, capsys)
+    file = site.settings.directory / "channels/sms.toml"
+    file.write_text(file.read_text().replace("jitter = 0", "jitter = 0\nmax_retries = 0"))
+    site.start("worker", "normal")
+    site.start("archiver")
+    site.send(sms(id="text"))
+    site.until_sent("text")
+    monkeypatch.setenv("NOTIFY_SANDBOX_HTTP", sandbox.http_url)
+    assert "nothing left this machine" in shell("status", "text").out
+    monkeypatch.delenv("NOTIFY_SANDBOX_HTTP")
+    assert "nothing left this machine" not in shell("status", "text").out
+
+    sandbox.script("+491701234568", *[Answer(status=401)] * 50)
+    site.send(sms(id="denied", recipient="+491701234568"))
+    eventually(lambda: "dead replay" in shell("status", "denied").out, "the dead letter")
+    assert "check the password or token" in shell("status", "denied").out
 
 
 @pytest.mark.broker

@@ -17,7 +17,7 @@ from notify.config.shipped import shipped_config
 from notify.errors import ConfigError
 from notify.local.application import SampleApplication
 from notify.local.changed_files import ChangedFiles
-from notify.local.linked_config import link_config, sync_api_keys
+from notify.local.linked_config import follow_channels, link_config, sync_api_keys
 from notify.local.processes import environment, find_config
 from notify.local.second_terminal import write_instructions
 from notify.local.servers import Servers, servers_from_environment
@@ -195,3 +195,13 @@ def test_only_a_change_that_needs_a_restart_is_reported(tmp_path):
         assert warning.startswith(f"{file} has changed")
     file.write_text(original)
     assert list(changed.warnings()) == []
+
+
+def test_the_second_terminal_sees_a_channel_that_is_no_longer_optional(tmp_path):
+    source, linked = shutil.copytree(ROOT / "config", tmp_path / "config"), tmp_path / "linked"
+    link_config(source, linked)
+    before = sorted(linked.glob("channels/*"))
+    (source / "channels/push.toml").write_text("# real")
+    follow_channels(source, linked)
+    assert (linked / "channels/push.toml").read_text() == "# real"
+    assert sorted(linked.glob("channels/*")) == before

@@ -36,6 +36,7 @@ from notify.local.processes import (
 from notify.local.routes import link_warnings, real_channels, route_lines
 from notify.local.second_terminal import forget_earlier_run, write_instructions
 from notify.local.servers import PrivateServers, Servers, servers_from_environment
+from notify.local.servers.cluster import RABBITMQ_ADVANCED_SETTINGS
 from notify.local.servers.ports import LOOPBACK, reserve
 from notify.local.servers.private import lock_directory
 from notify.stores import provision
@@ -75,7 +76,11 @@ def run_up(
         if servers := servers_from_environment():
             stack.enter_context(lock_directory(directory / "servers"))
         else:
-            servers = stack.enter_context(PrivateServers(directory / "servers", progress=announce))
+            # Without these settings, a retry that falls due during a restart waits three minutes.
+            private = PrivateServers(
+                directory / "servers", progress=announce, advanced=RABBITMQ_ADVANCED_SETTINGS
+            )
+            servers = stack.enter_context(private)
         sandbox = stack.enter_context(Sandbox(directory / "received.jsonl"))
         environ = {"NOTIFY_LOG_FORMAT": "text", **os.environ}
         environ |= environment(servers, sandbox, directory, _namespace(directory))

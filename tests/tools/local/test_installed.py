@@ -174,6 +174,11 @@ def test_the_printed_curl_delivers_an_sms_in_each_of_two_runs(both):
     assert not (both[0].directory / "config").exists()
 
 
+def test_its_broker_is_set_to_forward_retries_soon_after_a_restart(bare):
+    settings = (bare.directory / "var/up/servers/rabbitmq/advanced.config").read_text()
+    assert "dead_letter_worker_publisher_confirm_timeout" in settings
+
+
 def test_two_runs_share_no_port_and_no_namespace(both):
     for name in ("API", "NOTIFY_CONSOLE_LISTEN", "NOTIFY_REDIS_PREFIX"):
         assert both[0].variable(name) != both[1].variable(name)

@@ -368,6 +368,17 @@ class ProfileProvider(AnyProvider):
             raise ValueError("match: is required, or the role's token would go to any recipient")
 
     @model_validator(mode="after")
+    def _check_secret_urls(self) -> Self:
+        secrets = {f"secrets.{name}": each for name, each in self.secrets.items()}
+        for key, secret in {"url_file": self.url_file, **secrets}.items():
+            try:
+                if secret and "://" in (text := secret.get_secret_value()):
+                    urlsplit(text)
+            except ValueError:
+                raise ValueError(f"{key}: holds a URL whose host is not valid") from None
+        return self
+
+    @model_validator(mode="after")
     def _check_target(self) -> Self:
         if self.url_file is not None and not self.profile.request.to_recipient:
             raise ValueError("url_file: this profile sets its own URL")

@@ -1,4 +1,4 @@
-"""How long a pooled connection to Redis, RabbitMQ or PostgreSQL is used."""
+"""How long a pooled connection to Redis, RabbitMQ, PostgreSQL or an HTTP server is used."""
 
 import time
 

@@ -28,6 +28,7 @@ import idna
 import pycurl
 
 from notify.config.certificates import verification_reason
+from notify.core.lifetimes import LIFETIME
 from notify.core.outcomes import (
     DeliveryFailure,
     PermanentFailure,
@@ -48,9 +49,6 @@ _MAX_LINES: Final = 500
 # Many servers close a connection that was idle for 5 seconds, and a request that crosses with the
 # close may or may not have arrived. So we give up idle connections first.
 MAX_IDLE: Final = 4
-# Seconds after which connections are replaced, so that a host's new address is followed. We replace
-# the whole pool, which also ends an HTTP/2 connection that is never idle.
-MAX_LIFETIME: Final = 300
 _MAX_CONNECTIONS: Final = 4
 # Seconds between the probes that keep a long-lived connection open in firewalls.
 _KEEP_ALIVE: Final = 60
@@ -150,11 +148,12 @@ class HttpClient:
 
         Without a guard, requests may go anywhere: that is for URLs which the operator configured.
         With ``http2`` it speaks only HTTP/2. ``max_idle`` replaces ``MAX_IDLE``, and also
-        ``MAX_LIFETIME`` if it is longer.
+        ``LIFETIME`` if it is longer.
         """
         self._guard = guard
         self._http2 = http2
-        self._lifetime = max(MAX_LIFETIME, max_idle or 0)
+        # We replace the whole pool, which also ends an HTTP/2 connection that is never idle.
+        self._lifetime = max(LIFETIME, max_idle or 0)
         self._options: dict[int, Any] = {
             # Signals would hit other threads.
             pycurl.NOSIGNAL: 1,

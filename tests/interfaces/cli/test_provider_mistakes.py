@@ -115,6 +115,15 @@ def test_invisible_characters_around_a_password_get_a_warning(secret, check, mon
     assert "warning: provider mails: password_file: " in check(LOGIN).out
 
 
+@pytest.mark.parametrize("url", ["http://[", "https://hunter2]/path"])
+def test_a_broken_url_in_a_secret_is_refused(url, check, monkeypatch):
+    monkeypatch.setenv("URL", url)
+    hook = WEBHOOK + 'match = [{ host = "a.test" }]\nurl_file = "env:URL"'
+    assert "url_file: holds a URL" in check(hook, "channels/webhook.toml").err
+    api = API + 'values.sender = "a@example.com"\nsecrets.api_key_file = "env:URL"'
+    assert "api_key_file: holds a URL" in check(api).err
+
+
 def test_a_provider_in_an_invalid_file_is_not_called_missing(check, offline):
     check(SMS, "channels/sms.toml")
     check(HOST_AND_PORT)

@@ -170,7 +170,7 @@ def test_the_excess_goes_to_a_standby_or_waits_without_holding_up_other_provider
     assert len(deployment.sandbox.received()) == 5
     shown = deployment.cli("providers").stdout
     assert (shown.count("quota reached"), shown.count("quota 2/h: 2 used")) == (2, 2)
-    assert "sms a: quota 2/h reached" in deployment.cli("doctor").stdout
+    assert "sms a: quota 2/h reached" in deployment.cli("doctor", "--json").stdout
 
 
 @pytest.mark.broker

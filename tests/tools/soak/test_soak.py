@@ -149,6 +149,8 @@ def test_memory_descriptors_and_threads_stay_flat(site, capsys):
             traffic.large_messages(refused=is_warm and cycle % 2 == 0)
         elif position == 10:
             edit_and_reload(deployment, processes, cycle)
+        elif position == 15 and not is_warm:  # Later, the refused bursts fill the same caches.
+            traffic.large_dead_letters()
         elif position == 20:
             texts.token.rotate()
             if elapsed > SECONDS / 2:  # Earlier, a failed rotation would hide a leak of emails.

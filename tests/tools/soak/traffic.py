@@ -48,13 +48,18 @@ class Traffic:
         call("POST", f"{path}/events", {"type": "invoice.paid", "data": {"number": n}})
 
     def large_messages(self, *, refused):
-        """Sends a burst that occupies every slot for email. One always becomes a dead letter."""
-        self.email(f"gone-large-{self.rounds}", arrives=False, attachments=ATTACHMENTS)
+        """Sends a burst that occupies every slot for email."""
         for number in range(12):
             name = f"{'full' if refused else 'slow'}-{self.rounds}-{number}"
             self.email(name, arrives=not refused, attachments=ATTACHMENTS)
             answer = Answer(status=400 if refused else 200, delay=1)
             self.hook(f"hook-{name}", answer, "x" * 200_000)
+
+    def large_dead_letters(self):
+        """Sends a burst to an address that has bounced, so that no attempt is made."""
+        fields = {"subject": "Hi", "body": "Hello", "attachments": ATTACHMENTS}
+        for number in range(12):
+            self.shop.send(f"dead-{self.rounds}-{number}", "email", "gone-1@example.com", **fields)
 
     def email(self, name, *, arrives=True, **fields):
         self.shop.send(name, "email", f"{name}@example.com", subject="Hi", body="Hello", **fields)

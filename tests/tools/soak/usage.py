@@ -1,5 +1,6 @@
 """Measures what a process uses, and judges whether that stays flat."""
 
+import math
 import re
 from pathlib import Path
 from statistics import median
@@ -25,4 +26,7 @@ def judge(resource, warm_up, samples):
     rise, peak = ALLOWED[resource]
     is_flat = last - first <= rise and max(samples) - max(warm_up) <= peak
     peaks = f"at most {max(samples):.0f}, and {max(warm_up):.0f} in the warm-up"
-    return is_flat, f"{resource} from {first:.1f} to {last:.1f}; {peaks}"
+    both = [*warm_up, *samples]
+    step = math.ceil(len(both) / 15)
+    course = " ".join(f"{median(both[at : at + step]):.0f}" for at in range(0, len(both), step))
+    return is_flat, f"{resource} from {first:.1f} to {last:.1f}; {peaks}; medians {course}"

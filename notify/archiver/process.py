@@ -31,7 +31,12 @@ from notify.stores.sharing import announcing_archive
 from notify.stores.waiting import when_available
 from notify.telemetry.jobs import Job, Jobs, repeating
 from notify.telemetry.logs import set_up_logging
-from notify.telemetry.memory import release_large_buffers, tune_garbage_collector
+from notify.telemetry.memory import (
+    release_large_buffers,
+    return_freed_memory,
+    share_heaps,
+    tune_garbage_collector,
+)
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.telemetry.port import open_port
 from notify.telemetry.reloading import Reloader, adopt_log
@@ -40,6 +45,7 @@ from notify.telemetry.systemd import Reporter
 _CONFIG_SECTIONS: Final = ("archive", "broker", "callbacks", "channels.inbox", "redis", "log")
 _OUTBOX_SECONDS: Final = 0.25
 _ERASURE_SECONDS: Final = 1.0
+_MEMORY_SECONDS: Final = 10.0
 _SWEEP_SECONDS: Final = 30.0
 
 
@@ -57,6 +63,7 @@ def run_archiver(settings: Settings) -> None:
     stop, reporter = threading.Event(), Reporter(begins=CONNECTING)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
+    share_heaps()
     callbacks = dict(settings.callbacks)
 
     def adopt(old: Settings, new: Settings) -> Settings:
@@ -96,6 +103,8 @@ def run_archiver(settings: Settings) -> None:
             "stray receipts": repeating(receipts.sweep, _SWEEP_SECONDS, stop),
             "callbacks": repeating(lambda: relay.publish(callbacks), _OUTBOX_SECONDS, stop),
             "waiting callbacks": repeating(lambda: relay.watch(callbacks), _SWEEP_SECONDS, stop),
+            # SQLite's cache grows with each batch of large dead letters, and is then freed.
+            "memory": repeating(return_freed_memory, _MEMORY_SECONDS, stop),
             "retention": purging_when_valid(store, settings, stop, metrics.purged.inc),
         }
         tune_garbage_collector()

@@ -4,9 +4,11 @@ import ctypes
 import gc
 from typing import Final
 
+_LIBC: Final = ctypes.CDLL(None)
 # The parameters of glibc's mallopt(3).
 _M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
+_M_ARENA_MAX: Final = -8
 _YOUNG_OBJECTS: Final = 5_000
 _OBJECTS_PER_DELIVERY: Final = 100
 
@@ -29,6 +31,22 @@ def release_large_buffers() -> None:
     By default it raises this threshold to the largest buffer so far, and each thread then keeps the
     memory of the largest request that it has handled.
     """
-    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
+    if mallopt := getattr(_LIBC, "mallopt", None):
         mallopt(_M_MMAP_THRESHOLD, 1 << 19)
         mallopt(_M_TRIM_THRESHOLD, 1 << 20)
+
+
+def share_heaps() -> None:
+    """Makes all threads allocate from two heaps. Call it before they start.
+
+    By default glibc has up to eight heaps for each core, and each keeps some of what its threads
+    have freed. The process then grows for as long as large messages meet new threads.
+    """
+    if mallopt := getattr(_LIBC, "mallopt", None):
+        mallopt(_M_ARENA_MAX, 2)
+
+
+def return_freed_memory() -> None:
+    """Makes glibc return the free pages that lie between blocks in use."""
+    if trim := getattr(_LIBC, "malloc_trim", None):
+        trim(0)

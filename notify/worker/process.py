@@ -23,7 +23,7 @@ from notify.stores.provision import check_services
 from notify.stores.waiting import when_available
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.loop_lag import watch_lag
-from notify.telemetry.memory import release_large_buffers, tune_garbage_collector
+from notify.telemetry.memory import release_large_buffers, share_heaps, tune_garbage_collector
 from notify.telemetry.metrics import WorkerMetrics
 from notify.telemetry.open_files import file_limit, files_needed, raise_file_limit
 from notify.telemetry.port import open_port
@@ -75,6 +75,7 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
         if not wanted:
             raise ConfigError(settings.problems)
     renice(min(getattr(settings.channel(c).queues, p).nice for c, p in wanted))
+    share_heaps()
     process = (channel, kind) if channel else (kind,)
     copy = int(number) if number.isdecimal() and number.isascii() else 1
     open_port(settings, *process, copy=copy)

@@ -6,8 +6,9 @@ from pathlib import Path
 from statistics import median
 
 # By how much the median may rise from the first third of the samples to the last, and by how much
-# any sample may exceed the highest of the warm-up.
-ALLOWED = {"MB": (4, 25), "descriptors": (4, 16), "threads": (2, 6)}
+# any sample may exceed the highest of the warm-up. Pools follow the load: a busy moment adds a
+# connection to RabbitMQ, with its four descriptors, or some to the providers.
+ALLOWED = {"MB": (4, 25), "descriptors": (12, 24), "threads": (2, 6)}
 
 
 def usage(pid):

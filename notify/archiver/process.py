@@ -32,6 +32,7 @@ from notify.stores.waiting import when_available
 from notify.telemetry.jobs import Job, Jobs, repeating
 from notify.telemetry.logs import set_up_logging
 from notify.telemetry.memory import (
+    RETURN_EVERY,
     release_large_buffers,
     return_freed_memory,
     share_heaps,
@@ -45,7 +46,6 @@ from notify.telemetry.systemd import Reporter
 _CONFIG_SECTIONS: Final = ("archive", "broker", "callbacks", "channels.inbox", "redis", "log")
 _OUTBOX_SECONDS: Final = 0.25
 _ERASURE_SECONDS: Final = 1.0
-_MEMORY_SECONDS: Final = 10.0
 _SWEEP_SECONDS: Final = 30.0
 
 
@@ -104,7 +104,7 @@ def run_archiver(settings: Settings) -> None:
             "callbacks": repeating(lambda: relay.publish(callbacks), _OUTBOX_SECONDS, stop),
             "waiting callbacks": repeating(lambda: relay.watch(callbacks), _SWEEP_SECONDS, stop),
             # SQLite's cache grows with each batch of large dead letters, and is then freed.
-            "memory": repeating(return_freed_memory, _MEMORY_SECONDS, stop),
+            "memory": repeating(return_freed_memory, RETURN_EVERY, stop),
             "retention": purging_when_valid(store, settings, stop, metrics.purged.inc),
         }
         tune_garbage_collector()

@@ -1,4 +1,4 @@
-"""How long a pooled connection to Redis, RabbitMQ, PostgreSQL or an HTTP server is used."""
+"""How long a pooled connection to Redis, RabbitMQ, PostgreSQL or a provider is used."""
 
 import time
 

@@ -4,6 +4,8 @@ import ctypes
 import gc
 from typing import Final
 
+RETURN_EVERY: Final = 10.0
+"""Seconds between two calls of ``return_freed_memory``."""
 _LIBC: Final = ctypes.CDLL(None)
 # The parameters of glibc's mallopt(3).
 _M_TRIM_THRESHOLD: Final = -1

@@ -23,7 +23,13 @@ from notify.stores.provision import check_services
 from notify.stores.waiting import when_available
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.loop_lag import watch_lag
-from notify.telemetry.memory import release_large_buffers, share_heaps, tune_garbage_collector
+from notify.telemetry.memory import (
+    RETURN_EVERY,
+    release_large_buffers,
+    return_freed_memory,
+    share_heaps,
+    tune_garbage_collector,
+)
 from notify.telemetry.metrics import WorkerMetrics
 from notify.telemetry.open_files import file_limit, files_needed, raise_file_limit
 from notify.telemetry.port import open_port
@@ -94,6 +100,7 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     watchdog = Watchdog(queues, depth, probe, stopping, factory.jobs)
     watchdog.start()
     factory.repeat("saturation", SaturationWatch(queues).look, LOOK_EVERY)
+    factory.repeat("memory", return_freed_memory, RETURN_EVERY)
     reloaded = [pipeline for queue in queues for pipeline in queue.pipelines.all]
     make_reloader(configured, reloaded, watchdog.resume, factory.reload_credentials).watch()
     provide_files(sum(queue.concurrency for queue in queues))

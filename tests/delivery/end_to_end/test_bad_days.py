@@ -165,7 +165,7 @@ class Stuck:
         print("stuck now", flush=True)
         time.sleep(600)
 
-assembly.build_provider = lambda *settings: Stuck()
+assembly.rotating_provider = lambda *settings: Stuck()
 main(["worker", "sms", "normal"])
 """
 

@@ -8,6 +8,7 @@ import signal
 import stat
 import subprocess
 import sys
+import time
 import tomllib
 from contextlib import suppress
 from pathlib import Path
@@ -244,6 +245,14 @@ def test_print_only_shows_the_block(add):
     assert files() == before
 
 
+def interrupt(process):
+    """Python's ``input`` misses a signal that arrives between its prompt and its read."""
+    state = Path(f"/proc/{process.pid}/status")
+    while "(sleeping)" not in state.read_text() and process.poll() is None:
+        time.sleep(0.01)
+    process.send_signal(signal.SIGINT)
+
+
 def converse(kind, *dialogue):
     """Types each answer after its prompt, or Ctrl-C for None. Returns the exit code and screen."""
     ours, theirs = os.openpty()
@@ -269,7 +278,7 @@ def converse(kind, *dialogue):
                     screen += read()
                 assert screen.splitlines()[-1].startswith(prompt), screen
                 if answer is None:
-                    process.send_signal(signal.SIGINT)
+                    interrupt(process)
                 else:
                     os.write(ours, f"{answer}\n".encode())
             with suppress(OSError):

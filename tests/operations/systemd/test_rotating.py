@@ -1,5 +1,7 @@
 """A changed secret restarts the processes that use it, if that is safe."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.operations.systemd.host import UNITS
@@ -51,7 +53,7 @@ def test_passwords_are_applied_once_they_work_and_stopped_units_stay_so(host):
     assert host.show("notify-beat", "ActiveState") == "inactive"
     host.run("systemctl", "start", "notify-beat")
     for unit in UNITS:
-        copies = f"/proc/{host.pid(unit)}/root/run/credentials/{unit}.service"
+        copies = Path(f"/proc/{host.pid(unit)}", "root", f"run/credentials/{unit}.service")
         found = host.run(
             "cat", f"{copies}/notify_redis-password", f"{copies}/notify_broker-password"
         )
@@ -61,19 +63,19 @@ def test_passwords_are_applied_once_they_work_and_stopped_units_stay_so(host):
 
 def test_keys_and_unused_files_restart_nothing(host):
     own = "/etc/default/notify"
-    host.shell(f"cp {own} /root/default; echo NOTIFY_ENCRYPTION_KEY_FILE=encryption-key >>{own}")
+    host.shell(f"cp {own} /srv/default; echo NOTIFY_ENCRYPTION_KEY_FILE=encryption-key >>{own}")
     host.run("systemctl", "restart", "notify-api")
     before = pids(host)
 
     host.shell(f"cd {SECRETS}; echo new >unused; touch broker-password")
     eventually(lambda: host.show(APPLYING, "SubState") == "running", "its start")
     until_applied(host)
-    host.shell(f"cd {SECRETS}; cp encryption-key /root; cat links-secret >encryption-key")
+    host.shell(f"cd {SECRETS}; cp encryption-key /srv; cat links-secret >encryption-key")
     until_logged(host, "encryption-key: is a signing or encryption key")
 
     assert pids(host) == before
-    host.shell(f"cd {SECRETS}; rm unused; cat /root/encryption-key >encryption-key")
-    host.shell(f"cp /root/default {own}; systemctl restart notify-api {APPLYING}")
+    host.shell(f"cd {SECRETS}; rm unused; cat /srv/encryption-key >encryption-key")
+    host.shell(f"cp /srv/default {own}; systemctl restart notify-api {APPLYING}")
     until_applied(host)
 
 

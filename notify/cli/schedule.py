@@ -250,7 +250,11 @@ def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
     if reveal:
         context.stores.dead_letters.note_reveal(context.by, f"schedule show {name}", 1)
     facts, schedule = _facts(entry), entry.schedule
-    following = [] if schedule is None else _preview_rows(schedule, entry.position.watermark, 3)
+    following = (
+        []
+        if schedule is None
+        else _preview_rows(schedule, entry.position.planned_until(schedule), 3)
+    )
     history = [
         {
             "planned": firing.planned,

@@ -63,6 +63,11 @@ def next_after(expression: str, instant: datetime, tz: tzinfo) -> datetime | Non
     return min(filter(None, candidates), default=None)
 
 
+def is_hourly(expression: str) -> bool:
+    """Whether the expression fires in every hour of its days."""
+    return _analyse(expression)[1]
+
+
 @lru_cache(maxsize=4096)
 def smallest_gap(expression: str) -> float:
     """The shortest time between two firings in seconds, ignoring clock changes."""

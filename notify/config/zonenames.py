@@ -12,6 +12,8 @@ from functools import lru_cache
 from typing import Final
 from zoneinfo import ZoneInfo, available_timezones
 
+from notify.config.zone_rules import load_zone
+
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_+-]{0,31}(?:/[A-Za-z0-9_+-]{1,32}){0,2}")
 # Whatever the machine is set to, or nothing at all.
 _NO_PLACES: Final = frozenset({"localtime", "posixrules", "Factory"})
@@ -39,7 +41,6 @@ _EXAMPLE_ZONES: Final = tuple(
 )
 
 
-@lru_cache(maxsize=1024)
 def zone(name: str) -> ZoneInfo:
     """The zone of that IANA name. Raises ``ValueError`` that says what is wrong."""
     if offset := _OFFSET.fullmatch(name):
@@ -49,7 +50,7 @@ def zone(name: str) -> ZoneInfo:
     if not _NAME.fullmatch(name) or name in _NO_PLACES:
         raise ValueError(f"{_INVALID_NAME}{_suggestion(name) if ' ' in name else ''}")
     try:
-        return ZoneInfo(name)
+        return load_zone(name)
     except (KeyError, ValueError, OSError):
         raise ValueError(f"is not a known time zone{_suggestion(name)}") from None
 
@@ -93,7 +94,7 @@ def _offset_problem(offset: timedelta) -> str:
 def _offsets(name: str) -> tuple[timedelta, timedelta]:
     """The zone's offsets from UTC in January and July of this year."""
     year = datetime.now(UTC).year
-    january, july = (datetime(year, month, 1, tzinfo=ZoneInfo(name)) for month in (1, 7))
+    january, july = (datetime(year, month, 1, tzinfo=load_zone(name)) for month in (1, 7))
     return january.utcoffset() or timedelta(), july.utcoffset() or timedelta()
 
 

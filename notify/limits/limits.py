@@ -19,6 +19,7 @@ from typing import Any, Literal, get_args
 from zoneinfo import ZoneInfo
 
 from notify.config.limits import BreakerSettings, LimitSettings, Quota, ThrottleSettings
+from notify.config.zone_rules import load_zone
 from notify.core.consent import PROVIDER_MODES
 from notify.directory.changes import log_key
 from notify.errors import InvalidInput
@@ -102,7 +103,7 @@ class Limits:
         quota_keys, quotas = self._quotas(account, limits, urgent=priority == "urgent")
         values.append(quotas)
         if limits.daily is not None:
-            zone = ZoneInfo(limits.daily_zone)
+            zone = load_zone(limits.daily_zone)
             values += _day_starts(zone, datetime.fromtimestamp(self._clock(), zone).date())
         command: Command[list[Any]] = scripts.RESERVE.command(
             () if unless is None else (unless,),

@@ -52,6 +52,7 @@ from notify.schedules.files import count_lost
 from notify.schedules.firing import AWAITING_RESTORE, RETRY_AFTER, Firing, publish
 from notify.schedules.planning import plan
 from notify.schedules.redbeat_internals import SelfLockingScheduler, use_client
+from notify.schedules.retiming import Retimer
 from notify.schedules.store import CHUNK, ENDED, QUARANTINED, Entry, Schedules
 from notify.stores.clock import set_clock
 from notify.stores.redis_check import check_redis
@@ -72,7 +73,7 @@ log = logging.getLogger(__name__)
 _INTERVAL: Final = 1.0
 _LOCK_SECONDS: Final = 12
 _SWEEP_EVERY: Final = 600.0
-# The index of recipients gets so many seconds of an idle tick.
+# Each sweep gets so many seconds of an idle tick.
 _SWEEP_SLICE: Final = 0.02
 _COUNT_EVERY: Final = 10.0
 _TOLERATED_SKEW: Final = 1.0
@@ -163,6 +164,7 @@ class Scheduler(SelfLockingScheduler):
         self._client_settings = settings
         self._batches = _BatchProcesses(settings)
         self._sweeper = Sweeper(self._schedules.by_recipient.sweep, _SWEEP_EVERY)
+        self._retimer = Retimer(self._schedules)
         self._problem = ""
         self._count_at = 0.0
         self._stored = 0
@@ -235,6 +237,7 @@ class Scheduler(SelfLockingScheduler):
             if not self._loss_checked:
                 self._schedules.notice_loss()
                 self._loss_checked = True
+                self._retimer.restart()
             now, steady = datetime.now(UTC), time.monotonic()
             due = self._schedules.due(now)
             self._compare_clocks(due.time)
@@ -254,7 +257,9 @@ class Scheduler(SelfLockingScheduler):
                     self._report_quarantine(entry.name, entry.problem)
                     broken.append(replace(entry, score=QUARANTINED))
                     continue
-                firing_plan = plan(entry.schedule, entry.position.watermark, now)
+                firing_plan = plan(
+                    entry.schedule, entry.position.planned_until(entry.schedule), now
+                )
                 firings.append(Firing(entry=entry, schedule=entry.schedule, plan=firing_plan))
                 count += len(firing_plan.fire)
                 if count >= CHUNK:
@@ -365,9 +370,10 @@ class Scheduler(SelfLockingScheduler):
 
     def _idle(self, following: float | None) -> float:
         """Tidies up, and updates the gauges and systemd's status; returns the seconds to wait."""
-        until = time.monotonic() + _SWEEP_SLICE
-        while self._sweeper.step() and time.monotonic() < until:
-            pass
+        for step in (self._retimer.step, self._sweeper.step):
+            until = time.monotonic() + _SWEEP_SLICE
+            while step() and time.monotonic() < until:
+                pass
         if time.monotonic() >= self._count_at:
             self._count_at = time.monotonic() + _COUNT_EVERY
             self._schedules.purge_cancelled(datetime.now(UTC) - timedelta(seconds=self._ahead))

@@ -13,6 +13,7 @@ from itertools import takewhile
 from typing import Final
 
 from notify.client import Client
+from notify.config.zone_rules import offset_at
 from notify.core.notification import Notification
 from notify.errors import (
     InvalidNotification,
@@ -87,8 +88,10 @@ class Firing:
             error = f"{summary}: {position.error}" if position.error else summary
             history.append(Occurrence(planned=plan.passed, error=error))
         watermark, all_fired = plan.watermark, len(fired) == len(plan.fire)
-        if not all_fired:
+        if not (fired and all_fired):
             watermark = max(filter(None, (*fired, plan.passed)), default=position.watermark)
+        if watermark > position.watermark and schedule.has_times_of_day:
+            position = replace(position, offset=offset_at(watermark, schedule.tz))
         # A batch that could not begin until it was too late is given up.
         failing = {each.planned for each in position.history if each.error}
         grace = timedelta(seconds=schedule.misfire.grace)
@@ -200,7 +203,7 @@ def fire_now(
             raise UsageError(f"--planned: {name} plans nothing then; it plans {shown}")
         if schedule.paused:
             raise NotFound(f"{name}: is paused")
-        if planned <= position.watermark:
+        if planned <= position.planned_until(schedule):
             raise NotFound(f"{name}: {planned:%Y-%m-%dT%H:%M:%SZ} was already fired or skipped")
         if planned > now + _CLOCK_TOLERANCE and not early:
             raise NotFound(f"{name}: that time is in the future; --early fires it now")

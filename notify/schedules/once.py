@@ -14,6 +14,7 @@ from pydantic import ValidationError
 
 from notify.config import Settings
 from notify.config.types import describe_error
+from notify.config.zone_rules import same_local_time
 from notify.core.local_time import ALL_ZONES, FIRST_ZONE, PERSONS_ZONE, instant_in, read_local_time
 from notify.core.message import check_id
 from notify.core.notification import Notification
@@ -163,11 +164,21 @@ def _provider_fields_from_template(schedule: Schedule) -> tuple[str, ...]:
     return PROVIDER_TEMPLATE_FIELDS if is_rendered else ()
 
 
-def is_repeat(stored: Schedule, new: Schedule, now: datetime) -> bool:
-    """Whether two one-off schedules with the same name come from the same request."""
+def is_repeat(stored: Schedule, new: Schedule, now: datetime, offset: int | None = None) -> bool:
+    """Whether two one-off schedules with the same name come from the same request.
+
+    ``offset`` is that of the stored one's position.
+    """
     ignored = {"paused", "zone", *ORIGIN_FIELDS}
     if stored.at and new.at and max(stored.at, new.at) <= now + TICK:
         # Both are due, and a time that had just passed was replaced by the time of its request.
+        ignored |= {"at", "expires_after"}
+    elif (
+        stored.at
+        and stored.zone
+        and stored.at != new.at == same_local_time(stored.at, stored.zone, offset)
+    ):
+        # The zone's rules have changed since the first request.
         ignored |= {"at", "expires_after"}
     if _is_same_origin(stored, new):
         ignored.update(RENDERED, *map(_provider_fields_from_template, (stored, new)))

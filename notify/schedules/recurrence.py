@@ -1,7 +1,7 @@
 """When something recurs, in local time: cron, intervals, days, single instants, quiet hours."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from itertools import islice
 from typing import Annotated, Any, Final, Literal, Self
@@ -108,8 +108,7 @@ class Recurrence(Strict):
         if day is not None and info.field_name != "at":
             if name is None:
                 raise ValueError(_NO_ZONE)
-            last = info.field_name == "end"
-            instant = _midnight(day + _DAY * last, tz) - timedelta(seconds=last)
+            instant = _bound(day, tz, last=info.field_name == "end")
         else:
             instant = _parse_instant(value, name, tz)
         if not 1000 <= instant.year < 9000:
@@ -144,6 +143,31 @@ class Recurrence(Strict):
         if self.every_days is not None:
             return self.every_days * _DAY.total_seconds()
         return self.every if self.cron is None else cron.smallest_gap(self.cron)
+
+    @property
+    def has_times_of_day(self) -> bool:
+        """Whether it recurs at certain local hours, which a change of the zone's rules moves."""
+        return bool(
+            self.zone and (self.every_days or (self.cron and not cron.is_hourly(self.cron)))
+        )
+
+    def days(self) -> dict[str, str]:
+        """The dates of ``start`` and ``end``, if these are the bounds of local days."""
+        found = {}
+        for key, instant in (("start", self.start), ("end", self.end)):
+            if instant and self.zone:
+                day = instant.astimezone(self.tz).date()
+                if instant == _bound(day, self.tz, last=key == "end"):
+                    found[key] = day.isoformat()
+        return found
+
+    def with_days(self, days: Mapping[str, str]) -> Self:
+        """A copy with the result of ``days``, as instants by the zone's current rules."""
+        bounds = {
+            key: _bound(date.fromisoformat(days[key]), self.tz, last=key == "end")
+            for key in days.keys() & ("start", "end")
+        }
+        return self.model_copy(update=bounds)
 
     def next_after(self, instant: datetime) -> datetime | None:
         """The first planned instant after this one, in UTC; None where nothing follows."""
@@ -326,6 +350,11 @@ def _parse_date(value: Any) -> date | None:
         return date.fromisoformat(value)
     except (TypeError, ValueError):
         return None
+
+
+def _bound(day: date, tz: tzinfo, *, last: bool) -> datetime:
+    """The first or the last second of a day there."""
+    return _midnight(day + _DAY * last, tz) - timedelta(seconds=last)
 
 
 def _midnight(day: date, tz: tzinfo) -> datetime:

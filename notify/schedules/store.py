@@ -29,6 +29,7 @@ from notify.compat import old_keyword
 from notify.compat.schedules.definitions import ScheduledId, scheduled_id
 from notify.compat.schedules.entries import WATERMARK, current_texts
 from notify.config import Settings
+from notify.config.zone_rules import offset_at, same_local_time
 from notify.config.zonenames import zone as named_zone
 from notify.core.clock import site_now
 from notify.core.consent import ERASED, person_subject
@@ -169,6 +170,17 @@ class Position:
     """Planned instants whose batches have not ended."""
     history: tuple[Occurrence, ...] = ()
     """The latest occurrences, newest first."""
+    offset: int | None = None
+    """The zone's offset in seconds at the latest occurrence or at a ``send_at``, when that was
+    stored. It shows which local time was meant after the zone's rules have changed."""
+
+    def planned_until(self, schedule: Schedule) -> datetime:
+        """The instant after which planning goes on. That is the watermark, unless new rules of the
+        zone have moved the local time of its occurrence to a later instant."""
+        at, zone = self.watermark, schedule.zone
+        if zone and schedule.has_times_of_day and any(each.planned == at for each in self.history):
+            return max(at, same_local_time(at, zone, self.offset))
+        return at
 
     def encode(self) -> str:
         history = [
@@ -179,6 +191,7 @@ class Position:
         running = [each.isoformat() for each in self.running[-_HISTORY:]]
         others = {"error": self.error, "running": running, "history": history}
         values |= {name: value for name, value in others.items() if value}
+        values |= {} if self.offset is None else {"offset": self.offset}
         return json.dumps(values, ensure_ascii=False, separators=(",", ":"))
 
     @classmethod
@@ -189,6 +202,7 @@ class Position:
         return cls(
             watermark=read(values["last_run_at"]),
             runs=int(values["total_run_count"]),
+            offset=int(values["offset"]) if "offset" in values else None,
             error=str(values.get("error", "")),
             running=tuple(map(read, values.get("running", ()))),
             history=tuple(
@@ -250,14 +264,14 @@ class Entry:
         """The next planned instant; None unless the schedule is active."""
         if self.schedule is None or self.state != "active":
             return None
-        return self.schedule.next_after(self.position.watermark)
+        return self.schedule.next_after(self.position.planned_until(self.schedule))
 
     def evolve(self, schedule: Schedule, position: Position) -> Self:
         """Returns the entry with this schedule and position, and the score that follows from
         them."""
         score = PAUSED
         if not schedule.paused:
-            following = schedule.next_after(position.watermark)
+            following = schedule.next_after(position.planned_until(schedule))
             due_times = [schedule.due(following)] if following else []
             due_times += [datetime.now(UTC) + _BATCH_POLL] if position.running else []
             score = min(due_times).timestamp() if due_times else ENDED
@@ -266,6 +280,8 @@ class Entry:
 
 def new_entry(schedule: Schedule, position: Position) -> Entry:
     """An entry that can be written only if its name is free."""
+    if schedule.at and schedule.zone:
+        position = replace(position, offset=offset_at(schedule.at, schedule.tz))
     return Entry(name=schedule.name, position=position).evolve(schedule, position)
 
 
@@ -380,8 +396,9 @@ class Schedules:
         if schedule.channel == PERSON and schedule.rendered:
             self._keep_workflow(schedule.template or "", schedule.rendered.version)
         if not all(self.put([schedule], now=now)):
-            stored = self.get(schedule.name).schedule
-            if stored is None or not once.is_repeat(stored, schedule, now):
+            entry = self.get(schedule.name)
+            stored, offset = entry.schedule, entry.position.offset
+            if stored is None or not once.is_repeat(stored, schedule, now, offset):
                 raise IdReused("id: is in use, for another time or with other content")
 
     def scheduled(self, id: str) -> dict[str, Any] | None:
@@ -518,6 +535,8 @@ class Schedules:
         same = old is not None and old.times() == new.times() and old.paused == new.paused
         if anew or not same:
             position = replace(position, watermark=site_now())
+        if new.at and new.zone and (old is None or old.times() != new.times()):
+            position = replace(position, offset=offset_at(new.at, new.tz))
         event: StopEvent | None = None
         if old is None or old.paused != new.paused:
             event = "paused" if new.paused else "started"
@@ -775,6 +794,8 @@ def _definition(schedule: Schedule) -> str:
         kwargs["rendered_from"] = schedule.model_dump_json(include=origin, exclude_none=True)
     if schedule.trace:
         kwargs["trace"] = schedule.trace
+    if days := schedule.days():
+        kwargs["days"] = json.dumps(days)
     values = {
         "name": schedule.name,
         "task": TASK,
@@ -801,6 +822,8 @@ def _parse_entry(name: str, row: Any, score: float | None) -> Entry:
             schedule = once.with_origin(schedule, json.loads(kwargs["rendered_from"]))
         if "trace" in kwargs:
             schedule = schedule.evolve(trace=kwargs["trace"])
+        if "days" in kwargs:
+            schedule = schedule.with_days(json.loads(kwargs["days"]))
         if schedule.name != name:
             raise ValueError("has another name than the one it is stored under")
         return entry(schedule=schedule, position=position)

@@ -160,6 +160,7 @@ ALL_CHECKS: Final = (
         "rotate-a-secret",
         "other users of this machine can read passwords or change notifications",
     ),
+    Check("time-zones", "schedules", "local times are wrong where a zone's rules have changed"),
     Check("audit-log", "go-live", "nobody can tell who has sent or changed something"),
     Check(
         "open-files",

@@ -11,6 +11,7 @@ from typing import Final
 
 from notify.config import WORKERS, Settings
 from notify.config.platform import in_container, sqlite_file
+from notify.config.zone_rules import current_rules
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 from notify.telemetry.open_files import file_limit, files_needed, raise_file_limit
 
@@ -48,6 +49,8 @@ def check(settings: Settings) -> Iterator[Finding]:
     raise_file_limit(files_needed(largest))  # as a worker does
     yield from check_open_files(largest)
     yield check_audit(settings.log.audit)
+    rules = current_rules()
+    yield fine("time-zones", f"the rules have version {rules.version}, from {rules.source}")
     path = sqlite_file(settings.archive.url)
     if path is not None and path.parent.is_dir():
         yield from check_disk(path.parent)

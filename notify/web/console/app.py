@@ -4,7 +4,6 @@ import logging
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
-from zoneinfo import ZoneInfo
 
 from fastapi import APIRouter, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
@@ -12,6 +11,7 @@ from fastapi.staticfiles import StaticFiles
 from starlette.exceptions import HTTPException
 
 from notify.archive.database import time_limit
+from notify.config.zone_rules import load_zone
 from notify.errors import (
     LedgerUnavailable,
     NotFound,
@@ -123,7 +123,7 @@ def build_console(services: Services) -> FastAPI:
 async def _protect(request: Request, handle: Callable[[Request], Awaitable[Response]]) -> Response:
     """Refuses forged forms, turns errors into pages, and adds the headers."""
     headers = request.headers
-    ZONE.set(ZoneInfo(request.app.state.services.settings.console.zone))
+    ZONE.set(load_zone(request.app.state.services.settings.console.zone))
     try:
         if request.method not in ("GET", "HEAD"):
             # Browsers say where a form came from, so no token is needed (as in Go's net/http).

@@ -38,7 +38,9 @@ def list_schedules(
 def show_schedule(request: Request, services: ServicesDep, user: Viewer, name: str) -> Response:
     entry, instants = services.schedules.get(name), []
     if entry.schedule and entry.state == "active":
-        instants = [*preview(entry.schedule, entry.position.watermark, _NEXT_INSTANTS)]
+        instants = [
+            *preview(entry.schedule, entry.position.planned_until(entry.schedule), _NEXT_INSTANTS)
+        ]
     cancellation = services.stores.ledger.cancellation(f"{ID} {name}")
     return render(
         request, "schedule.html", entry=entry, instants=instants, cancellation=cancellation

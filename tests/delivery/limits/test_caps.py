@@ -1,10 +1,10 @@
 """How many at once, and how many a day."""
 
 from datetime import datetime, timedelta
-from zoneinfo import ZoneInfo
 
 import pytest
 
+from notify.config.zone_rules import load_zone
 from notify.limits import Denied, Limits
 from tests.delivery.limits.driver import LimitsDriver, limited
 
@@ -132,7 +132,7 @@ def test_a_day_begins_at_its_midnight_and_ends_at_the_next(
     zone: str, day: tuple[int, int, int], hours: float, driver: LimitsDriver
 ) -> None:
     driver.settings = limited(daily=2, daily_zone=zone, urgent_share=0)
-    midnight = datetime(*day, tzinfo=ZoneInfo(zone)).timestamp()
+    midnight = datetime(*day, tzinfo=load_zone(zone)).timestamp()
     driver.clock.now = midnight - 0.25
     assert len(driver.all_at_once()) == 2
     assert driver.denied() == Denied(reason="daily", wait=0.25)
@@ -151,7 +151,7 @@ def test_the_day_is_by_redis_s_clock(wrong: float, driver: LimitsDriver) -> None
     """A worker whose own clock is wrong by most of a day counts the same day."""
     seconds, _ = driver.raw.time()
     # Between 4:00 and 20:00 both wrong clocks show another date, and the day outlasts the test.
-    times = (datetime.fromtimestamp(seconds, ZoneInfo(name)) for name in ("UTC", "Pacific/Fiji"))
+    times = (datetime.fromtimestamp(seconds, load_zone(name)) for name in ("UTC", "Pacific/Fiji"))
     now = next(each for each in times if 4 <= each.hour < 20)
     midnight = (now.replace(hour=0, minute=0, second=0) + timedelta(days=1)).timestamp()
     driver.settings = limited(daily=1, daily_zone=str(now.tzinfo), urgent_share=0)

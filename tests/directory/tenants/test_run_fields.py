@@ -3,12 +3,12 @@
 import json
 from base64 import b64decode
 from datetime import UTC, datetime, timedelta
-from zoneinfo import ZoneInfo
 
 import pytest
 from notify_client import Attachment, InvalidRequest
 
 from notify import InvalidNotification, Notification, Schedules
+from notify.config.zone_rules import load_zone
 from notify.core.consent import person_subject
 from notify.core.person import person_key
 from notify.operations.directory.consent import history
@@ -158,7 +158,7 @@ def test_a_local_time_follows_the_zone_that_the_person_has_when_it_is_due(site):
     site.light.send_to(who.id, workflow, {"code": "7"}, id="far", send_at=planned, zone="person")
     for zone in ("Asia/Tokyo", "America/New_York"):
         site.people.update(who.id, zone=zone)
-        assert site.light.status("far").send_at == planned.replace(tzinfo=ZoneInfo(zone))
+        assert site.light.status("far").send_at == planned.replace(tzinfo=load_zone(zone))
 
     # This time has passed in Tokyo, and is hours away in New York.
     soon = datetime.now(UTC).replace(tzinfo=None)

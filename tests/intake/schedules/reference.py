@@ -13,6 +13,8 @@ from functools import cache
 from typing import Final
 from zoneinfo import ZoneInfo, available_timezones
 
+from notify.config.zone_rules import load_zone
+
 MINUTE: Final = timedelta(minutes=1)
 SINCE: Final = datetime(2024, 1, 1, tzinfo=UTC)
 UNTIL: Final = datetime(2031, 1, 1, tzinfo=UTC)
@@ -142,7 +144,7 @@ def _between(before: datetime, after: datetime) -> Iterator[datetime]:
 def changes(name: str) -> tuple[datetime, ...]:
     """When the clock of that zone is changed, from 2024 to 2030, by the minute; no clock is changed
     twice in a week."""
-    where = ZoneInfo(name)
+    where = load_zone(name)
     found = []
     start, week = SINCE, timedelta(weeks=1)
     while start < UNTIL:
@@ -170,6 +172,6 @@ def zones() -> tuple[str, ...]:
     for name in sorted(available_timezones()):
         found = changes(name)
         if found:
-            offsets = [each.astimezone(ZoneInfo(name)).utcoffset() for each in (SINCE, *found)]
+            offsets = [each.astimezone(load_zone(name)).utcoffset() for each in (SINCE, *found)]
             alike.setdefault((found, tuple(offsets)), name)
     return tuple(alike.values())

@@ -3,11 +3,11 @@
 import json
 from datetime import UTC, date, datetime, time, timedelta
 from itertools import islice
-from zoneinfo import ZoneInfo
 
 import pytest
 from pydantic import ValidationError
 
+from notify.config.zone_rules import load_zone
 from notify.schedules.recurrence import Recurrence
 from tests.intake.schedules.commands import ok, read
 from tests.intake.schedules.reference import changes, zones
@@ -64,7 +64,7 @@ def test_it_agrees_with_cron_around_the_clock_changes_of_every_zone(at):
     hour, minute = map(int, at.split(":"))
     for zone in zones():
         for change in changes(zone)[:2]:
-            start = change.astimezone(ZoneInfo(zone)).date() - timedelta(days=4)
+            start = change.astimezone(load_zone(zone)).date() - timedelta(days=4)
             until = change + timedelta(days=5)
             daily = Recurrence(cron=f"{minute} {hour} * * *", start=start, zone=zone)
             expected = [*daily.between(LONG_AGO, until)][::2]

@@ -4,12 +4,13 @@ import time
 from bisect import bisect_left, bisect_right
 from datetime import UTC, datetime, timedelta
 from itertools import islice
-from zoneinfo import ZoneInfo, available_timezones
+from zoneinfo import available_timezones
 
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from notify.config.zone_rules import load_zone
 from notify.schedules.recurrence import Recurrence
 from tests.intake.schedules.reference import MINUTE, Clock, Fields, changes, clock, firings, zones
 
@@ -77,7 +78,7 @@ def check_from(text: str, zone: str, shown: Clock, step: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", zones())
 def test_around_each_change(name: str) -> None:
-    where = ZoneInfo(name)
+    where = load_zone(name)
     for change in changes(name):
         wide = clock(where, change - timedelta(hours=13), change + timedelta(hours=13))
         for text in COARSE:
@@ -89,7 +90,7 @@ def test_around_each_change(name: str) -> None:
 
 @pytest.mark.parametrize("name", ["Europe/Berlin", "Australia/LHI", "Africa/Casablanca"])
 def test_from_any_instant(name: str) -> None:
-    where = ZoneInfo(name)
+    where = load_zone(name)
     for change in changes(name)[:2]:
         shown = clock(where, change - timedelta(hours=30), change + timedelta(hours=30))
         for text in (*COARSE, *FINE):
@@ -98,7 +99,7 @@ def test_from_any_instant(name: str) -> None:
 
 @pytest.mark.parametrize(("name", "change"), MOVED)
 def test_where_a_day_is_left_out(name: str, change: datetime) -> None:
-    shown = clock(ZoneInfo(name), change - timedelta(hours=30), change + timedelta(hours=30))
+    shown = clock(load_zone(name), change - timedelta(hours=30), change + timedelta(hours=30))
     for text in (*COARSE, *FINE):
         check(text, name, shown)
         check_from(text, name, shown, 17)
@@ -133,14 +134,14 @@ _ALL = sorted(available_timezones() - {"localtime", "posixrules", "Factory"})
 def test_any_expression_near_any_change(text: str, number: int, minutes: int) -> None:
     name, change = _CHANGES[number]
     start = change + minutes * MINUTE
-    check(text, name, clock(ZoneInfo(name), start, start + timedelta(hours=30)))
+    check(text, name, clock(load_zone(name), start, start + timedelta(hours=30)))
 
 
 @settings(max_examples=100, deadline=None)
 @given(EXPRESSIONS, st.sampled_from(_ALL), st.integers(0, 7 * 365 * 1440))
 def test_any_expression_in_any_zone(text: str, name: str, minutes: int) -> None:
     start = datetime(2024, 1, 1, tzinfo=UTC) + minutes * MINUTE
-    shown = clock(ZoneInfo(name), start, start + timedelta(hours=30))
+    shown = clock(load_zone(name), start, start + timedelta(hours=30))
     check(text, name, shown)
     check_from(text, name, shown, 173)
 

@@ -4,10 +4,10 @@ import re
 from datetime import date, datetime
 from decimal import Decimal
 from pathlib import Path
-from zoneinfo import ZoneInfo
 
 import pytest
 
+from notify.config.zone_rules import load_zone
 from notify.core.segments import count
 from notify.errors import InvalidNotification
 from notify.intake import SendRequest, build
@@ -199,7 +199,7 @@ def test_formats_follow_the_language(tmp_path, text, language, expected):
     ],
 )
 def test_a_time_keeps_its_offset_unless_a_zone_is_named(tmp_path, text, zone, expected):
-    assert shown(tmp_path, text, zone=zone and ZoneInfo(zone)) == expected
+    assert shown(tmp_path, text, zone=zone and load_zone(zone)) == expected
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,6 @@ import shutil
 from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, time, timedelta
-from zoneinfo import ZoneInfo
 
 import pytest
 from playwright.sync_api import expect
@@ -14,6 +13,7 @@ from playwright.sync_api import expect
 from notify.archive import RecordStore
 from notify.archive.callbacks import finish_callbacks, waiting_callbacks
 from notify.config import load_settings
+from notify.config.zone_rules import load_zone
 from notify.core.deadletter import DeadLetter
 from notify.core.notification import Notification
 from notify.core.record import State
@@ -28,7 +28,7 @@ from tests.support.web.page_checks import HOSTILE, check_page
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 # A zone in which it is about noon, so that "yesterday" cannot change while the tests run.
-ZONE = ZoneInfo(f"Etc/GMT{datetime.now(UTC).hour - 12:+d}")
+ZONE = load_zone(f"Etc/GMT{datetime.now(UTC).hour - 12:+d}")
 IN_ZONE = f'zone = "{ZONE.key}"'
 MIDNIGHT = datetime.combine(datetime.now(ZONE).date(), time.min, ZONE)
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)

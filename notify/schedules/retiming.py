@@ -1,0 +1,50 @@
+"""Recomputes when recurring schedules are due, after the time zone rules have changed."""
+
+import logging
+from collections.abc import Iterator
+from typing import Final
+
+from notify.config.zone_rules import current_rules
+from notify.redis_client.sweeps import Sweeper
+from notify.schedules.store import Entry, Schedules
+from notify.telemetry.logs import event
+
+log = logging.getLogger(__name__)
+
+# A host with other rules may have stored a schedule since the last sweep.
+_SWEEP_EVERY: Final = 86400.0
+
+
+class Retimer:
+    """Sweeps the schedules at its start, whenever this host's rules change, and once a day."""
+
+    def __init__(self, schedules: Schedules) -> None:
+        self._schedules = schedules
+        self.restart()
+
+    def restart(self) -> None:
+        self._version = current_rules().version
+        self._sweeper = Sweeper(self._sweep, _SWEEP_EVERY)
+
+    def step(self) -> bool:
+        """Takes a page if one is due, and returns whether it did."""
+        if self._version != current_rules().version:
+            self.restart()
+        return self._sweeper.step()
+
+    def _sweep(self) -> Iterator[None]:
+        for page in self._schedules.scan():
+            if count := sum(self._schedules.write(filter(None, map(_retimed, page)))):
+                log.info("due times recomputed", extra=event(count=count, rules=self._version))
+            yield
+
+
+def _retimed(entry: Entry) -> Entry | None:
+    """The entry with its new due time, or None if that stays as it is."""
+    schedule, position = entry.schedule, entry.position
+    if schedule is None or entry.state != "active" or not schedule.zone or schedule.at:
+        return None
+    if position.running:  # The beat comes back to it within seconds.
+        return None
+    new = entry.evolve(schedule, position)
+    return new if new.score != entry.score else None

@@ -7,10 +7,18 @@ import click
 
 from notify.cli.context import echo, warn
 from notify.cli.main import errors_as_exit_codes
-from notify.config import settings_directory
+from notify.config import load_settings, settings_directory
+from notify.operations.backup.redis_snapshot import encoded_mark
 from notify.operations.backup.taking import BackupRequest, take_backup
 
 _DIRECTORY = click.Path(path_type=Path, file_okay=False)
+
+
+def _print_mark(context: click.Context, _option: click.Parameter, wanted: bool) -> None:
+    if wanted:
+        with errors_as_exit_codes():
+            click.echo(encoded_mark(load_settings()), nl=False)
+        context.exit()
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
@@ -34,6 +42,24 @@ _DIRECTORY = click.Path(path_type=Path, file_okay=False)
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
     multiple=True,
     help="Include this file of environment variables, besides /etc/default/notify*.",
+)
+@click.option(
+    "--new-archive",
+    is_flag=True,
+    help="Accept an archive that was emptied or replaced since the last backup.",
+)
+@click.option(
+    "--no-alert",
+    is_flag=True,
+    help="No regular backups will follow, so switch the alert on their age off.",
+)
+@click.option(
+    "--print-mark",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_print_mark,
+    help="Only print the mark to append to a snapshot of Redis that you have taken yourself.",
 )
 def backup(**options: Any) -> None:
     """Back up Redis, the schedules, the archive and the configuration while Notify runs.

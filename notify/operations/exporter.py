@@ -23,6 +23,7 @@ from notify.ledger.health import PartitionHealth, ShardHealth
 from notify.operations.heartbeat import HeartbeatMonitor, Queue
 from notify.operations.queues import backlog, queue_reports
 from notify.stores import Stores
+from notify.stores.backups import BackupTime
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.metrics import ExporterMetrics
 from notify.telemetry.reloading import Reloader
@@ -47,6 +48,7 @@ def run_exporter(settings: Settings) -> int:
     with closing(Management(settings.broker)) as api, Stores(settings, metrics) as stores:
         sampler = Sampler(settings, api, stores.ledger, metrics)
         heartbeats = HeartbeatMonitor(settings, stores.publisher, stores.ledger, metrics)
+        last_backup = BackupTime(stores.redis, prefix=settings.redis.prefix)
         metrics.serve(settings, "exporter")
         log.info("ready", extra=event(what="exporter"))
         reporter.status(sampler.status)
@@ -55,6 +57,7 @@ def run_exporter(settings: Settings) -> int:
             consumers = sampler.sample()
             reporter.status(sampler.status)
             try:
+                metrics.backed_up.set(last_backup.read())
                 heartbeats.collect()
                 if settings.metrics.heartbeats and time.monotonic() >= next_heartbeat:
                     next_heartbeat = time.monotonic() + settings.metrics.heartbeat_every

@@ -469,6 +469,10 @@ class ExporterMetrics(ProcessMetrics):
         self.records_waiting = self._gauge(
             "notify_records_waiting", "Records waiting in Redis for the archiver"
         )
+        self.backed_up = self._gauge(
+            "notify_backup_timestamp_seconds",
+            "When ops/backup last succeeded, or else when it first ran; 0 without backups",
+        )
         self.records_dropped = self._counter(
             "notify_records_dropped", "Records dropped before they reached the archive"
         )

@@ -200,6 +200,12 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 ],
             ),
             Panel(
+                title="Age of the last backup",
+                good="Up to a day with nightly backups. Without ops/backup there is no line.",
+                queries=[("time() - max(notify_backup_timestamp_seconds != 0)", "age")],
+                unit="s",
+            ),
+            Panel(
                 title="Redis: memory",
                 good="Stable over days, and below 70 % of maxmemory if that is set.",
                 queries=[

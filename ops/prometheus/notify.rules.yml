@@ -571,6 +571,16 @@ groups:
             They no longer fire. On the beat's host, run: notify schedule apply --copy --yes
           runbook_url: "{{ $externalURL }}/user/notify/schedules.md"
 
+      # Two nightly backups in a row have failed or did not run.
+      - alert: NotifyBackupOld
+        expr: time() - max(notify_backup_timestamp_seconds != 0) > 50 * 3600
+        labels: {severity: ticket}
+        annotations:
+          summary: "no backup has succeeded for more than two days"
+          description: >-
+            A restore would lose everything since the last one. See: journalctl -u notify-backup
+          runbook_url: "{{ $externalURL }}/user/notify/back-up.md"
+
       - alert: NotifyClockSkew
         expr: max by (instance) (abs(notify_beat_clock_skew_seconds)) > 1
         for: 5m

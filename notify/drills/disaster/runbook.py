@@ -16,12 +16,9 @@ from notify.drills.plan import Loss
 from notify.drills.site import DrillSite
 from notify.errors import NotifyError, UsageError
 from notify.local.processes import notify
-from notify.operations.backup.servers import (
-    POSTGRESQL_DUMP,
-    REDIS_SNAPSHOT,
-    SQLITE_COPY,
-    run_on_postgresql,
-)
+from notify.operations.backup.postgresql import POSTGRESQL_DUMP, run_on_postgresql
+from notify.operations.backup.redis_snapshot import REDIS_SNAPSHOT
+from notify.operations.backup.sqlite import SQLITE_COPY
 from notify.operations.backup.taking import FILES, LATEST, LATEST_KEYS, SCHEDULES
 
 _PARTLY: Final = 5

@@ -1,1 +1,1 @@
-"""What ``ops/backup`` does. ``taking`` orders the steps, which are in ``servers`` and ``files``."""
+"""What ``ops/backup`` does. ``taking`` orders the steps, and each store has a module."""

@@ -6,7 +6,7 @@ import os
 import re
 import shutil
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import permutations
@@ -15,11 +15,17 @@ from typing import Final
 
 from notify.config import Settings, load_settings
 from notify.config.folders import private_file
-from notify.errors import NotifyError, UsageError
+from notify.config.platform import sqlite_file
+from notify.errors import LedgerUnavailable, NotifyError, UsageError
+from notify.operations.backup.continuity import ArchiveSummary
 from notify.operations.backup.files import SiteFiles
-from notify.operations.backup.servers import copy_archive, copy_redis
+from notify.operations.backup.postgresql import dump_postgresql
+from notify.operations.backup.redis_snapshot import copy_redis
+from notify.operations.backup.sqlite import copy_sqlite
 from notify.schedules.files import count_lost, write_copy
 from notify.schedules.store import Schedules
+from notify.stores import Stores
+from notify.stores.backups import BackupTime
 
 LATEST: Final = "latest"
 LATEST_KEYS: Final = "latest.tar"
@@ -38,12 +44,26 @@ class BackupRequest:
     keep: int
     without: Collection[str]
     variables: Sequence[Path]
+    new_archive: bool = False
+    no_alert: bool = False
 
 
 def take_backup(request: BackupRequest, warn: Callable[[str], None]) -> Path:
     """Returns the new backup's folder. Raises ``NotifyError`` and ``OSError``."""
     _check_apart(request)
-    settings, directory = load_settings(request.config), request.directory
+    settings = load_settings(request.config)
+    with Stores(settings) as stores:
+        last = BackupTime(stores.redis, prefix=settings.redis.prefix)
+        (last.forget if request.no_alert else last.note_attempt)()
+        folder = _write_backup(stores, request, warn)
+        if not request.no_alert:
+            with suppress(LedgerUnavailable):  # The backup is complete all the same.
+                last.note_success()
+    return folder
+
+
+def _write_backup(stores: Stores, request: BackupRequest, warn: Callable[[str], None]) -> Path:
+    settings, directory, summary = stores.settings, request.directory, None
     name = f"{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}"
     with _unfinished_folder(directory) as folder:
         # The archive comes last, so that it has every record that the snapshot has handed over.
@@ -51,11 +71,13 @@ def take_backup(request: BackupRequest, warn: Callable[[str], None]) -> Path:
             copy_redis(settings, folder)
         _copy_schedules(settings, folder, warn)
         if "archive" not in request.without:
-            copy_archive(settings.archive.url, folder)
+            summary = _copy_archive(stores, request, folder, warn)
         _copy_files(settings, request, folder, warn)
         _write_checksums(folder)
         folder.rename(directory / name)
         _link(directory / LATEST, name)
+        if summary:
+            summary.save(directory)
         older = (e for e in directory.iterdir() if _NAME.fullmatch(e.name) and e.name != name)
         for each in sorted(older, reverse=True)[request.keep - 1 :]:
             shutil.rmtree(each)
@@ -97,6 +119,27 @@ def _copy_schedules(settings: Settings, folder: Path, warn: Callable[[str], None
         _, unreadable = write_copy(schedules, final, private_file(folder / SCHEDULES))
     if unreadable:
         warn(f"{SCHEDULES} lacks {len(unreadable)} schedules that cannot be read")
+
+
+def _copy_archive(
+    stores: Stores, request: BackupRequest, folder: Path, warn: Callable[[str], None]
+) -> ArchiveSummary:
+    url, directory = stores.settings.archive.url, request.directory
+    # Releases up to 0.5 left no summary, but Redis knows how far the archive had come.
+    checkpoint = stores.consent_sync.records_checkpoint()
+    earlier = ArchiveSummary.load(directory) or ArchiveSummary(changes=checkpoint)
+    if file := sqlite_file(url):
+        copy_sqlite(file, folder)
+    else:
+        dump_postgresql(url, folder, warn)
+    summary = ArchiveSummary.of(url)
+    loss = summary.loss_since(earlier)
+    if loss and (directory / LATEST).exists() and not request.new_archive:
+        raise NotifyError(
+            f"the archive {loss}, so the earlier backups stay and no new one was made. Restore it"
+            " (notify runbook restore-from-backup), or add --new-archive if that was intended"
+        )
+    return summary
 
 
 def _copy_files(

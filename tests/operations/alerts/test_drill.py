@@ -235,6 +235,7 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     the_beat_comes_back(stage, planned)
     stage.witness.until("NotifyQueueGrows", "NotifyVersionsDiffer", seconds=150)
     stage.witness.until("NotifyReceiptsSilent", seconds=150)
+    stage.see(backups_have_stopped)
     stage.see(an_application_sends)
     redis_is_in_trouble(stage)
     rabbitmq_is_in_trouble(stage)
@@ -527,6 +528,13 @@ def rabbitmq_is_in_trouble(stage: Stage) -> None:
         stage.witness.until("NotifyBrokerAlarm", "NotifyPublishingFails", seconds=60)
     stage.servers.stop_broker(kill=True)
     stage.witness.until("NotifyBrokerDown")
+
+
+def backups_have_stopped(stage: Stage) -> list[str]:
+    settings = stage.deployment.settings.redis
+    with closing(redis.Redis.from_url(settings.url)) as client:
+        client.set(f"{settings.prefix}:backed-up", int(time.time()) - 3 * 86400)
+    return ["NotifyBackupOld"]
 
 
 def an_application_sends(stage: Stage) -> list[str]:

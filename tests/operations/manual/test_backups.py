@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 from contextlib import closing
+from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 from uuid import uuid4
@@ -12,10 +13,18 @@ from uuid import uuid4
 import pytest
 import redis
 from click.testing import CliRunner
+from sqlalchemy import inspect
 
 from notify.archive import DeadLetterFilter, DeadLetterStore
+from notify.archive.schema import METADATA
 from notify.cli.backup import backup
+from notify.config import load_settings
+from notify.directory.snapshots import snapshot_mark
 from notify.local.processes import notify
+from notify.local.servers import PrivateServers
+from notify.operations.backup import postgresql
+from notify.stores import Stores
+from notify.stores.backups import BackupTime
 from tests.support.archive.dead_letters import dead
 from tests.support.archive.postgres import programs
 from tests.support.manual import ROOT, RUNBOOKS, commands
@@ -23,6 +32,7 @@ from tests.support.providers.peers import make_certificate
 from tests.support.redis.sentinels import Watched
 
 pytestmark = pytest.mark.redis
+on_postgresql = pytest.mark.parametrize("archive_url", ["postgresql"], indirect=True)
 on_sqlite = pytest.mark.parametrize("archive_url", ["sqlite"], indirect=True)
 
 
@@ -58,8 +68,17 @@ def back_up(*options, code=0):
 def after(program, line):
     """Makes a shell run ``line`` after each use of the program."""
     script = Path("bin", program)
-    script.write_text(f'#!/bin/bash -e\n{shutil.which(program)} "$@"\n{line}\n')
+    script.write_text(
+        f'#!/bin/bash -e\n{shutil.which(program)} "$@"\n[ "$1" = --version ] || {line}\n'
+    )
     script.chmod(0o755)
+
+
+def restore_by_the_runbook(url):
+    runbook = commands(RUNBOOKS / "restore-from-backup.md")
+    (line,) = (each.line for each in runbook if each.words[0] == "pg_restore")
+    line = line.replace("postgresql://notify@db.example/notify", url)
+    subprocess.run(line.replace("/var/backups/notify", "backups").split(), check=True)
 
 
 def contents(folder):
@@ -83,7 +102,7 @@ def test_the_script_writes_private_files_while_others_write(store):
     assert [(row.letter.id, row.count) for row in found] == [(f"n-{n}", 1) for n in range(6)]
 
 
-@pytest.mark.parametrize("archive_url", ["postgresql"], indirect=True)
+@on_postgresql
 def test_postgresql_is_dumped_after_redis_and_restored_by_the_runbook(store, postgres, redis_url):
     for program in ("redis-cli", "pg_dump"):
         after(program, f'echo {program} "$@" >>calls')
@@ -92,11 +111,8 @@ def test_postgresql_is_dumped_after_redis_and_restored_by_the_runbook(store, pos
     assert [line.split()[0] for line in calls.splitlines()] == ["redis-cli", "pg_dump"]
     assert "hunter2" not in calls
     assert (urlsplit(redis_url).password or "hunter2") not in calls
-    runbook = commands(RUNBOOKS / "restore-from-backup.md")
-    (line,) = (each.line for each in runbook if each.words[0] == "pg_restore")
     with postgres.database(empty=True) as empty:
-        line = line.replace("postgresql://notify@db.example/notify", empty)
-        subprocess.run(line.replace("/var/backups/notify", "backups").split(), check=True)
+        restore_by_the_runbook(empty)
         with closing(DeadLetterStore(empty)) as copy:
             copy.check()
             assert copy.find(DeadLetterFilter()) == store.find(DeadLetterFilter())
@@ -183,3 +199,145 @@ def test_only_its_own_oldest_folders_are_deleted():
     names = [Path(each.partition(":")[0]).name for each in said]
     assert sorted(e.name for e in Path("backups").glob("[!.]*")) == [*names[1:], "latest", "mine"]
     assert said[2].endswith(": SHA256SUMS, files.tar, schedules.jsonl\n")
+
+
+def pretend(program, script):
+    Path("bin", program).write_text(f"#!/bin/bash\n{script}\n")
+    Path("bin", program).chmod(0o755)
+
+
+@on_postgresql
+@pytest.mark.parametrize("schema", ["public", '"Our own"'])
+def test_a_plain_role_restores_it_whatever_else_the_database_has(postgres, monkeypatch, schema):
+    owner, reader = (f"r{uuid4().hex}" for _ in range(2))
+    postgres.execute("postgres", f"CREATE ROLE {owner} LOGIN PASSWORD 'a'; CREATE ROLE {reader}")
+    postgres.execute("postgres", f"ALTER ROLE {owner} SET search_path = {schema}")
+
+    def handed_over(url):
+        postgres.execute("postgres", f"ALTER DATABASE {Path(url).name} OWNER TO {owner}")
+        return f"postgresql://{owner}:a@{url.rpartition('@')[2]}"
+
+    with postgres.database(empty=True) as url, closing(DeadLetterStore(handed_over(url))) as old:
+        postgres.execute(
+            Path(url).name, f"CREATE SCHEMA IF NOT EXISTS {schema} AUTHORIZATION {owner}"
+        )
+        old.create()
+        old.add([dead("old")])
+        with old.reading() as connection:
+            tables = {*inspect(connection).get_table_names()}
+        postgres.execute(
+            Path(url).name,
+            f"""SET search_path = {schema};
+            CREATE EXTENSION pg_stat_statements;
+            CREATE TABLE unreadable (n int);
+            CREATE VIEW report AS SELECT query FROM pg_stat_statements;
+            CREATE PUBLICATION changes FOR TABLE dead_letters;
+            GRANT SELECT ON ALL TABLES IN SCHEMA {schema} TO {reader}""",
+        )
+        monkeypatch.setenv("NOTIFY_ARCHIVE_URL", handed_over(url))
+        assert "did not create" not in back_up()
+    postgres.execute("postgres", f"DROP ROLE {reader}")
+
+    with postgres.database(empty=True) as url, closing(DeadLetterStore(handed_over(url))) as new:
+        restore_by_the_runbook(handed_over(url))
+        with new.reading() as connection:
+            assert {*inspect(connection).get_table_names()} == tables
+        new.add([dead("new")])
+        assert {each.letter.id for each in new.find(DeadLetterFilter())} == {"old", "new"}
+
+
+@on_postgresql
+def test_it_warns_of_additions_that_it_cannot_leave_out(postgres, archive_url):
+    postgres.execute(
+        Path(archive_url).name,
+        """CREATE EXTENSION pg_trgm; CREATE INDEX fuzzy ON meta USING gin (name gin_trgm_ops);
+        CREATE POLICY few ON meta USING (true)""",
+    )
+    assert "did not create index fuzzy, policy few;" in back_up()
+
+
+@on_postgresql
+def test_postgresqls_tools_are_those_of_the_servers_version(monkeypatch):
+    for program in ("pg_dump", "pg_restore"):
+        pretend(program, '[ "$1" = --version ] && echo "$0 (PostgreSQL) 99.1"')
+    back_up()
+    pretend("pg_dump", 'echo "$0 (PostgreSQL) 11.1"')
+    monkeypatch.setenv("PATH", "bin")
+    monkeypatch.setattr(postgresql, "_FOLDERS", ())
+    said = back_up("--without", "redis", code=1)
+    assert "has only version 11" in said and "install postgresql-client-" in said
+
+
+@on_sqlite
+def test_a_checker_that_is_too_old_is_passed_over_or_named():
+    pretend("redis-check-rdb", 'echo "Can\'t handle RDB format version 13"; exit 1')
+    back_up()
+    after("redis-cli", "printf REDIS9999 | dd conv=notrunc of=backups/.unfinished/redis.rdb")
+    assert "check-rdb is too old for a snapshot of" in back_up(code=1)
+
+
+@on_sqlite
+@pytest.mark.parametrize("database", [0, 3])
+def test_only_the_snapshot_is_marked(tmp_path, monkeypatch, database):
+    key, field, _ = snapshot_mark(os.environ["NOTIFY_REDIS_PREFIX"], datetime.now(UTC))
+    private = PrivateServers(tmp_path / "servers", rabbitmq=False)
+    with private as servers:
+        url = urlsplit(servers.redis_url)._replace(path=f"/{database}").geturl()
+        monkeypatch.setenv("NOTIFY_REDIS_URL", url)
+        with closing(redis.Redis.from_url(url)) as client:
+            client.config_set("repl-diskless-sync-delay", 0)
+            client.set("kept", 1)
+            back_up()
+            assert not client.hexists(key, field)
+        marked = Path("backups/latest/redis.rdb").read_bytes()
+        printed = CliRunner().invoke(backup, ["--print-mark"]).stdout_bytes
+        for content in (marked, marked.rpartition(b"*2\r\n$6\r\nSELECT")[0] + printed):
+            Path("snapshot").write_bytes(content)
+            private.replace_redis(Path("snapshot"))
+            with closing(redis.Redis.from_url(url)) as client:
+                assert client.exists("kept") and client.hexists(key, field)
+
+
+@pytest.mark.parametrize("loss", ["emptied", "new", "new and in use", "after a backup by 0.5"])
+def test_an_archive_that_lost_its_content_displaces_no_backup(store, monkeypatch, loss):
+    with store.writing() as connection:
+        connection.exec_driver_sql("INSERT INTO meta VALUES ('identity', 7) ON CONFLICT DO NOTHING")
+    back_up()
+    if loss == "after a backup by 0.5":
+        Path("backups/.archive.json").unlink()
+        with Stores(load_settings()) as stores:
+            stores.consent_sync.note_records_checkpoint(100)
+    before = contents("backups")
+    if loss == "emptied":
+        with store.writing() as connection:
+            for table in reversed(METADATA.sorted_tables):
+                if table.name != "meta":
+                    connection.execute(table.delete())
+    else:
+        monkeypatch.setenv("NOTIFY_ARCHIVE_URL", "sqlite:///new")
+        with closing(DeadLetterStore("sqlite:///new")) as new:
+            new.create()
+            new.add([dead(f"new-{n}") for n in range(20 if loss == "new and in use" else 0)])
+    for _ in range(2):
+        assert "the earlier backups stay" in back_up("--keep", "1", code=1)
+    assert contents("backups") == before
+    back_up("--new-archive")
+    back_up()
+
+
+@on_sqlite
+def test_the_age_counts_from_the_last_success_or_the_first_attempt():
+    with Stores(load_settings()) as stores:
+        prefix = stores.settings.redis.prefix
+        last = BackupTime(stores.redis, prefix=prefix)
+        assert last.read() == 0
+        pretend("redis-cli", "exit 1")
+        back_up(code=1)
+        assert last.read() > 1
+        stores.redis.client.set(f"{prefix}:backed-up", 1)
+        back_up(code=1)
+        assert last.read() == 1
+        back_up("--without", "redis")
+        assert last.read() > 1
+        back_up("--without", "redis", "--no-alert")
+        assert last.read() == 0

@@ -67,7 +67,15 @@ def test_the_archive_and_redis_come_back_from_backups(bare: Host) -> None:
     bare.wait_delivered(bare.send("+491701234574", "--id", "sent-before-backup"))
     bare.run("notify", "suppression", "add", "sms", "+491701234575")
     bare.shell(schedule.format("in-backup"))
-    restore("Make backups")
+    bare.follow(commands("back-up.md", "Make backups"))
+    bare.run("systemd-analyze", "security", "--threshold=27", "notify-backup.service")
+    arguments = "/etc/default/notify-backup"
+    bare.shell(f"cp {arguments} /srv/arguments")
+    for folder, outcome in (("/opt/notify", "!"), ("/home", ""), ("/var/tmp", "")):
+        bare.shell(f"echo BACKUP_ARGUMENTS={folder}/copies >{arguments}")
+        bare.shell(f"{outcome} systemctl start notify-backup")
+        bare.shell(f"{outcome} rm -r {folder}/copies")
+    bare.shell(f"mv /srv/arguments {arguments}")
     bare.shell("systemctl start notify-backup && systemctl disable --now notify-backup.timer")
     assert "archive.sqlite3, files.tar, redis.rdb" in bare.journal("notify-backup")
     holders = bare.shell("grep -rlFf /etc/notify/secrets/encryption-key /var/backups").split()

@@ -279,6 +279,12 @@ _PAIRS: dict[str, Pair] = {
         beside={f"notify_http_request_seconds_count{{{SENDING}}}": "0+100x20"},
         labels=_ticket(route="/v1/notifications"),
     ),
+    "NotifyBackupOld": Pair(
+        series="notify_backup_timestamp_seconds",
+        fires=f"{-51 * 3600}x20",
+        silent=f"{-49 * 3600}x20",
+        labels=_ticket(),
+    ),
     "NotifyApiKeyExpires": Pair(
         series='notify_api_key_expiry_timestamp_seconds{application="shop"}',
         fires=f"{13 * 86400}x20",

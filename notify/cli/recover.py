@@ -3,7 +3,7 @@
 import json
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import datetime
 from typing import Final
 
@@ -16,7 +16,9 @@ from notify.errors import UsageError
 from notify.operations.lookup.dead_letters import past_instant
 from notify.operations.recovery import steps
 from notify.operations.recovery.evidence import LossEvidence, gather
+from notify.operations.recovery.possibly_lost import ending_command
 from notify.operations.recovery.repairs import Repair, RepairAction
+from notify.stores import provision
 
 _SUMMARIES: Final = {
     RepairAction.RESTORE_FACT: "Changes to restore from the archive to Redis",
@@ -34,11 +36,13 @@ _SUMMARIES: Final = {
     RepairAction.RESEND_CALLBACK: "Callbacks to publish again",
     RepairAction.COPY_RESULT: "Results to copy from the ledger to the archive",
     RepairAction.CHECK_BATCH: "Batches that have lost rows, which this command cannot send",
+    RepairAction.REPUBLISH_DIGEST: "Open digests to publish again",
+    RepairAction.POSSIBLY_LOST: "Notifications that are possibly lost, and are left as they are",
     RepairAction.WILL_SEND: "Schedules that are due, and will be sent at the start",
 }
 _AFTER_A_LOSS: Final = (
-    "Repeating a lost request with its id sends it. If its parent is already routed, a lost"
-    " message, run, digest or delivery needs a new request with a new id."
+    "Repeating a lost request with its id sends it. Repeating a run, a broadcast or an event"
+    " sends its lost descendants, and no others."
 )
 
 
@@ -49,13 +53,25 @@ _AFTER_A_LOSS: Final = (
     help="RabbitMQ has lost every message from before this time: now, an age such as 2h, or an"
     " ISO 8601 time. Recreated queues are noticed without it.",
 )
+@click.option(
+    "--queue",
+    "queues",
+    metavar="NAME",
+    multiple=True,
+    help="Limit --lost-before to this queue, such as notify.sms.normal. Can be repeated.",
+)
 @click.option("--redis-restored", is_flag=True, help="Redis was restored from a snapshot.")
 @yes_option
 @json_option
 @by_option
 @pass_context
 def recover(
-    context: Context, lost_before: str | None, redis_restored: bool, yes: bool, as_json: bool
+    context: Context,
+    lost_before: str | None,
+    queues: tuple[str, ...],
+    redis_restored: bool,
+    yes: bool,
+    as_json: bool,
 ) -> None:
     """Reconcile RabbitMQ, Redis and the archive after one of them was lost or restored.
 
@@ -64,10 +80,21 @@ def recover(
     It is safe to interrupt and to repeat. On a healthy site it changes nothing, unless an option
     claims a loss.
     """
+    if queues and lost_before is None:
+        raise UsageError("--queue: needs --lost-before")
+    only = [_read_queue(each, context) for each in queues]
     context.use_site_clock()
     before = None if lost_before is None else _read_time(lost_before, context)
     evidence = gather(context.stores, lost_before=before, redis_restored=redis_restored)
+    evidence = replace(evidence, queues=replace(evidence.queues, only=only))
     (_print_json if as_json else _print_text)(evidence, _repairs(evidence, yes), yes)
+
+
+def _read_queue(name: str, context: Context) -> str:
+    for queue in provision.wanted(context.settings).queues:
+        if queue.name in (name, f"notify.{name}"):
+            return queue.name
+    raise UsageError(f'--queue: Notify has no queue {name!r}; "notify queues" lists the names')
 
 
 def _read_time(text: str, context: Context) -> datetime:
@@ -91,8 +118,11 @@ def _repairs(evidence: LossEvidence, apply: bool) -> Iterator[Repair]:
 
 def _print_text(evidence: LossEvidence, repairs: Iterator[Repair], applied: bool) -> None:
     counts, times = Counter[RepairAction](), evidence.queues.times
+    suspected = set[str]()
     for each in repairs:
         counts[each.action] += 1
+        if each.action is RepairAction.POSSIBLY_LOST:
+            suspected.add(each.detail)
         echo(f"{each.action:<17} {each.subject}  {each.detail}".rstrip())
     if times:
         last = utc(max(times.values()))
@@ -107,8 +137,10 @@ def _print_text(evidence: LossEvidence, repairs: Iterator[Repair], applied: bool
         echo(line)
     if not (counts or times or evidence.has_redis_lost):
         echo("The stores agree; there is nothing to recover.")
-    else:
+    elif counts.keys() != {RepairAction.POSSIBLY_LOST} or times or evidence.has_redis_lost:
         echo("Done." if applied else "Nothing was changed; add --yes to do this.")
+    if suspected:
+        echo(f"If those queues were purged, run: {ending_command(evidence, suspected)}")
 
 
 def _print_json(evidence: LossEvidence, repairs: Iterator[Repair], applied: bool) -> None:

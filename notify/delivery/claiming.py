@@ -105,6 +105,8 @@ class Postponed(NamedTuple):
 
     seconds: float
     reason: str
+    is_known: bool = False
+    """Whether Redis knows by its id that it waits."""
 
 
 class ClaimedMessage(NamedTuple):
@@ -316,7 +318,7 @@ class BasePipeline(ABC):
             return FLOODED
         seconds = max(wait, delay_for(wait, self.retry_delays))
         self.ledger.holds.note(envelope, self.now(), seconds)
-        return Postponed(wait, "throttled")
+        return Postponed(wait, "throttled", is_known=True)
 
     def _may_be_capped(self, envelope: Envelope) -> bool:
         match kind := envelope.kind:
@@ -346,7 +348,10 @@ class BasePipeline(ABC):
 
     def postpone(self, envelope: Envelope, postponed: Postponed) -> str:
         """Publishes the message to a delay queue. Raises ``Requeue``."""
-        self.outbox.delay(envelope, delay_for(postponed.seconds, self.retry_delays))
+        seconds = delay_for(postponed.seconds, self.retry_delays)
+        self.outbox.delay(envelope, seconds)
+        if not postponed.is_known:
+            self.outbox.note_postponed(envelope, seconds)
         self.log_step("skipped", envelope, outcome=postponed.reason)
         return postponed.reason
 
@@ -438,7 +443,7 @@ class BasePipeline(ABC):
         if isinstance(claim, Conflict):
             return self.archive(envelope, Reason.CONFLICT, ID_TAKEN)
         if isinstance(claim, Busy):  # try again when the other worker's lease has expired
-            return self.postpone(envelope, Postponed(claim.seconds, "busy"))
+            return self.postpone(envelope, Postponed(claim.seconds, "busy", is_known=True))
         self.log_step("skipped", envelope, outcome="duplicate")
         return "skipped"
 

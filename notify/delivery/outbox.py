@@ -5,12 +5,14 @@ between, the worker that gets the message next finds the step in the ledger and 
 """
 
 import logging
+import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 
 from notify.broker import Publisher
-from notify.broker.topology import DEAD, delay_queue, direct_to_queue
+from notify.broker.topology import DEAD, delay_queue, direct_to_queue, work_queue
 from notify.core import deadletter
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
@@ -19,6 +21,8 @@ from notify.ledger import Ledger, NextStep
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
+
+_NOTE_EVERY: Final = 5.0
 
 
 def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
@@ -49,6 +53,7 @@ class Outbox:
         self._publisher = publisher
         self._now = now
         self._until_durable = until_durable
+        self._next_notes: dict[tuple[str, str], float] = {}
 
     def publish(
         self,
@@ -81,6 +86,14 @@ class Outbox:
         else:
             exchange, message = direct_to_queue(message)
         self._until_durable(lambda: self._publisher.publish(exchange, message))
+
+    def note_postponed(self, envelope: Envelope, seconds: int) -> None:
+        """Notes where an unclaimed message waits, so that it is not listed as possibly lost."""
+        queues = work_queue(*envelope.queue), delay_queue(envelope.notification.priority, seconds)
+        if (now := time.monotonic()) >= self._next_notes.get(queues, 0.0):
+            self._next_notes[queues] = now + _NOTE_EVERY
+            with suppress(Unavailable):
+                self._ledger.note_postponed(*queues, seconds)
 
     def dead_letter(
         self, envelope: Envelope, reason: str, detail: str, attempts: Sequence[dict[str, Any]]

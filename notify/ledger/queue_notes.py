@@ -1,17 +1,20 @@
 """What RabbitMQ cannot say about a queue: its age, what holds it up, and its past backlog."""
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from notify.ledger.base import LedgerBase
 from notify.redis_client.connection import (
+    Command,
     translated,
 )
 
 _PROGRESS_KEPT: Final = 7 * 86400
 # A paused worker renews its note every second; that of a dead worker ends after so many.
 _PAUSE_KEPT: Final = 10
+LATE_RETURN: Final = timedelta(minutes=5)
+"""How late a message may leave its delay queue. After a restart, RabbitMQ takes three minutes."""
 
 
 class QueueNotes(LedgerBase):
@@ -38,6 +41,20 @@ class QueueNotes(LedgerBase):
         with translated(self._redis.client):
             reasons = self._redis.client.mget([f"{self._prefix}:paused:{q}" for q in queues])
         return {q: str(reason) for q, reason in zip(queues, reasons, strict=True) if reason}
+
+    def note_postponed(self, queue: str, delay_queue: str, seconds: int) -> None:
+        """Notes that an unclaimed message of ``queue`` waits in a delay queue for so long."""
+        key, kept = self._postponed(queue, delay_queue), seconds + LATE_RETURN.seconds
+        self._redis.execute(Command[str]("SET", key, 1, "EX", kept))
+
+    def has_postponed(self, queue: str, delay_queues: Sequence[str]) -> bool:
+        """Whether one of these delay queues may have an unclaimed message of ``queue``."""
+        keys = [self._postponed(queue, each) for each in delay_queues]
+        with translated(self._redis.client):
+            return bool(keys and self._redis.client.exists(*keys))
+
+    def _postponed(self, queue: str, delay_queue: str) -> str:
+        return f"{self._prefix}:queues:postponed:{queue}:{delay_queue}"
 
     def note_saturation(self, queue: str, concurrency: int) -> None:
         """Notes for some seconds that only a worker's ``concurrency`` limits a queue's rate."""

@@ -92,7 +92,8 @@ def run_up(
             with private_file(config / CALLBACKS_FILE) as copy:
                 copy.write((source / CALLBACKS_FILE).read_bytes())
         settings = load_settings(config, environ)
-        provision.declare_all(settings)
+        if loss := provision.declare_all(settings):
+            announce(f"warning: {loss}")
 
         needs_callback = "webhook" in settings.channels and _APPLICATION not in settings.callbacks
         application = SampleApplication(

@@ -8,7 +8,7 @@ import logging
 import signal
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from typing import Final
@@ -24,6 +24,7 @@ from notify.operations.heartbeat import HeartbeatMonitor, Queue
 from notify.operations.queues import backlog, queue_reports
 from notify.stores import Stores
 from notify.stores.backups import BackupTime
+from notify.stores.queue_losses import QueueLosses
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.metrics import ExporterMetrics
 from notify.telemetry.reloading import Reloader
@@ -46,7 +47,7 @@ def run_exporter(settings: Settings) -> int:
     Reloader(settings, sections=_SECTIONS, then=reporter.resumed).watch()
     metrics = ExporterMetrics()
     with closing(Management(settings.broker)) as api, Stores(settings, metrics) as stores:
-        sampler = Sampler(settings, api, stores.ledger, metrics)
+        sampler = Sampler(settings, api, stores.ledger, metrics, stores.queue_losses.read)
         heartbeats = HeartbeatMonitor(settings, stores.publisher, stores.ledger, metrics)
         last_backup = BackupTime(stores.redis, prefix=settings.redis.prefix)
         metrics.serve(settings, "exporter")
@@ -79,11 +80,17 @@ class Sampler:
     """
 
     def __init__(
-        self, settings: Settings, api: Management, ledger: Ledger, metrics: ExporterMetrics
+        self,
+        settings: Settings,
+        api: Management,
+        ledger: Ledger,
+        metrics: ExporterMetrics,
+        read_losses: Callable[[], QueueLosses] = QueueLosses,
     ) -> None:
         self._settings = settings
         self._api = api
         self._ledger = ledger
+        self._read_losses = read_losses
         self._metrics = metrics
         work = [(work_queue(c, p), "work", c, p) for c, p in settings.queues()]
         delays = [
@@ -123,6 +130,7 @@ class Sampler:
             # Like a worker, the exporter remembers what Redis had, and so notices a loss.
             self._ledger.consent.check()
             consent = self._ledger.consent.state()
+            recreated = self._read_losses().times
         except LedgerUnavailable as error:
             self._redis_down(error)
             return False
@@ -139,6 +147,8 @@ class Sampler:
         metrics.consent_lost.set(consent.lost_at is not None)
         waited = time.time() - consent.lost_at.timestamp() if consent.lost_at else 0.0
         metrics.consent_wait.set(max(0.0, waited) if consent.waiting else 0.0)
+        for name, labels in self._labels.items():
+            metrics.recreated.labels(*labels).set(name in recreated)
         self._count_losses(health)
         self._show_shards(health.shards)
         return True

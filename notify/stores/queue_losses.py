@@ -34,19 +34,24 @@ end
 
 @dataclass(frozen=True, slots=True)
 class QueueLosses:
-    """For each queue, the time before which its messages are gone. ``everywhere`` is for all."""
+    """For each queue, the time before which its messages are gone.
+
+    ``everywhere`` is the operator's time. It applies to all queues, or ``only`` to some.
+    """
 
     times: Mapping[str, datetime] = field(default_factory=dict)
     everywhere: datetime | None = None
     any_moved: bool = False
     """Whether a normal notification may have been in a bulk queue. Its record does not say."""
+    only: Collection[str] = ()
 
     def __bool__(self) -> bool:
         return bool(self.times or self.everywhere)
 
     def of_queue(self, queue: str, since: datetime) -> bool:
         """Whether a queue has lost what it had at that time."""
-        return any(since < each for each in (self.times.get(queue), self.everywhere) if each)
+        stated = self.everywhere if not self.only or queue in self.only else None
+        return any(since < each for each in (self.times.get(queue), stated) if each)
 
     def cover(self, channel: str, priority: str, since: datetime, delay: int = 0) -> bool:
         """Whether a message is gone that was published then, with a delay of so many seconds."""

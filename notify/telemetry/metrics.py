@@ -398,6 +398,11 @@ class ExporterMetrics(ProcessMetrics):
         self.missing = self._gauge(
             "notify_queue_missing", "1 while the queue is missing", *_ANY_QUEUE
         )
+        self.recreated = self._gauge(
+            "notify_queue_recreated",
+            "1 if the queue was found missing and declared again, until notify recover has run",
+            *_ANY_QUEUE,
+        )
 
         self.broker_up = self._gauge(
             "notify_broker_up", "1 while RabbitMQ's management API responds"

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 import amqp.transport
-from amqp.exceptions import AccessRefused, RecoverableConnectionError
+from amqp.exceptions import AccessRefused, NotFound, RecoverableConnectionError
 from amqp.serialization import PROPERTY_CLASSES, decode_properties_basic
 from amqp.spec import Basic
 
@@ -100,3 +100,8 @@ def read_properties(content: bytes, offset: int) -> tuple[dict[str, Any], int]:
 def tolerate_unreadable_properties() -> None:
     """Makes py-amqp use ``read_properties`` in this process."""
     PROPERTY_CLASSES[Basic.CLASS_ID] = read_properties
+
+
+def is_missing_queue(error: Exception) -> bool:
+    """Whether a queue does not exist. One whose node is down has the same code, and other text."""
+    return isinstance(error, NotFound) and "no queue" in str(error.reply_text)

@@ -6,12 +6,13 @@ only one for all URLs of a list. So each layer, from ``AmqpConnection`` up to
 either for a prefetch per queue, for refusing a compressed body, or for the control queue's name.
 """
 
+from collections.abc import Callable
 from typing import Any
 from uuid import uuid4
 
 from kombu.connection import Connection as KombuConnection
 from kombu.entity import Queue
-from kombu.exceptions import DecodeError
+from kombu.exceptions import ChannelError, DecodeError
 from kombu.pidbox import Mailbox as KombuMailbox
 from kombu.transport import pyamqp
 
@@ -23,16 +24,32 @@ from notify.worker.amqp_internals import (
     LoginRefused,
     TlsSocket,
     UntrustedServer,
+    is_missing_queue,
     read_arrived,
     write_acks,
 )
 
 
 class PrefetchQueue(Queue):
-    """A queue with a prefetch of its own, which writes its name into each message it delivers."""
+    """A queue with a prefetch of its own, which writes its name into each message it delivers.
 
-    attrs = (*Queue.attrs, ("prefetch", int))  # type: ignore[assignment]
+    Celery declares it at each reconnect. If it is missing, ``on_missing`` first gets its name, and
+    returns whether it may be declared. If not, Celery connects again.
+    """
+
+    attrs = (*Queue.attrs, ("prefetch", int), ("on_missing", None))  # type: ignore[assignment]
     prefetch: int
+    on_missing: Callable[[str], bool]
+
+    def declare(self, nowait: bool = False, channel: Any = None) -> Any:
+        # RabbitMQ closes the channel on which it is asked for a missing queue.
+        with (channel or self.channel).connection.channel() as asking:
+            try:
+                asking.queue_declare(self.name, passive=True)
+            except ChannelError as error:
+                if not (is_missing_queue(error) and self.on_missing(self.name)):
+                    raise
+        return super().declare(nowait, channel)
 
     def consume(
         self, consumer_tag: str = "", callback: Any = None, *arguments: Any, **options: Any

@@ -20,6 +20,7 @@ from notify.delivery.claiming import BasePipeline
 from notify.errors import ConfigError, TopologyMismatch, Unavailable, UsageError
 from notify.loop import Flag
 from notify.stores.provision import check_services
+from notify.stores.queue_losses import QueueLossNotes
 from notify.stores.waiting import when_available
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.loop_lag import watch_lag
@@ -224,6 +225,17 @@ def adoptable(old: ChannelSettings, new: ChannelSettings) -> ChannelSettings:
     return old.model_copy(update=changes | {"providers": providers})
 
 
+def _note_missing(notes: QueueLossNotes, queue: str) -> bool:
+    """Returns whether the loss is noted. Declaring the queue before that would hide it."""
+    try:
+        notes.note_lost([queue])
+    except Unavailable as error:
+        log.error("missing queue not declared yet", extra=event(queue=queue, problem=str(error)))
+        return False
+    log.error("queue was missing; run: notify recover", extra=event(queue=queue))
+    return True
+
+
 def make_celery_worker(
     settings: Settings,
     name: str,
@@ -259,7 +271,10 @@ def make_celery_worker(
     app.task(WorkQueue.handle, name=TASK, Strategy=DeliveryStrategy, queues=by_name)
     for queue in queues:
         declared = app.amqp.queues[queue.name].as_dict()
-        app.amqp.queues.add(PrefetchQueue(**declared, prefetch=queue.concurrency))
+        on_missing = partial(_note_missing, queue.pipeline.stores.queue_losses)
+        app.amqp.queues.add(
+            PrefetchQueue(**declared, prefetch=queue.concurrency, on_missing=on_missing)
+        )
     worker = Worker(
         app=app,
         hostname=f"{name}@{socket.gethostname()}",

@@ -175,6 +175,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                         "{{queue}} held back",
                     ),
                     ("max by (queue) (notify_queue_missing) > 0", "{{queue}} missing"),
+                    ("max by (queue) (notify_queue_recreated) > 0", "{{queue}} recreated"),
                 ],
             ),
             Panel(

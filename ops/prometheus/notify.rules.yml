@@ -496,6 +496,17 @@ groups:
             creates it.
           runbook_url: "{{ $externalURL }}/user/notify/queue-missing.md"
 
+      - alert: NotifyQueueRecreated
+        expr: count(max by (queue) (notify_queue_recreated) == 1) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "queues have lost their messages"
+          description: >-
+            Queues were missing, and have been declared again. What waited in them is neither sent
+            nor reported until "notify recover --yes" has run.
+          runbook_url: "{{ $externalURL }}/user/notify/queue-missing.md"
+
   - name: notify-schedules
     rules:
       - alert: NotifyNoLeader

@@ -22,6 +22,7 @@ from notify.operations.doctor import (
     consent,
     endpoints,
     host,
+    lost_messages,
     providers,
     queue_notes,
     rabbitmq,
@@ -122,6 +123,7 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     else:
         yield from (warning("providers-real", each) for each in sandbox_warnings(settings))
     yield from check_servers(settings, go_live)
+    yield from lost_messages.check(settings)
     try:
         yield archive.check_uses(archive.gather_uses(settings))
     except Unavailable as error:

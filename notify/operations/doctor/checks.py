@@ -364,6 +364,7 @@ ALL_CHECKS: Final = (
         "restore-from-backup",
         "what waited in these queues is never sent, and is not reported as lost yet",
     ),
+    Check("possibly-lost", "queue-missing", "they stay queued, and are never sent"),
     Check(
         "consent-backlog",
         "records-wait",

@@ -9,7 +9,8 @@ from notify.operations.recovery.batches import incomplete_batches
 from notify.operations.recovery.endings import end_stranded, resend_callbacks
 from notify.operations.recovery.evidence import LossEvidence, keep
 from notify.operations.recovery.facts import restore_facts
-from notify.operations.recovery.repairs import OnExamined, Repair
+from notify.operations.recovery.possibly_lost import PossibleLosses
+from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.operations.recovery.results import drop_digests, restore_results
 from notify.operations.recovery.schedules import due_schedules, reconcile_schedules
 from notify.operations.recovery.stale_records import copy_results
@@ -28,6 +29,8 @@ def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Ite
         yield from due_schedules(stores)
     if apply and evidence.queues.times:
         stores.queue_losses.forget(evidence.queues)
+    for suspect in PossibleLosses(evidence, examined):
+        yield Repair(RepairAction.POSSIBLY_LOST, suspect.id, suspect.queues[0])
 
 
 def _repairs(evidence: LossEvidence, apply: bool, examined: OnExamined) -> Iterator[Repair]:

@@ -6,6 +6,7 @@ order.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
@@ -50,6 +51,15 @@ def find_stranded(evidence: LossEvidence, schedules: Schedules, examined: OnExam
         yield from _from_digests(evidence, examined)
         yield from _from_notes(evidence, schedules, examined)
         yield from _from_holds(evidence, examined)
+
+
+def find_unclaimed(evidence: LossEvidence, examined: OnExamined) -> _Pages:
+    """Finds only what no worker has claimed, beginning with the cheapest source."""
+    with closing(Schedules(evidence.stores.settings)) as schedules:
+        yield from _from_notes(evidence, schedules, examined)
+    for source in (_from_broadcasts, _from_digests, _from_entries):
+        for page in source(evidence, examined):
+            yield [each for each in page if each.entry is None]
 
 
 def _from_entries(evidence: LossEvidence, examined: OnExamined) -> _Pages:

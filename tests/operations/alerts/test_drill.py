@@ -30,6 +30,7 @@ from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
 from notify.local.servers import PrivateServers
+from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
 from tests.operations.alerts.prometheus import Witness, faster, running, shipped_rules
 from tests.support.deployment import Deployment, Process, sms
@@ -437,8 +438,16 @@ def the_topology_is_damaged(stage: Stage) -> list[str]:
         channel.queue_delete("notify.webhook.urgent")
     finally:
         drop(connection)
+    # Declaring would note this, but would also repair the damage.
+    with Stores(stage.deployment.settings) as stores:
+        stores.queue_losses.note_lost(["notify.webhook.urgent"])
     stage.hook("busy", Answer(status=503), count=4)
-    return ["NotifyDelayQueueStuck", "NotifyRungStuck", "NotifyQueueMissing"]
+    return [
+        "NotifyDelayQueueStuck",
+        "NotifyRungStuck",
+        "NotifyQueueMissing",
+        "NotifyQueueRecreated",
+    ]
 
 
 @contextmanager

@@ -196,6 +196,9 @@ _PAIRS: dict[str, Pair] = {
         silent="0x20",
         labels=_page(queue="notify.sms.urgent", channel="sms", priority="urgent"),
     ),
+    "NotifyQueueRecreated": Pair(
+        series=f"notify_queue_recreated{{{WORK}}}", fires="1x20", silent="0x20", labels=_page()
+    ),
     "NotifyTwoLeaders": Pair(
         series='notify_beat_leading{instance="b:9471"}',
         fires="1x20",

@@ -68,6 +68,11 @@ _DEMO = "demo"
     help="In disaster, destroy only this (default: each in turn). Can be repeated.",
 )
 @click.option(
+    "--careless",
+    is_flag=True,
+    help="In disaster, let the operator make the mistakes that --seed chooses.",
+)
+@click.option(
     "--cluster",
     is_flag=True,
     help="Keep the ledger on a private Redis Cluster. A kill of Redis also strikes one primary.",
@@ -95,6 +100,7 @@ def drill(
     seed: int | None,
     archive: str | None,
     lose: tuple[str, ...],
+    careless: bool,
     cluster: bool,
     stay: bool,
     as_json: bool,
@@ -149,12 +155,14 @@ def drill(
     and erasing. Then it destroys a store, follows the runbook, kills "notify recover" halfway, and
     repeats the requests. Apart from the losses that the guarantees list, each must arrive once or
     be reported, and nothing that was stopped may arrive. Each of its five rounds takes two or
-    three minutes.
+    three minutes. With --careless, processes keep running or start early, steps are skipped,
+    swapped or repeated, a queue is purged, and a second loss follows. That operator only does what
+    Notify prints, and a round takes twice as long.
 
     demo injects no faults. It shows the main features in under a minute.
     """
     if name != "disaster":
-        _refuse({"--lose": lose or None}, name)
+        _refuse({"--lose": lose or None, "--careless": careless or None}, name)
     if name == _DEMO:
         own = {"--count": count, "--rate": rate, "--archive": archive, "--cluster": cluster or None}
         _refuse(own | {"--every": every, "--outage": outage, "--seed": seed}, name)
@@ -193,6 +201,7 @@ def drill(
         outage=lasts,
         archive=archive or "",
         cluster=cluster,
+        careless=careless,
         losses=tuple(each for each in Loss if each in lose or not lose),
     )
     run = run_people_drill if chosen.people else run_drill

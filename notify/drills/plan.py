@@ -305,7 +305,8 @@ class DrillPlan:
     ``outage`` is how long the first provider is away, where the drill has such an outage.
     ``rate`` is that of the replay, where the drill has one. ``archive`` is the URL of an empty
     database, instead of one below the drill's own directory. With ``cluster``, the ledger is on a
-    private Redis Cluster. ``losses`` are the rounds of ``disaster``.
+    private Redis Cluster. ``losses`` are the rounds of ``disaster``, whose operator may be
+    ``careless``.
     """
 
     name: str
@@ -318,6 +319,7 @@ class DrillPlan:
     archive: str = ""
     cluster: bool = False
     losses: tuple[Loss, ...] = tuple(Loss)
+    careless: bool = False
 
     @property
     def drill(self) -> Drill:

@@ -1,5 +1,6 @@
 """The drill ``disaster``, which has a round on a new site for each store that can be lost.
 
-``run`` conducts the rounds. The ``application`` makes the requests of ``traffic``, ``runbook``
-destroys and restores the stores, and ``account`` judges what arrived.
+``run`` conducts each ``round``. The ``application`` makes the requests of ``traffic``, ``runbook``
+destroys and restores the stores, and ``account`` judges what arrived. A ``careless`` round replaces
+the runbook with ``mistakes``, and with the ``advice`` that Notify prints.
 """

@@ -23,8 +23,8 @@ from notify.testing.sandbox import Received
 KEPT: Final = "kept"
 REMOVED: Final = "removed"
 """The names and the texts of two recurring schedules."""
-# Their own record is ``routed``, so a repeat reopens nothing.
-_ROUTED: Final = (WaitsIn.DIGEST, WaitsIn.RUN, WaitsIn.BROADCAST, WaitsIn.EVENT)
+# Seconds around a loss of Redis, in which no other store learns of a send.
+_UNARCHIVED: Final = 1.0
 
 
 class Result(StrEnum):
@@ -34,6 +34,7 @@ class Result(StrEnum):
     STOPPED = "stayed cancelled or erased"
     REPORTED = "reported as failed or unknown"
     REPEATED = "sent again, as the guarantees admit"
+    FORGOTTEN = "no longer stopped, as the guarantees admit"
     VANISHED = "lost, as the guarantees admit"
 
 
@@ -49,6 +50,16 @@ class RoundEvidence:
     """The schedules of which ``recover`` said that they fire at the start."""
     readable: Collection[Case] = ()
     """The erased people whom the API shows again."""
+    careless: bool = False
+
+    @property
+    def forgets_stops(self) -> bool:
+        """No store knows them, and the operator has not repeated them as the runbook says."""
+        return self.careless and self.loss is Loss.HOST
+
+    def is_unarchived(self, first: Received) -> bool:
+        """Whether only the Redis that was lost can have known of this arrival."""
+        return self.careless and self.loss.of_redis and abs(first.at - self.lost_at) < _UNARCHIVED
 
 
 def arrivals(text: str, received: Sequence[Received]) -> list[Received]:
@@ -57,24 +68,49 @@ def arrivals(text: str, received: Sequence[Received]) -> list[Received]:
 
 
 def take_round_account(evidence: RoundEvidence) -> RecordAccount:
-    counts, wrong = Counter[str](), defaultdict(list)
+    kept, removed = (arrivals(each, evidence.received) for each in (KEPT, REMOVED))
+    fired = Counter(each.id for each in kept if not evidence.is_unarchived(each))
+    wrong = {"occurrences fired twice": [id for id, times in fired.items() if times > 1]}
+    if not evidence.forgets_stops:
+        wrong["fired after a removal"] = [each.id for each in removed if each.at > evidence.lost_at]
+    if not any(each.at > evidence.lost_at for each in kept):
+        wrong["schedule no longer fires"] = [KEPT]
+    return _account(evidence, wrong)
+
+
+def take_second_account(
+    evidence: RoundEvidence, earlier: Collection[Case], opted_out: Collection[Case]
+) -> RecordAccount:
+    """The verdict on a second loss. The ``earlier`` requests had ended before it, and both
+    recurring schedules were removed."""
+    received = evidence.received
+    later = [each for each in received if each.at > evidence.lost_at]
+    again = [each for each in earlier if arrivals(each.text, later)]
+    wrong = {
+        "sent again": [each.id for each in again if len(arrivals(each.text, received)) > 1],
+        "sent although stopped": [each.id for each in again if each.is_stopped],
+        "sent despite an opt-out": [each.id for each in opted_out if arrivals(each.text, received)],
+        "fired after a removal": [e.id for name in (KEPT, REMOVED) for e in arrivals(name, later)],
+    }
+    return _account(evidence, wrong, f", second loss: {evidence.loss}")
+
+
+def _account(
+    evidence: RoundEvidence, found: dict[str, list[str]], suffix: str = ""
+) -> RecordAccount:
+    """Adds the requests and the erased people to what was ``found`` to be wrong."""
+    counts, wrong = Counter[str](), defaultdict(list, found)
     for case in evidence.statuses:
         result = _judge(case, evidence)
         if isinstance(result, Result):
             counts[result] += 1
         else:
             wrong[result].append(case.id)
-    wrong["readable after an erasure"] = [each.id for each in evidence.readable]
-
-    kept, removed = (arrivals(each, evidence.received) for each in (KEPT, REMOVED))
-    fired = Counter(each.id for each in kept)
-    wrong["occurrences fired twice"] = [id for id, times in fired.items() if times > 1]
-    wrong["fired after a removal"] = [each.id for each in removed if each.at > evidence.lost_at]
-    if not any(each.at > evidence.lost_at for each in kept):
-        wrong["schedule no longer fires"] = [KEPT]
+    if not evidence.forgets_stops:
+        wrong["readable after an erasure"] = [each.id for each in evidence.readable]
     return RecordAccount(
-        counts={each: counts[each] for each in Result if counts[each]},
-        wrong={what: ids for what, ids in wrong.items() if ids},
+        counts={each + suffix: counts[each] for each in Result if counts[each]},
+        wrong={what + suffix: ids for what, ids in wrong.items() if ids},
     )
 
 
@@ -82,10 +118,14 @@ def _judge(case: Case, evidence: RoundEvidence) -> Result | str:
     """Returns a text if something is wrong."""
     loss, status = evidence.loss, evidence.statuses[case]
     copies = arrivals(case.text, evidence.received)
+    if case.is_stopped and evidence.forgets_stops and len(copies) == 1:
+        return Result.FORGOTTEN
     if case.is_stopped:
         return f"sent although {case.fate}" if copies else Result.STOPPED
     if any(each.recipient != case.recipient for each in copies):
         return "sent to somebody else"
+    if len(copies) == 2 and evidence.is_unarchived(copies[0]):
+        return Result.REPEATED
     if len(copies) > 1:
         across = sorted(each.at > evidence.lost_at for each in copies) == [False, True]
         return Result.REPEATED if across and _may_repeat(case, evidence) else "sent more than once"
@@ -102,7 +142,7 @@ def _judge(case: Case, evidence: RoundEvidence) -> Result | str:
 def _must_arrive(case: Case, loss: Loss) -> bool:
     if case.phase is Phase.RECOVERED or case.wait is WaitsIn.SEND_AT or loss is Loss.ARCHIVE:
         return True
-    return loss is Loss.RABBITMQ and case.wait not in _ROUTED
+    return loss is Loss.RABBITMQ
 
 
 def _may_repeat(case: Case, evidence: RoundEvidence) -> bool:
@@ -112,6 +152,7 @@ def _may_repeat(case: Case, evidence: RoundEvidence) -> bool:
     replayed, and a ``send_at`` of which ``recover`` has warned when the beat starts.
     """
     warned = evidence.statuses[case].get("id") in evidence.due
+    warned |= evidence.careless and case.wait is WaitsIn.SEND_AT  # Nobody read the warning.
     forgotten = case.phase is Phase.AFTER or case.wait is WaitsIn.DEAD_LETTER or warned
     return evidence.loss is Loss.HOST and forgotten
 

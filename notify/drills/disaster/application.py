@@ -1,7 +1,7 @@
 """What the application and its recipients do in a round, through the HTTP API and the sandbox."""
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -48,9 +48,14 @@ class DisasterApplication:
             elif case.wait is WaitsIn.QUIET_HOURS:
                 self._call("PATCH", f"people/{case.name}", quiet)
 
-    def release(self, cases: Iterable[Case]) -> None:
+    def release_recipients(self, cases: Iterable[Case]) -> None:
+        """The part of ``release`` that needs no API."""
         for case in cases:
             self._sandbox.script(case.recipient)
+
+    def release(self, cases: Sequence[Case]) -> None:
+        self.release_recipients(cases)
+        for case in cases:
             if case.wait is WaitsIn.QUIET_HOURS and case.fate is not Fate.ERASED:
                 self._call("PATCH", f"people/{case.name}", {"quiet": None})
 
@@ -72,6 +77,9 @@ class DisasterApplication:
                 self._call("DELETE", f"notifications{selector}")
             elif case.fate is Fate.ERASED:
                 self._call("DELETE", f"people/{case.name}")
+
+    def opt_out(self, case: Case) -> None:
+        self._call("PATCH", f"people/{case.name}/preferences", {"drill": {"email": False}})
 
     def status(self, case: Case) -> Mapping[str, Any]:
         """It has no ``state`` if Notify does not know the id."""

@@ -6,11 +6,13 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import Any, Final
 
 from notify.archive.database import Database
+from notify.broker.connection import connect
 from notify.config.platform import sqlite_file
 from notify.drills.plan import Loss
 from notify.drills.site import DrillSite
@@ -22,6 +24,7 @@ from notify.operations.backup.sqlite import SQLITE_COPY
 from notify.operations.backup.taking import FILES, LATEST, LATEST_KEYS, SCHEDULES
 
 _PARTLY: Final = 5
+_START_OF_MARK: Final = b"*2\r\n$6\r\nSELECT"
 _TABLES: Final = "SELECT quote_ident(tablename) FROM pg_tables WHERE schemaname = current_schema()"
 
 
@@ -29,14 +32,15 @@ class Operator:
     """Commands are logged to ``log/operator.log``, and raise ``NotifyError`` if they fail."""
 
     def __init__(self, site: DrillSite) -> None:
-        self._site = site
+        assert site.servers is not None
+        self._site, self._servers = site, site.servers
         self._backups, self._keys = site.directory / "backups", site.directory / "keys"
         self._latest = self._backups / LATEST
         self._copy = site.directory / SCHEDULES
         self._copy.unlink(missing_ok=True)
 
     def notify(self, *arguments: str) -> str:
-        return self._run(notify(*arguments))
+        return self._run(notify(*arguments)).stdout
 
     def replay_refused(self) -> None:
         """The command is partly done if it leaves out cancelled letters."""
@@ -48,28 +52,51 @@ class Operator:
 
     def replace_stores(self, loss: Loss) -> None:
         """Destroys what is lost, and restores what the backup has of it. No process may run."""
-        servers = self._site.servers
-        assert servers is not None
-        if loss is Loss.HOST:
-            self._replace_files()
-        if loss.of_rabbitmq:
-            servers.replace_broker()
+        self.destroy(loss)
         # On a new host, the installer does this before the other stores are restored.
         self.notify("queues", "declare")
         if loss.of_archive:
-            self._replace_archive()
+            self.restore_archive()
         if loss.of_redis:
-            snapshot = None if loss is Loss.REDIS_EMPTY else self._latest / REDIS_SNAPSHOT
-            servers.replace_redis(snapshot)
+            self.restore_redis(loss)
             self.notify("schedule", "apply", "--copy", "--yes")
+
+    def destroy(self, loss: Loss) -> None:
+        """Leaves RabbitMQ and the archive empty, if they are lost, and restores a host's files."""
+        if loss is Loss.HOST:
+            self._replace_files()
+        if loss.of_rabbitmq:
+            self._servers.replace_broker()
+        if loss.of_archive:
+            self._empty_archive()
+
+    def restore_redis(self, loss: Loss, *, marked: bool = True) -> None:
+        """Replaces Redis, if it is lost."""
+        snapshot = self._latest / REDIS_SNAPSHOT
+        if not marked:
+            content, snapshot = snapshot.read_bytes(), self._backups / "unmarked.rdb"
+            snapshot.write_bytes(content.rsplit(_START_OF_MARK, 1)[0])
+        if loss.of_redis:
+            self._servers.replace_redis(None if loss is Loss.REDIS_EMPTY else snapshot)
+
+    def restore_archive(self) -> None:
+        url = self._site.settings.archive.url
+        if file := sqlite_file(url):
+            self._empty_archive()
+            shutil.copy(self._latest / SQLITE_COPY, file)
+        else:
+            options = "--single-transaction", "--no-owner", f"--schema={_empty_schema(url)}"
+            run_on_postgresql("pg_restore", url, *options, str(self._latest / POSTGRESQL_DUMP))
+
+    def empty_queue(self, name: str, *, delete: bool) -> None:
+        broker = self._site.settings.broker
+        with closing(connect(broker)) as connection:
+            deadline = time.monotonic() + broker.confirm_timeout
+            connection.call("queue_delete" if delete else "queue_purge", name, deadline=deadline)
 
     def recover(self, loss: Loss) -> list[dict[str, Any]]:
         """Returns the repairs that it reports. It is killed after half of them, and repeated."""
         arguments = ["recover"]
-        if loss in (Loss.REDIS, Loss.HOST):
-            arguments += ["--redis-restored"]
-        if loss is Loss.HOST:
-            arguments += ["--lost-before", "now"]
         repairs = [*json.loads(self.notify(*arguments, "--json"))["repairs"]]
         halfway = [sys.executable, "-m", f"{__package__}.interrupted", str(len(repairs) // 2 or 1)]
         self._run([*halfway, *arguments, "--yes"], expected=[-signal.SIGKILL])
@@ -85,17 +112,17 @@ class Operator:
             self._run(["tar", "-xf", str(file.absolute()), "-C", "/", member])
         shutil.copy(self._latest / SCHEDULES, self._copy)
 
-    def _replace_archive(self) -> None:
+    def _empty_archive(self) -> None:
         url = self._site.settings.archive.url
         if file := sqlite_file(url):
             for each in file.parent.glob(f"{file.name}*"):
                 each.unlink()
-            shutil.copy(self._latest / SQLITE_COPY, file)
         else:
-            options = "--single-transaction", "--no-owner", f"--schema={_empty_schema(url)}"
-            run_on_postgresql("pg_restore", url, *options, str(self._latest / POSTGRESQL_DUMP))
+            _empty_schema(url)
 
-    def _run(self, command: Sequence[str], expected: Sequence[int] = (0,)) -> str:
+    def _run(
+        self, command: Sequence[str], expected: Sequence[int] = (0,)
+    ) -> subprocess.CompletedProcess[str]:
         done = subprocess.run(
             command, env=self._site.environ, capture_output=True, text=True, check=False
         )
@@ -104,7 +131,7 @@ class Operator:
             file.write(f"$ {' '.join(command)}\n{done.stderr}{done.stdout}\n")
         if done.returncode not in expected:
             raise NotifyError(f"the last command in {log} had the exit code {done.returncode}")
-        return done.stdout
+        return done
 
 
 @contextmanager

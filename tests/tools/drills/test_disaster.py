@@ -2,7 +2,14 @@
 
 import pytest
 
-from notify.drills.disaster.account import KEPT, REMOVED, RoundEvidence, take_round_account
+from notify.drills.disaster.account import (
+    KEPT,
+    REMOVED,
+    RoundEvidence,
+    take_round_account,
+    take_second_account,
+)
+from notify.drills.disaster.mistakes import Step, draw_mistakes
 from notify.drills.disaster.runbook import Operator
 from notify.drills.disaster.traffic import Case, Fate, Phase, WaitsIn, disaster_cases
 from notify.drills.plan import Loss
@@ -34,7 +41,8 @@ def verdict(loss, received, statuses, **more):
         ("rabbitmq retry before waits", [], {"state": "waiting"}, "lost without a report"),
         ("rabbitmq retry before waits", [], FAILED, "reported, but should have arrived"),
         ("rabbitmq run before waits", [], {"state": "routed"}, "lost without a report"),
-        ("rabbitmq run before waits", [], {"needs_attention": True}, ""),
+        ("rabbitmq run before waits", [], FAILED, "reported, but should have arrived"),
+        ("host run before waits", [], {"needs_attention": True}, ""),
         ("redis digest recovered waits", [], FAILED, "reported, but should have arrived"),
         ("redis send_at before cancelled", [LATE], {}, "sent although cancelled"),
         ("redis send_at before sent", [EARLY, LATE], {"id": "due"}, "sent more than once"),
@@ -64,6 +72,40 @@ def test_schedules_recipients_and_erasures_are_judged_too():
     assert verdict("archive", [kept], {}, readable=[case]) == "readable after an erasure"
 
 
+@pytest.mark.parametrize(
+    ("loss", "times", "wrong"),
+    [
+        ("redis", [EARLY, LATE], "sent more than once"),
+        ("redis", [LOST_AT - 0.5, LATE], ""),
+        ("rabbitmq", [LOST_AT - 0.5, LATE], "sent more than once"),
+    ],
+)
+def test_carelessness_excuses_only_what_no_store_knew(loss, times, wrong):
+    case = Case(wait=WaitsIn.SEND_AT, phase=Phase.BEFORE, fate=Fate.SENT, owner=1)
+    received = [arrival(KEPT, LATE), *(arrival(case.text, at, case.recipient) for at in times)]
+    assert verdict(loss, received, {case: {}}, careless=True) == wrong
+
+
+def test_a_second_loss_must_bring_nothing_back():
+    sent, erased, opted_out, late = (
+        Case(wait=WaitsIn.RUN, phase=Phase.BEFORE, fate=Fate(fate), owner=number)
+        for number, fate in enumerate(("sent", "erased", "waits", "waits"))
+    )
+    texts = sent.text, erased.text, opted_out.text, late.text, KEPT
+    received = [arrival(sent.text, EARLY), *(arrival(each, LATE) for each in texts)]
+    evidence = RoundEvidence(loss=Loss.REDIS, lost_at=LOST_AT, received=received, statuses={})
+    wrong = take_second_account(evidence, [sent, erased, late], [opted_out]).wrong
+    assert [*wrong.values()] == [[sent.id], [erased.id], [opted_out.id], [KEPT]]
+
+
+def test_a_seed_fixes_the_mistakes_and_seeds_cover_each_kind():
+    drawn = [draw_mistakes(Loss.REDIS, seed) for seed in range(40)]
+    assert drawn[7] == draw_mistakes(Loss.REDIS, 7)
+    assert {each.first.steps.count(Step.RECOVER) for each in drawn} == {0, 1, 2}
+    assert len({(e.first.marked, e.first.keeps_running, e.deletes_queue) for e in drawn}) == 8
+    assert {each.second.loss for each in drawn} == {*Loss} - {Loss.HOST}
+
+
 def test_an_existing_archive_is_never_destroyed(archive_url, tmp_path):
     arguments = ["disaster", "--archive", archive_url, "--data", str(tmp_path)]
     for _ in range(2):
@@ -85,6 +127,21 @@ def test_a_site_recovers_from_each_loss(setting, tmp_path, postgres):
     stopped = sum(each.is_stopped for each in disaster_cases())
     assert account[f"{loss}: stayed cancelled or erased"] == stopped
     assert account[f"{loss}: waiting at the loss"] > 0
+
+
+@drill
+@on_own_servers
+@pytest.mark.disaster
+@pytest.mark.parametrize(
+    "setting", ["redis 2", "host 1", "archive 1 postgresql", "rabbitmq 3 cluster"]
+)
+def test_a_site_survives_a_careless_operator(setting, tmp_path, postgres):
+    loss, seed, *on = setting.split()
+    with postgres.database(empty=True) as url:
+        options = ["--cluster"] * ("cluster" in on) + ["--archive", url] * ("postgresql" in on)
+        facts = run("disaster", tmp_path, "--careless", "--lose", loss, "--seed", seed, *options)
+    second = draw_mistakes(Loss(loss), int(seed)).second.loss
+    assert facts["account"][f"{loss}: arrived once, second loss: {second}"] >= 5
 
 
 @drill

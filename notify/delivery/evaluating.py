@@ -1,16 +1,21 @@
 """What the pipelines of runs and of events share: they publish notifications, and send none."""
 
-from collections.abc import Sequence
+from abc import abstractmethod
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
+from notify.broker import Outgoing
+from notify.broker.topology import direct_to_queue
 from notify.config import ChannelSettings
-from notify.core.message import Envelope
+from notify.core.message import Envelope, encode
 from notify.core.outcomes import PermanentFailure, Routed, Skipped, Waiting, delay_within
 from notify.core.record import State
-from notify.delivery.claiming import BasePipeline, Requeue
+from notify.delivery.claiming import CONSENT_HOLD, BasePipeline, Postponed, Requeue
+from notify.errors import ShardUnavailable
 from notify.ledger import Claimed, HistoryEntry, NextStep
-from notify.workflows.fan_out import Continuing
+from notify.ledger.claims import Claim, Duplicate, Stale, Unpublished
+from notify.workflows.fan_out import Continuing, Copy, publish_all
 
 
 class EvaluatingPipeline(BasePipeline):
@@ -19,6 +24,50 @@ class EvaluatingPipeline(BasePipeline):
     def adopt(self, settings: ChannelSettings) -> None:
         super().adopt(settings)
         self.terms = replace(self.terms, resend_unknown=True)  # an evaluation is safe to repeat
+
+    @abstractmethod
+    def lost_children(self, repeat: Envelope) -> list[Copy]:
+        """Rebuilds what a parent has lost from its repeat. Raises ``Unavailable``."""
+
+    def _without_sending(self, envelope: Envelope, claim: Claim) -> str:
+        if isinstance(claim, Duplicate | Stale | Unpublished):
+            self.complete(envelope)
+        return super()._without_sending(envelope, claim)
+
+    def complete(self, repeat: Envelope) -> None:
+        """Publishes a parent's lost children. If it never had any, that costs one read."""
+        if (self.now() - repeat.first_queued).total_seconds() > self.terms.retention:
+            return
+        if not self.until_durable(partial(self.ledger.incomplete, [repeat.notification.id])):
+            return
+        if self.ledger.consent.waiting:  # Redis may lack their people, for now
+            self.postpone(repeat, Postponed(CONSENT_HOLD, "awaiting consent", is_known=True))
+        elif not self.until_durable(partial(self._publish_lost, repeat)):
+            self.postpone(repeat, Postponed(self.outage_delay, "shard unavailable", is_known=True))
+
+    def _publish_lost(self, repeat: Envelope) -> bool:
+        """Returns False if a shard is down, for which the worker must not wait."""
+        try:
+            copies, now = self.lost_children(repeat), self.now()
+            self.ledger.note_repeated(each.record.id for each in copies if each.record.is_lost)
+        except ShardUnavailable:
+            return False
+
+        def messages() -> Iterator[Outgoing]:
+            for child, record in copies:
+                child.with_trace(repeat.notification.trace)
+                envelope = Envelope(
+                    notification=child,
+                    first_queued=now,
+                    moved=repeat.moved and child.priority == "normal",
+                )
+                envelope = envelope.backdated(record.progress.first_queued or record.changed_at)
+                exchange, message = direct_to_queue(encode(envelope, now=now))
+                yield Outgoing(key=child.id, exchange=exchange, message=message)
+
+        if copies:
+            publish_all(self.stores.publisher, messages())
+        return True
 
     def next_step(
         self, envelope: Envelope, outcome: Continuing | Waiting | PermanentFailure

@@ -18,6 +18,7 @@ from notify.core import deadletter
 from notify.core.broadcasts import FanOutProgress
 from notify.core.endpoints import MISSED_WINDOW, StoredEndpoint, check_event, delivery_of
 from notify.core.family import delivery_id
+from notify.core.labels import InternalLabels
 from notify.core.message import Envelope, Message
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
@@ -33,7 +34,7 @@ from notify.delivery.verdict import (
 from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification
 from notify.ledger import Claimed
-from notify.workflows.fan_out import member_message, summary_event
+from notify.workflows.fan_out import Copy, member_message, summary_event
 
 _NO_ENDPOINT: Final = Skipped(Reason.NO_ENDPOINT, "no enabled endpoint wants its type")
 
@@ -76,6 +77,20 @@ class EventPipeline(EvaluatingPipeline):
         if isinstance(verdict, Skipped):
             return self.close(envelope, claim, verdict, [failed], ())
         return self.record_step(envelope, claim, self.next_step(envelope, verdict), (), failed)
+
+    def lost_children(self, repeat: Envelope) -> list[Copy]:
+        event = repeat.notification
+        if not (ids := self.ledger.run_messages(event.id)):  # a restored record names none
+            endpoints = self.stores.endpoints.of_tenant_command(event.tenant or "")
+            self.stores.redis.execute(endpoints)
+            ids = [delivery_id(event.id, each.id) for each in endpoints.reply]
+        copies = []
+        for id, record in self.ledger.children(event.id, event.content_hash, ids).own.items():
+            tenant = InternalLabels(record.details.get("labels")).tenant
+            if record.awaits_content and tenant in (None, event.tenant):
+                first = event.backdated(record.progress.first_queued or event.created_at)
+                copies.append(Copy(delivery_of(first, id.removeprefix(f"{event.id}:")), record))
+        return copies
 
     def _fan_out(
         self, envelope: Envelope, claim: Claimed, endpoints: Sequence[StoredEndpoint], now: datetime

@@ -40,7 +40,7 @@ from notify.delivery.verdict import (
 )
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import HistoryEntry
-from notify.workflows.fan_out import Continuing
+from notify.workflows.fan_out import Continuing, Copy
 from notify.workflows.router import Reads, Router, RunOutcome
 
 _WAIT_FOR_SHARD: Final = timedelta(seconds=5)
@@ -82,6 +82,8 @@ class RunPipeline(EvaluatingPipeline):
         events: Sequence[HistoryEntry]
         verdict = self._judge(facts)
         if verdict is PROCEED:
+            if envelope.kind is Kind.BROADCAST and claim.generation > 1 == claim.attempt:
+                self.complete(_from_the_start(envelope))
             outcome, events = self.until_durable(lambda: self._evaluate(envelope, reads))
         elif isinstance(verdict, PermanentFailure):
             outcome, events = verdict, ()
@@ -115,6 +117,11 @@ class RunPipeline(EvaluatingPipeline):
             history = [*events, failed] if failed else events
             return self.close(envelope, claim, outcome, history, messages)
         return self.record_step(envelope, claim, self.next_step(envelope, outcome), events, failed)
+
+    def lost_children(self, repeat: Envelope) -> list[Copy]:
+        from notify.workflows.completing import Completion  # needed only after a loss
+
+        return Completion(self.router, self.stores).copies(repeat)
 
     def _claim_reads(self, run: Notification, reads: Reads) -> ClaimReads:
         return ClaimReads(
@@ -162,3 +169,10 @@ class RunPipeline(EvaluatingPipeline):
         if envelope.notification.local_time:
             horizon += ALL_ZONES.total_seconds()
         return (now - envelope.retrying_since).total_seconds() > horizon
+
+
+def _from_the_start(reopened: Envelope) -> Envelope:
+    """A repeat of a reopened broadcast, which completes the pages before its cursor."""
+    broadcast = reopened.notification
+    first = broadcast.evolve(via=replace(broadcast.origin, progress=None).to_dict())
+    return reopened.evolve(notification=first.for_request(broadcast.request_hash), generation=1)

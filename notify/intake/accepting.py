@@ -10,6 +10,7 @@ from typing import Any, Final, Protocol
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
+from notify.config.zone_rules import load_zone, offset_at, same_local_time
 from notify.core.clock import site_now
 from notify.core.kinds import WORKFLOW_KINDS, Kind
 from notify.core.labels import (
@@ -48,6 +49,7 @@ _ENDED: Final = {
     IdUse.UNKNOWN: State.UNKNOWN,
 }
 _WITHOUT_MESSAGE: Final = (IdUse.LOST, IdUse.FAILED, IdUse.UNKNOWN)
+_INCOMPLETE: Final = (IdUse.ROUTED, IdUse.INCOMPLETE)
 # Seconds for which the ids of test keys are remembered. No rate limits how many there are.
 _TEST_RETENTION: Final = 3600.0
 
@@ -81,6 +83,7 @@ class Submission:
     admission: Admission
     notification: Notification | None = None
     schedule: Any = None
+    zone: str | None = None
     use: IdUse = IdUse.NEW
     error: NotifyError | None = None
 
@@ -100,6 +103,8 @@ class Submission:
 
     def state(self) -> State:
         """Returns the state in which it was accepted, or raises its error with its id."""
+        if self.use in _INCOMPLETE and self.error is not None:  # its descendants are still lost
+            raise self.error.with_id(self.id)
         # What was accepted before stays accepted, even if its repeat could not be published.
         if self.use in _ENDED:
             return _ENDED[self.use]
@@ -158,6 +163,10 @@ def submit(
         kept=_TEST_RETENTION if key.test else seconds,
     )
     submission = Submission(admission=admission, notification=notification)
+    if request.send_at and request.zone and not request.local_time:
+        submission.zone = request.zone
+        offset = offset_at(request.send_at, load_zone(request.zone))
+        submission.admission = replace(admission, offset=offset)
     if notification.expired(now):
         submission.error = InvalidNotification("expires_at", _IN_THE_PAST)
     elif request.send_at is not None and request.has_passed(now):
@@ -214,14 +223,22 @@ def _reserve(
     first: dict[str, Submission] = {}
     new, repeats, followers = [], [], []
     uses = admissions.reserve([(each.admission, each.error is None) for each in submissions])
-    for each, use in zip(submissions, uses, strict=True):
+    for each, found in zip(submissions, uses, strict=True):
+        use = found
+        if use == IdUse.CONFLICT and each.zone:
+            use = _with_first_instant(each, each.zone, admissions)
         each.use = use
         if use == IdUse.CONFLICT and each.notification is not None:
             each.error = IdReused(_REUSED)
         elif use in _WITHOUT_MESSAGE and (each.error is None or each.is_overdue):
             each.error = None
             repeats.append(each)
-        elif each.error is not None or use in (IdUse.CLAIMED, IdUse.ROUTED, IdUse.CANCELLED):
+        elif use in _INCOMPLETE:
+            # It is a duplicate even if it has expired, or its template no longer accepts it.
+            each.error = each.schedule = None
+            if each.notification is not None:
+                repeats.append(each)
+        elif each.error is not None or use in (IdUse.CLAIMED, IdUse.CANCELLED):
             # A new copy of a cancelled notification would be too young for the cancellation.
             continue
         elif use == IdUse.ACCEPTED:
@@ -239,10 +256,23 @@ def _reserve(
 
 def _backdate(repeats: Sequence[Submission], admissions: Admissions) -> None:
     """The first copy may be lost. A younger one would escape its cancellations and erasures."""
-    times = admissions.accepted_at(each.id for each in repeats) if repeats else {}
+    notes = admissions.notes(each.id for each in repeats) if repeats else {}
     for each in repeats:
-        if each.notification and each.id in times:
-            each.notification = each.notification.backdated(times[each.id])
+        if each.notification and each.id in notes:
+            each.notification = each.notification.backdated(notes[each.id].at)
+
+
+def _with_first_instant(submission: Submission, zone: str, admissions: Admissions) -> IdUse:
+    """Judges a conflict again if only new rules of its time zone have moved its ``send_at``."""
+    admission, note = submission.admission, admissions.notes([submission.id]).get(submission.id)
+    if (
+        note
+        and note.send_at
+        and admission.send_at == same_local_time(note.send_at, zone, note.offset)
+    ):
+        submission.admission = replace(admission, send_at=note.send_at, offset=note.offset)
+        return admissions.reserve([(submission.admission, False)])[0]
+    return IdUse.CONFLICT
 
 
 def _take_tokens(

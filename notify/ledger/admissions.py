@@ -9,8 +9,9 @@ the claim deletes it, notes take memory for the backlog only. A note is one stri
 
     pending or accepted|hash|send_at|accepted at|channel|priority|request hash|details
 
-``details`` is a JSON array of the masked recipient, the template, the labels, the recipient's hash
-and the callback. Notes of earlier releases end after the priority, or after the labels.
+``details`` is a JSON array of the masked recipient, the template, the labels, the recipient's hash,
+the callback, and the offset of the ``send_at``'s time zone if it has one. Notes of earlier releases
+end after the priority, or after the labels.
 """
 
 import json
@@ -26,6 +27,7 @@ from functools import cached_property, partial
 from typing import Any, Final
 
 from notify.config.limits import parse_rate
+from notify.core.runs import PERSON
 from notify.directory.cancellations import cancelled_key
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
@@ -64,7 +66,9 @@ class IdUse(StrEnum):
     UNKNOWN = "unknown"
     """A recovery has found it in one of these states. A new copy replaces a lost dead letter."""
     ROUTED = "routed"
-    """The same request was routed, and a descendant was lost. It stays closed."""
+    """The same request was routed, and a descendant was lost. A new copy publishes that again."""
+    INCOMPLETE = "incomplete"
+    """Like ``ROUTED``, for a run or a broadcast that still waits, or has ended otherwise."""
     CONFLICT = "conflict"
     """The id belongs to another request, or to another time."""
 
@@ -91,6 +95,8 @@ class Admission:
     callback: str | None = None
     at: datetime
     send_at: datetime | None = None
+    offset: int | None = None
+    """The seconds by which the zone of ``send_at`` was ahead of UTC, by the rules of then."""
     kept: float = 0.0
 
     @property
@@ -105,8 +111,9 @@ class Admission:
     def note(self, use: IdUse) -> str:
         content_hash, request_hash, send_at = self.identity
         labels = dict(self.labels or {})
+        offset = () if self.offset is None else (self.offset,)
         details = _encode(
-            [self.recipient, self.template, labels, self.recipient_key, self.callback]
+            [self.recipient, self.template, labels, self.recipient_key, self.callback, *offset]
         )
         at = f"{self.at.timestamp():.3f}"
         parts = use, content_hash, send_at, at, self.channel, self.priority, request_hash, details
@@ -165,6 +172,7 @@ def read_admission(id: str, note: str | None) -> Admission | None:
         labels=labels,
         recipient_key=recipient_key,
         callback=callback,
+        offset=details[5] if details[5:] else None,
         at=datetime.fromtimestamp(float(at), UTC),
         send_at=datetime.fromtimestamp(float(send_at), UTC) if send_at else None,
     )
@@ -255,20 +263,23 @@ class Admissions:
             if not beside and use in _CANCELLABLE:
                 fields = stored_forms([f"{ID} {id}"])
                 cancellations[n] = Command("HMGET", cancelled, *fields, parse=any, read_only=True)
-            if use is IdUse.ROUTED:
+            if use is IdUse.ROUTED or (use is IdUse.CLAIMED and admissions[n][0].channel == PERSON):
                 losses[n] = Command("EXISTS", incomplete_key(self._prefix, id), read_only=True)
         if self._execute([*cancellations.values(), *losses.values()]):
-            for n in (n for n, lookup in losses.items() if not lookup.reply):
-                uses[n] = IdUse.CLAIMED
+            for n, loss in losses.items():
+                if not loss.reply:
+                    uses[n] = IdUse.CLAIMED
+                elif uses[n] is IdUse.CLAIMED:
+                    uses[n] = IdUse.INCOMPLETE
             for n in (n for n, lookup in cancellations.items() if lookup.reply):
                 uses[n] = IdUse.CANCELLED
         return uses
 
-    def accepted_at(self, ids: Iterable[str]) -> dict[str, datetime]:
-        """Returns when each of these was first accepted, if it still has its note."""
+    def notes(self, ids: Iterable[str]) -> dict[str, Admission]:
+        """Returns the notes that these accepted ids still have."""
         reads = {id: note_command(self._partitions.of(id), id) for id in ids}
         answered = self._execute([*reads.values()])
-        return {id: each.reply.at for id, each in reads.items() if answered and each.reply}
+        return {id: each.reply for id, each in reads.items() if answered and each.reply}
 
     def settle(self, results: Iterable[tuple[Admission, bool]]) -> None:
         """Notes for each whether it is safely stored. The id of one that is not is free again."""

@@ -81,7 +81,7 @@ JOIN: Final = Script(
     _PRELUDE
     + """
 local item, created, variables, group, person, workflow, priority, new_id, due, max_items,
-  retention, avoid, member = unpack(ARGV, 2)
+  retention, avoid, member, route = unpack(ARGV, 2)
 local MAX_SPARE = 100
 local joined = membership(item)
 if joined then return joined end
@@ -95,7 +95,7 @@ local expiry = id and id ~= avoid and redis.call('HGET', key('digest', id), 'exp
 if not expiry then
   id, expiry = new_id, exact(math.max(now, tonumber(due)) / 1000 + retention)
   redis.call('HSET', key('digest', id), 'group', group, 'person', person, 'workflow', workflow,
-    'priority', priority, 'opened', exact(now), 'due', due)
+    'priority', priority, 'opened', exact(now), 'due', due, 'route', route)
   redis.call('SET', key('digest-open', group), id, 'PXAT', expiry)
 end
 -- An item that joins late still gets the whole retention.
@@ -120,6 +120,7 @@ MARK_PUBLISHED: Final = Script(
 local digest = key('digest', ARGV[2])
 if redis.call('EXISTS', digest) == 1 then
   redis.call('HSET', digest, 'published', 1, 'queued', exact(now))
+  if ARGV[3] ~= '' then redis.call('HSET', digest, 'resumed', ARGV[3]) end
 end
 """
 )
@@ -146,6 +147,7 @@ local id, retention = ARGV[2], ARGV[3]
 local group, person, expiry = unpack(redis.call('HMGET', key('digest', id),
   'group', 'person', 'expiry'))
 if group and redis.call('HSETNX', key('digest', id), 'closed', exact(now)) == 1 then
+  redis.call('HDEL', key('digest', id), 'route')
   stop_taking_items(id, group)
   keep(id, person, exact(math.max(tonumber(expiry), now / 1000 + retention)))
 end

@@ -44,8 +44,12 @@ class Digest:
     """Whether RabbitMQ is known to have the digest's run."""
     published_at: datetime | None = None
     """Earlier releases do not note it."""
+    resumed_at: datetime | None = None
+    """When a recovery last published it again."""
     read_at: datetime
     splits: int = 0
+    route: Mapping[str, Any] | None = field(default=None, repr=False)
+    """Until it closes: the fields of its run, from which a recovery publishes that again."""
 
     @property
     def parts(self) -> list[str]:
@@ -220,6 +224,7 @@ class DigestStore:
         retention: float,
         avoid: str = "",
         member: Member | None = None,
+        route: Mapping[str, Any] | None = None,
     ) -> Membership | None:
         """Adds an item to its group's open digest, unless the item is in a digest already.
 
@@ -232,14 +237,17 @@ class DigestStore:
             *(group, person, item.template, item.priority),
             *(new_id, micros(due), max_items, int(retention * 1000), avoid),
             json.dumps(asdict(member or Member.of(Envelope(notification=item)))),
+            json.dumps(route, default=dict),
         )
         joined = scripts.JOIN.command([hash_key(self._prefix, person)], arguments, _read_membership)
         self._replication.confirm(self._prefix, joined)
         return joined.reply
 
-    def mark_published(self, id: str) -> None:
+    def mark_published(self, id: str, *, resumed_at: datetime | None = None) -> None:
         """Notes that RabbitMQ has confirmed the digest's run, so that no item publishes a copy."""
-        self._redis.run(scripts.MARK_PUBLISHED, (), (self._prefix, id))
+        self._redis.run(
+            scripts.MARK_PUBLISHED, (), (self._prefix, id, micros(resumed_at) if resumed_at else "")
+        )
 
     def mark_read(self, run_ids: Collection[str]) -> None:
         """Notes that these runs' inbox items were read. A run that is in no digest is ignored."""
@@ -319,8 +327,10 @@ def _read_digest(reply: Sequence[str] | None) -> Digest | None:
         closed_at=instant(stored["closed"]) if "closed" in stored else None,
         published="published" in stored,
         published_at=instant(stored["queued"]) if "queued" in stored else None,
+        resumed_at=instant(stored["resumed"]) if "resumed" in stored else None,
         read_at=instant(now),
         splits=int(stored.get("splits", 0)),
+        route=json.loads(stored.get("route", "null")),
     )
 
 

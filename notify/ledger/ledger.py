@@ -15,6 +15,7 @@ from notify.ledger.cancellations import CancellationSteps
 from notify.ledger.claims import ClaimSteps
 from notify.ledger.compaction import Compaction
 from notify.ledger.corrections import CorrectionSteps
+from notify.ledger.families import FamilyNotes
 from notify.ledger.health import LedgerHealth, ServerNeeds, check_servers, read_health
 from notify.ledger.holds import ThrottleHolds
 from notify.ledger.outcomes import OutcomeSteps
@@ -36,6 +37,7 @@ class Ledger(
     CorrectionSteps,
     CancellationSteps,
     RecoverySteps,
+    FamilyNotes,
     QueueNotes,
 ):
     """The records of all notifications. Thread-safe. Every method raises ``LedgerUnavailable``.

@@ -111,6 +111,11 @@ class Record:
         return self.step is not None and self.step.reason == Reason.LOST
 
     @property
+    def awaits_content(self) -> bool:
+        """Whether a new copy would reopen it, or become the dead letter that it has lost."""
+        return self.is_lost or (self.ended_by_recovery and self.unpublished)
+
+    @property
     def next_attempt_at(self) -> datetime | None:
         """When the delay of a waiting record ends."""
         return self.changed_at + timedelta(seconds=self.step.seconds) if self.step else None

@@ -1,6 +1,7 @@
 """The people of a broadcast: the subscribers of its topics, and those whom it lists."""
 
 from collections import defaultdict
+from collections.abc import Mapping
 from datetime import datetime
 from functools import cached_property, partial
 from typing import Final
@@ -8,7 +9,7 @@ from typing import Final
 from notify.core.broadcasts import BroadcastOrigin
 from notify.core.family import run_id
 from notify.core.notification import Notification
-from notify.core.person import person_key
+from notify.core.person import Person, person_key
 from notify.directory.topics import TopicStore
 from notify.workflows.fan_out import AudienceMember, AudiencePage
 
@@ -59,6 +60,19 @@ class PeopleAudience:
             if end is None or key <= end
         ]
         return AudiencePage(members, end)
+
+    def former_members(self, people: Mapping[str, Person]) -> list[AudienceMember]:
+        """Returns people, given by their keys, who were members and may have left since.
+
+        Their runs check the subscriptions. Somebody whose id was erased is left out.
+        """
+        listed, members = {person_key(id): id for id in self._listed}, []
+        for key, person in people.items():
+            id = listed.get(key) or person.id
+            if id := id or next((each.id for each in self._store.topics_of(key, limit=1)), ""):
+                topics = [] if key in listed else self._topics
+                members.append(AudienceMember(key, partial(self._run, key, id, topics)))
+        return members
 
     def _run(
         self, key: str, id: str, topics: list[str], priority: str, via: BroadcastOrigin

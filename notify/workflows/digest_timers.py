@@ -28,6 +28,8 @@ def is_timer_gone(
             return False
         since, delay = digest.published_at or digest.opened_at, 0
         expected = digest.published_at or digest.due
+    elif digest.resumed_at and digest.resumed_at > record.changed_at:
+        since, delay, expected = digest.resumed_at, 0, digest.resumed_at
     else:
         since, delay = record.changed_at, record.step.seconds if record.step else 0
         expected = max(since + timedelta(seconds=delay), record.lease_until or since)

@@ -25,12 +25,9 @@ from itertools import chain
 from typing import Any, Final
 
 from notify.config import cron
-from notify.core.broadcasts import BroadcastOrigin
 from notify.core.family import emptied_text, left_out_items, left_out_notes
 from notify.core.kinds import Kind
 from notify.core.labels import (
-    DIGEST_LABEL,
-    TENANT_LABEL,
     InternalLabels,
 )
 from notify.core.notification import Notification
@@ -39,15 +36,16 @@ from notify.core.person import person_key
 from notify.core.preferences import ERASED_TEXT
 from notify.core.quiet_hours import quiet_period
 from notify.core.record import State
-from notify.core.runs import PASSED_FIELDS, PERSON, HistoryKind, joined_a_digest
+from notify.core.runs import PASSED_FIELDS, HistoryKind, joined_a_digest
 from notify.core.tenant import Tenant
 from notify.intake.runs import check_digest_item, digest_obstacle, require_workflow
 from notify.ledger.cancellations import selectors
 from notify.ledger.digests import Digest, DigestItem, Member, Membership
 from notify.stores import Stores
 from notify.templates import Template
-from notify.templates.workflow import DigestContent, DigestRule
+from notify.templates.workflow import DigestRule
 from notify.workflows.digest_items import main_reason, unwanted_items
+from notify.workflows.digest_runs import digest_labels, digest_run, route_of
 from notify.workflows.digest_timers import is_timer_gone
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.rendering import Renderer
@@ -143,6 +141,7 @@ class Digests:
             retention=retention,
             avoid=current.id if current and self._is_abandoned(current, evaluation) else "",
             member=Member.of(evaluation.envelope, only_unread=rule.unread),
+            route=route_of(item),
         )
 
     def _leaves_a_lost_digest(self, evaluation: Evaluation, digest: Digest) -> bool:
@@ -156,7 +155,9 @@ class Digests:
 
     def _is_abandoned(self, digest: Digest, evaluation: Evaluation) -> bool:
         """Whether an open digest was cancelled, has ended or has lost its timer."""
-        own = selectors(digest.id, digest.workflow, _labels(evaluation.run.tenant), digest.person)
+        own = selectors(
+            digest.id, digest.workflow, digest_labels(evaluation.run.tenant), digest.person
+        )
         cancellations = self._ledger.cancellations(*own)
         if any(digest.opened_at < each.before for each in cancellations.values()):
             return True
@@ -184,21 +185,7 @@ class Digests:
         """Publishes a digest's run, with the route of an item or of another digest."""
         if digest.published:
             return
-        run = Notification(
-            id=digest.id,
-            channel=PERSON,
-            recipient=like.recipient,
-            priority=digest.priority,
-            template=digest.workflow,
-            template_version=like.template_version,
-            to=like.to,
-            tenant=like.tenant,
-            via=BroadcastOrigin(due=digest.opened_at).to_dict() if like.via else {},
-            **_passed(like),
-            labels=_labels(like.tenant),
-            callback=like.callback,
-            created_at=digest.opened_at,
-        ).with_trace(like.trace)
+        run = digest_run(digest, route_of(like)).with_trace(like.trace)
         self._publish([run])  # If several items do this at once, the claim drops the copies.
         self._store.mark_published(digest.id)
 
@@ -255,9 +242,7 @@ class Digests:
             return Waiting(evaluation.now + SETTLED)
         plural = "" if digest.count == 1 else "s"
         evaluation.note(HistoryKind.NOTE, f"closed with {digest.count} item{plural}")
-        shown = [each.variables for each in items]
-        evaluation.variables = shown[-1]
-        evaluation.digest = DigestContent(items=shown, count=digest.count - len(left_out))
+        evaluation.show(items, digest.count - len(left_out))
         return None
 
     def _needing_another_version(
@@ -316,10 +301,6 @@ def _by_value(template: Template, variables: Mapping[str, Any]) -> Any:
         return None
     value = variables.get(rule.by)
     return template.variables[rule.by].default if value is None else value
-
-
-def _labels(tenant: str | None) -> dict[str, str]:
-    return {DIGEST_LABEL: "true"} | ({TENANT_LABEL: tenant} if tenant else {})
 
 
 def _passed(run: Notification) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from notify.core.runs import EVENT, ROUTER
 from notify.core.tenant import Tenant
 from notify.directory.suppressions import Suppression
 from notify.ledger import HistoryEntry
+from notify.ledger.digests import DigestItem
 from notify.ledger.runs import RunState
 from notify.templates import Template
 from notify.templates.workflow import DigestContent, Workflow
@@ -70,6 +71,12 @@ class Evaluation:
     def quiet(self) -> tuple[str, ...]:
         """The quiet hours that apply to this run."""
         return () if self.run.is_urgent else self.person.quiet or self.workflow.quiet
+
+    def show(self, items: Sequence[DigestItem], count: int) -> None:
+        """Makes a digest's messages show these of its ``count`` items."""
+        self.accepted = {*self.accepted, *(each.version for each in items)}
+        self.variables = items[-1].variables
+        self.digest = DigestContent(items=[each.variables for each in items], count=count)
 
     def note(self, kind: str, detail: str, code: str = "") -> None:
         """Adds an event to the history, unless this generation of the run has it already."""

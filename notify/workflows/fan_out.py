@@ -15,16 +15,15 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final, NamedTuple, Protocol
 
-from notify.broker import Outgoing
+from notify.broker import Outgoing, Publisher
 from notify.broker.topology import direct_to_queue, work_queue
 from notify.core.broadcasts import LARGE_AUDIENCE, TOO_OLD, BroadcastOrigin, FanOutProgress
-from notify.core.family import run_id
 from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
 from notify.core.runs import EVENT, ROUTER, HistoryKind
 from notify.core.times import read_time
-from notify.ledger import HistoryEntry
+from notify.ledger import HistoryEntry, Record
 from notify.loop import in_thread
 from notify.stores import Stores
 
@@ -57,6 +56,13 @@ class AudiencePage(NamedTuple):
 
     members: Sequence[AudienceMember]
     end: str | None
+
+
+class Copy(NamedTuple):
+    """A member of a family that is published again, and the ledger's record of it."""
+
+    notification: Notification
+    record: Record
 
 
 class FanOutAudience(Protocol):
@@ -114,7 +120,7 @@ class FanOut:
         via = parent.origin
         progress = self._progress(envelope, via)
         progress = progress or FanOutProgress(audience=audience.size, due=via.due.isoformat())
-        via = replace(via, due=read_time(progress.due) or via.due)
+        priority, via = paced(parent, progress)
         if parent.expired(now):
             return PermanentFailure(Reason.EXPIRED, "expires_at passed before it ended")
         if (now - via.due).total_seconds() > retention:
@@ -122,8 +128,6 @@ class FanOut:
         if self._stores.ledger.consent.waiting:  # Redis has lost the audience, for now
             return Waiting(now)
 
-        priority = "bulk" if progress.audience > LARGE_AUDIENCE else parent.priority
-        via = replace(via, urgent=via.urgent or parent.priority == "urgent" != priority)
         gives_way = envelope.queue[1] == "bulk" and not via.urgent
         if gives_way and envelope.attempt > 1 and (held := self._hold(parent, channels, now)):
             return held
@@ -131,8 +135,7 @@ class FanOut:
         if rate:
             page, wait = self._within_rate(page, rate, progress.after)
         builders = [each.build for each in page.members if each.build]
-        lost = self._lost_members(envelope, audience, via.due)
-        self._publish(envelope, lost + builders, priority, replace(via, progress=None), now)
+        self._publish(envelope, builders, priority, replace(via, progress=None), now)
         progress = replace(
             progress,
             after=page.end or (page.members[-1].key if page.members else progress.after),
@@ -179,22 +182,6 @@ class FanOut:
             return Continuing(parent, slowly=True)
         return Continuing(parent, pause=_HOLD_PAUSE)
 
-    def _lost_members(
-        self, envelope: Envelope, audience: FanOutAudience, due: datetime
-    ) -> list[_Builder]:
-        """For a parent that has just been reopened: those before its cursor that were lost too."""
-        id, is_reopened = envelope.notification.id, envelope.generation > 1 == envelope.attempt
-        if not is_reopened or not (recent := self._stores.fan_outs.recent(id)):
-            return []
-        keys = {run_id(id, key): key for key in recent.keys}
-        lost = {keys[e.id] for e in self._stores.ledger.records(keys).values() if e.is_lost}
-        builders: list[_Builder] = []
-        after = min(lost)[:-1] if lost else None
-        while after is not None and after < max(lost):
-            members, after = audience.page(after, PAGE, due)
-            builders += (each.build for each in members if each.build and each.key in lost)
-        return builders
-
     def _within_rate(self, page: AudiencePage, rate: str, after: str) -> tuple[AudiencePage, float]:
         """Cuts a page to the members for whom the key's bucket has tokens.
 
@@ -227,13 +214,26 @@ class FanOut:
                 exchange, message = member_message(parent, member, now)
                 yield Outgoing(key=member.id, exchange=exchange, message=message)
 
-        def publish() -> None:
-            for result in self._stores.publisher.publish_many(messages()):
-                if result.error is not None:
-                    raise result.error
-
         if builders:
-            in_thread(publish)
+            publish_all(self._stores.publisher, messages())
+
+
+def publish_all(publisher: Publisher, messages: Iterator[Outgoing]) -> None:
+    """Makes and publishes messages in a thread, and returns when RabbitMQ has confirmed all."""
+
+    def publish() -> None:
+        for result in publisher.publish_many(messages):
+            if result.error is not None:
+                raise result.error
+
+    in_thread(publish)
+
+
+def paced(parent: Notification, progress: FanOutProgress) -> tuple[str, BroadcastOrigin]:
+    """Returns the priority and the ``via`` of a parent's members, as its first page fixed them."""
+    priority, via = "bulk" if progress.audience > LARGE_AUDIENCE else parent.priority, parent.origin
+    urgent = via.urgent or parent.priority == "urgent" != priority
+    return priority, replace(via, due=read_time(progress.due) or via.due, urgent=urgent)
 
 
 def member_message(parent: Envelope, member: Notification, now: datetime) -> tuple[str, Message]:

@@ -134,8 +134,8 @@ class Router:
             lambda name: metrics.unreadable_templates.labels(name).inc() if metrics else None,
             read_only=for_preview,
         )
-        self._renderer = Renderer(self.workflows, settings)
-        self.digests = Digests(stores, self._renderer, self._publish)
+        self.renderer = Renderer(self.workflows, settings)
+        self.digests = Digests(stores, self.renderer, self._publish)
         self.fan_out = FanOut(stores)
         self._now = now or (lambda: datetime.now(UTC))
 
@@ -174,7 +174,7 @@ class Router:
                 return Waiting(self._now() + _WAIT_FOR_FILES), ()
             if envelope.kind is Kind.BROADCAST:
                 return self._fan_out(envelope), ()
-            evaluation = self._begin(envelope, reads, events)
+            evaluation = self.begin(envelope, reads, events)
             if waiting := _until_local_time(evaluation):
                 return waiting, events
             if evaluation.run.kind is not Kind.DIGEST:  # its items have sent these
@@ -204,7 +204,7 @@ class Router:
         reads = self.read(run)
         if reads.tenant and not reads.tenant.stored:
             raise InvalidNotification("tenant", unknown_tenant_text(reads.tenant.id))
-        evaluation = self._begin(Envelope(notification=run), reads, [])
+        evaluation = self.begin(Envelope(notification=run), reads, [])
         workflow, messages = evaluation.workflow, []
         for channel in workflow.channels:
             built = None
@@ -236,13 +236,13 @@ class Router:
         try:
             versions = self.workflows.versions(name, [version])
             return not any(
-                each.version == version or all(self._renderer.fits(each, [run.data or {}]))
+                each.version == version or all(self.renderer.fits(each, [run.data or {}]))
                 for each in versions
             )
         except (ConfigError, InvalidNotification):
             return True
 
-    def _begin(self, envelope: Envelope, reads: Reads, events: list[HistoryEntry]) -> Evaluation:
+    def begin(self, envelope: Envelope, reads: Reads, events: list[HistoryEntry]) -> Evaluation:
         run = envelope.notification
         if run.template is None:
             raise InvalidNotification("template", "is required: it names the workflow")
@@ -280,7 +280,7 @@ class Router:
         if all(each == evaluation.template.version for each in evaluation.accepted):
             return False
         newest = evaluation.workflow
-        fitting = self._renderer.newest_fitting(evaluation, for_digest=bool(evaluation.digest))
+        fitting = self.renderer.newest_fitting(evaluation, for_digest=bool(evaluation.digest))
         if fitting is None or not set(newest.channels).isdisjoint(fitting.channels):
             return False
         kept = {"category": newest.category, "quiet": newest.quiet}
@@ -399,7 +399,7 @@ class Router:
         """Builds a step's messages. If one is invalid, its recipient is ruled out, and this
         returns None: the run is then routed again, so that its other channels are still used."""
         built = []
-        for id, message in self._renderer.build(evaluation, step).items():
+        for id, message in self.renderer.build(evaluation, step).items():
             if isinstance(message, Notification):
                 built.append(message)
             else:
@@ -410,7 +410,7 @@ class Router:
     def _build(self, evaluation: Evaluation, step: FixedStep) -> list[Notification]:
         """Builds the messages of a step that is fixed already. Raises if one is invalid."""
         built = []
-        for message in self._renderer.build(evaluation, step).values():
+        for message in self.renderer.build(evaluation, step).values():
             if not isinstance(message, Notification):
                 raise message
             built.append(message)

@@ -8,7 +8,7 @@ from typing import Any, Final
 from notify.archive import ArchivedLetter
 from notify.archive.letters import DELIVERED, DISMISSED, ERASED, OPEN, REPLAYED
 from notify.core.deadletter import DeadLetter
-from notify.core.family import parent_id
+from notify.core.family import ancestor_ids, digest_in_family, parent_id
 from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
 from notify.core.outcomes import Reason
 from notify.core.record import State
@@ -245,21 +245,29 @@ def _lacks_its_letter(story: Story) -> bool:
 
 
 def _advise_recovered(story: Story) -> Advice:
-    """Advises on what has ended without its content. Only a request of its own can be repeated."""
-    _, repeat, runbook = explain(Reason.LOST)
-    is_request = not story.parent and story.kind is not Kind.DIGEST
-    anew = "the application must send it again with a new id"
+    """Advises on what has ended without its content, which only a repeat brings back."""
+    runbook = explain(Reason.LOST).runbook
+    request = _request_of(story)
     if story.reason != Reason.LOST:
         first = "find out whether it arrived" if story.may_have_arrived else "fix the cause"
-        then = "repeating its request makes it a dead letter, which can be replayed"
-        text = f"{first}. Its content was lost: {then if is_request else anew}"
+        then = f"repeating {request} makes it a dead letter, which can be replayed"
+        text = f"{first}. Its content was lost: {then}"
     elif story.kind is Kind.CALLBACK:
         text = "check that the archiver runs, which publishes it again"
     else:
-        text = repeat if is_request else f"unless its parent was lost too and is repeated, {anew}"
+        text = f"have the application repeat {request}, with the same id"
     if story.kind is Kind.DIGEST and any(each.state in SENT_STATES for each in story.messages):
         text = "only its later steps were lost: check whether the message that it sent has arrived"
     return Advice(text, runbook=runbook)
+
+
+def _request_of(story: Story) -> str:
+    """Names the request from which a notification comes."""
+    labels = story.details.labels or {}
+    if story.kind is Kind.DIGEST or digest_in_family(story.id, labels):
+        return "the request of one of the digest's items"
+    ancestors = ancestor_ids(story.id, labels)
+    return f"the request {ancestors[-1]}" if ancestors else "its request"
 
 
 def _advise_pending(story: Story, now: datetime) -> Advice:

@@ -1,6 +1,7 @@
 """Gives a final state to each notification whose message is gone."""
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict, replace
 from datetime import UTC
@@ -18,8 +19,10 @@ from notify.core.status import FAILED_STATES, Ending, dead_state
 from notify.core.times import EPOCH
 from notify.ledger import HistoryEntry
 from notify.ledger.cancellations import AcceptedAs
+from notify.ledger.families import UNKNOWN_MEMBER
 from notify.ledger.recovery import FinalState
 from notify.operations.recovery.evidence import LossEvidence
+from notify.operations.recovery.open_digests import publish_digest, resumed_digest
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.operations.recovery.stranded import Stranded, find_stranded
 from notify.schedules.store import Schedules
@@ -39,7 +42,14 @@ def end_stranded(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -
     stores = evidence.stores
     with closing(Schedules(stores.settings)) as schedules:
         for page in filter(None, find_stranded(evidence, schedules, examined)):
-            endings = _decide(page, evidence)
+            endings = []
+            for ending in _decide(page, evidence):
+                if (digest := resumed_digest(ending, evidence)) is None:
+                    endings.append(ending)
+                    continue
+                if apply:
+                    publish_digest(digest, stores)
+                yield Repair(RepairAction.REPUBLISH_DIGEST, ending.record.id)
             if apply:
                 mark_ancestors(endings, evidence)
                 ended = stores.ledger.end_recovered(endings)
@@ -169,11 +179,25 @@ def mark_ancestors(endings: Sequence[FinalState], evidence: LossEvidence) -> Non
     """Marks the ancestors of those that have failed, also through digests, as incomplete."""
     stores = evidence.stores
     failed = [each.record for each in endings if each.record.state in FAILED_STATES]
-    found = {id for each in failed for id in ancestor_ids(each.id, each.labels)}
+    found, members = set[str](), defaultdict[str, set[str]](set)
+
+    def mark(id: str, labels: Mapping[str, str], person: str | None) -> None:
+        found.update(ancestor_ids(id, labels))
+        if person is not None and (origin := InternalLabels(labels).origin) not in (None, id):
+            members[str(origin)].add(person)
+
+    for each in failed:
+        named = InternalLabels(each.labels).person or UNKNOWN_MEMBER
+        mark(
+            each.id, each.labels, {Kind.RUN: each.recipient_key, Kind.MESSAGE: named}.get(each.kind)
+        )
     for digest in filter(None, {digest_in_family(each.id, each.labels) for each in failed}):
-        for item, *_ in items_in(digest, stores):
-            found.update([item.id], ancestor_ids(item.id, item.labels))
-    stores.ledger.mark_incomplete(found, (evidence.now - evidence.horizon).total_seconds())
+        for item, _, person in items_in(digest, stores):
+            found.add(item.id)
+            mark(item.id, item.labels, person)
+    kept = (evidence.now - evidence.horizon).total_seconds()
+    stores.ledger.add_incomplete_members(members, kept)
+    stores.ledger.mark_incomplete(found, kept)
 
 
 def resend_callbacks(

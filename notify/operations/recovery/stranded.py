@@ -74,7 +74,10 @@ def _from_entries(evidence: LossEvidence, examined: OnExamined) -> _Pages:
                 described, ids = record, message_ids(record.attempts)
             else:
                 described = descriptions.of_entry(entry, record)
-                if _has_lost_its_message(entry, record, evidence):
+                if resumed := _resumed_at(entry, described, evidence):
+                    is_gone = _is_gone(replace(described, changed_at=resumed), evidence)
+                    own += [Stranded(described, entry)] if is_gone else []
+                elif _has_lost_its_message(entry, record, evidence):
                     own.append(Stranded(described, entry))
                 elif entry.is_lost and (at := entry.repeated_at):
                     repeat = replace(
@@ -86,6 +89,16 @@ def _from_entries(evidence: LossEvidence, examined: OnExamined) -> _Pages:
         yield _unclaimed(map(Stranded, children), evidence)
         yield own
         examined(size)
+
+
+def _resumed_at(
+    entry: Record, record: NotificationRecord, evidence: LossEvidence
+) -> datetime | None:
+    """When a recovery published a digest again, if no worker has claimed it since."""
+    is_pending = record.kind is Kind.DIGEST and entry.state in (State.SENDING, State.WAITING)
+    digest = evidence.stores.digests.get(entry.id) if is_pending else None
+    at = digest.resumed_at if digest else None
+    return at if at and at > entry.changed_at else None
 
 
 def _has_lost_its_message(

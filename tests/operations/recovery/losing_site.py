@@ -32,7 +32,11 @@ class Losses:
         self.queues = [each.name for each in provision.wanted(site.settings).queues]
 
     def close(self):
-        self.lose_and_recover()
+        resumed = [id for id, done in self.lose_and_recover().items() if done == "republish_digest"]
+        for id in resumed:
+            assert self.deployment.cli("cancel", id, "--yes").returncode == 0
+        if resumed:
+            self.lose_and_recover()
 
     def stop_workers(self):
         for each in self.deployment.processes:

@@ -57,6 +57,9 @@ def assert_reports_its_lost_leaf(family):
     named = [(each["id"], each["state"], each["reason"]) for each in found["attention"]]
     assert named == [(family.leaf, "failed", "lost")]
     assert "queued" not in found["descendants"]
+    assert (
+        "new id" not in found["advice"]["text"] + status(family.site, family.leaf)["advice"]["text"]
+    )
     assert repeat(family) == "routed"
 
 
@@ -114,7 +117,9 @@ def test_what_waited_for_a_retry_is_lost_with_its_delay_queue(site):
     assert repeat(plain) == "queued"
     site.start_worker()
     assert [site.until_archived(e.id, "sent").generation for e in (plain, callback)] == [2, 2]
-    assert [each.arrivals() for each in made] == [1, 1, 0, 0, 0, 0]
+    for each in parents:
+        site.until_archived(each.leaf, "sent")
+    assert [each.arrivals() for each in made] == [1] * 6
 
 
 def test_a_message_that_no_worker_saw_is_found_through_its_parent(site):
@@ -125,6 +130,10 @@ def test_a_message_that_no_worker_saw_is_found_through_its_parent(site):
     assert site.losses.lose_and_recover() == {each.leaf: "end_lost" for each in families}
     for each in families:
         assert_reports_its_lost_leaf(each)
+    site.start_worker()
+    for each in families:
+        each.settle()
+        assert (each.arrivals(), each.status(each.request)["needs_attention"]) == (1, False)
 
 
 def test_a_delivery_that_no_worker_saw_is_found_through_its_event(site):
@@ -136,6 +145,9 @@ def test_a_delivery_that_no_worker_saw_is_found_through_its_event(site):
         delete_records(connection, [event.leaf])
     assert site.losses.lose_and_recover() == {event.leaf: "end_lost"}
     assert_reports_its_lost_leaf(event)
+    event.respond("sent")
+    site.start_worker()
+    site.until_archived(event.leaf, "sent")
 
 
 def test_a_reopened_broadcast_reaches_its_first_audience_once(site):
@@ -287,7 +299,7 @@ def test_a_send_at_is_lost_only_once_it_has_fired(site):
     assert site.shop.call("DELETE", f"notifications/{overdue.run}").status_code == 204
 
 
-def test_a_new_item_avoids_a_digest_whose_timer_is_gone_and_the_old_item_is_reported(site):
+def test_a_new_item_avoids_a_digest_whose_timer_is_gone_and_the_old_one_is_published_again(site):
     who, workflow = site.someone(), write_digest(site, 'wait = "2h"')
     site.start_worker()
     site.until_state(old := send_item(site, who, workflow, 1), "routed")
@@ -300,8 +312,10 @@ def test_a_new_item_avoids_a_digest_whose_timer_is_gone_and_the_old_item_is_repo
     digest = eventually(lambda: site.stores.digests.membership(new), "its digest").digest
     make_due(site, digest.id)
     until_all_listed(site, who, [2])
-    assert site.losses.recover("--yes") == {lost.id: "end_lost"}
-    assert [(e["id"], e["reason"]) for e in status(site, old)["attention"]] == [(lost.id, "lost")]
+    make_due(site, lost.id)
+    assert site.losses.recover("--yes") == {lost.id: "republish_digest"}
+    until_all_listed(site, who, [1, 2])
+    assert not status(site, old)["needs_attention"]
 
 
 def test_an_item_that_was_lost_with_its_digest_joins_another(site):
@@ -310,6 +324,8 @@ def test_an_item_that_was_lost_with_its_digest_joins_another(site):
     site.until_state(send_item(site, who, workflow, 1, id=who.run), "waiting")
     worker.kill()
     lost = site.stores.digests.membership(who.run).digest.id
+    # As release 0.5 stores it, so that it cannot be published again.
+    site.stores.redis.client.hdel(f"{site.deployment.prefix}:digest:{lost}", "route")
     assert site.losses.lose_and_recover() == {who.run: "end_lost", lost: "end_lost"}
     send_item(site, who, workflow, 1, id=who.run)
     site.start_worker()

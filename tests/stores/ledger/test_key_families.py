@@ -112,6 +112,7 @@ def fill_every_family(stores, driver):
     stores.ledger.note_pause("sms.normal", "a reason")
     driver.raw.persist(f"{driver.prefix}:paused:sms.normal")
     stores.ledger.note_backlog(1, now)
+    stores.ledger.add_incomplete_members({OWNER: [OWNER]}, 600)
     stores.ledger.mark_incomplete([OWNER], 600)
     stores.queue_losses.note_lost([OWNER])
 

@@ -1,0 +1,160 @@
+"""Rebuilds the lost children of a run, a digest or a broadcast from a repeat of their parent.
+
+The repeat has no claim, and its parent's record stays as it is. Each child's own claim lets one
+copy through, and its verdict applies whatever has happened since the first acceptance. A child
+that has lost only descendants gets a copy too, which completes its family in turn.
+"""
+
+import logging
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import timedelta
+
+from notify.core.broadcasts import FanOutProgress
+from notify.core.family import message_channel, message_id, message_ids, run_id
+from notify.core.kinds import Kind
+from notify.core.labels import InternalLabels
+from notify.core.message import Envelope
+from notify.core.notification import Notification
+from notify.core.person import person_key
+from notify.core.record import State
+from notify.errors import ConfigError, InvalidNotification
+from notify.ledger import Record
+from notify.ledger.runs import ALWAYS, FixedStep
+from notify.loop import in_thread
+from notify.recipients import hash_recipient
+from notify.stores import Stores
+from notify.telemetry.logs import event
+from notify.workflows.audiences import PeopleAudience
+from notify.workflows.digest_items import unwanted_items
+from notify.workflows.digest_runs import digest_run, route_of
+from notify.workflows.evaluation import Evaluation
+from notify.workflows.fan_out import PAGE, AudiencePage, Copy, paced
+from notify.workflows.router import Router
+
+log = logging.getLogger(__name__)
+
+
+class Completion:
+    """Thread-safe. It only reads, and raises ``Unavailable``."""
+
+    def __init__(self, router: Router, stores: Stores) -> None:
+        self._router = router
+        self._stores = stores
+        self._ledger = stores.ledger
+
+    def copies(self, repeat: Envelope) -> list[Copy]:
+        """Returns what to publish. For a broadcast that is one page, and then itself again."""
+        if (parent := self._ledger.record(repeat.notification.id)) is None:
+            return []
+        if repeat.kind is Kind.BROADCAST:
+            return self._runs(repeat.notification, parent)
+        return [*self._messages(repeat, parent), *self._digest(repeat.notification)]
+
+    def _wanting_a_copy(self, ids: Sequence[str]) -> dict[str, Record]:
+        incomplete, records = self._ledger.incomplete(ids), self._ledger.records(ids)
+        return {id: e for id, e in records.items() if e.awaits_content or id in incomplete}
+
+    def _runs(self, broadcast: Notification, parent: Record) -> list[Copy]:
+        via, progress = broadcast.origin, self._stores.fan_outs.get(broadcast.id)
+        audience = PeopleAudience(broadcast, self._stores.topics)
+        if progress is None:
+            if parent.state in (State.SENDING, State.WAITING):  # it publishes every page anyway
+                return []
+            progress = FanOutProgress(audience=audience.size)
+        after = via.progress.after if via.progress else ""
+        priority, via = paced(broadcast, progress)
+        via = replace(via, progress=None)
+        keys = self._ledger.incomplete_members(broadcast.id, after, PAGE)
+        if keys is None:
+            page = audience.page(after, PAGE, via.due)
+        else:
+            members = audience.former_members(self._stores.people.get_many(keys))
+            page = AudiencePage(members, keys[-1] if len(keys) == PAGE else None)
+
+        builders = {run_id(broadcast.id, e.key): e.build for e in page.members if e.build}
+        wanted = self._wanting_a_copy([*builders]).values()
+        copies = in_thread(lambda: [Copy(builders[e.id](priority, via), e) for e in wanted])
+        # A copy can take over a running broadcast, so its cursor must not be ahead of that one's.
+        if page.end and (page.end < progress.after or not progress.due):
+            via = replace(via, progress=replace(progress, after=page.end))
+            rest = broadcast.evolve(priority=priority, via=via.to_dict())
+            copies.append(Copy(rest.for_request(broadcast.request_hash), parent))
+        return copies
+
+    def _digest(self, item: Notification) -> Iterator[Copy]:
+        joined = self._stores.digests.membership(item.id)
+        if joined and not joined.withdrawn and joined.digest.person == person_key(item.recipient):
+            for record in self._wanting_a_copy([joined.digest.id]).values():
+                yield Copy(digest_run(joined.digest, route_of(item)), record)
+
+    def _messages(self, repeat: Envelope, parent: Record) -> Iterator[Copy]:
+        run = repeat.notification
+        ids = self._ledger.run_messages(run.id) or message_ids(parent.attempts)
+        for record in self._ledger.children(run.id, run.content_hash, ids).own.values():
+            # A parent that was restored from the archive takes any request for its repeat.
+            person = InternalLabels(record.details.get("labels")).person
+            if record.awaits_content and person in (None, person_key(run.recipient)):
+                try:
+                    yield Copy(self._message(repeat, parent, record.id, ids), record)
+                except (ConfigError, InvalidNotification) as error:
+                    problem = str(error).partition("\n")[0]
+                    log.warning("still lost", extra=event(id=record.id, problem=problem))
+
+    def _message(
+        self, repeat: Envelope, parent: Record, id: str, siblings: Sequence[str]
+    ) -> Notification:
+        evaluation = self._router.begin(repeat, self._router.read(repeat.notification), [])
+        if repeat.kind is Kind.DIGEST:
+            self._load_items(evaluation)
+        fixed = filter(None, (evaluation.state.always, *evaluation.state.steps))
+        step = next((each for each in fixed if id in each.messages), None)
+        step = step or _former_step(evaluation, parent, id, siblings)
+        message = self._router.renderer.build(evaluation, step)[id]
+        if not isinstance(message, Notification):
+            raise message
+        return message
+
+    def _load_items(self, evaluation: Evaluation) -> None:
+        """If no item is wanted any longer, all stay, and the message's worker skips it."""
+        store, id = self._stores.digests, evaluation.run.id
+        digest = store.get(id)
+        unwanted = unwanted_items(digest, evaluation.person, self._stores) if digest else {}
+        left_out = unwanted if digest and len(unwanted) < digest.count else {}
+        if not digest or not (items := store.contents(id, without=left_out)):
+            raise InvalidNotification("digest", "Redis no longer has its items")
+        evaluation.show(items, digest.count - len(left_out))
+
+
+def _former_step(
+    evaluation: Evaluation, parent: Record, id: str, siblings: Sequence[str]
+) -> FixedStep:
+    """The step of a message whose run has ended, and has deleted its steps with their addresses.
+
+    If the run has fallen back to a later step, the message has expired with its own.
+    """
+    channel, person, workflow = message_channel(id), evaluation.person, evaluation.workflow
+    addresses = {
+        message_id(parent.id, channel, hash_recipient(channel, each)): each
+        for each in person.recipients(channel)
+    }
+    if id not in addresses:
+        raise InvalidNotification(channel, "the person no longer has this address")
+    number = next((n for n, each in enumerate(workflow.steps) if channel in each.send), None)
+    ended = parent.changed_at
+    step = FixedStep(
+        number=ALWAYS if channel in workflow.always else number or 0,
+        messages={id: [channel, addresses[id]]},
+        started_at=(
+            min(ended, evaluation.run.expires_at or ended) - timedelta(seconds=1)
+        ).timestamp(),
+        language=person.language,
+        zone=person.zone,
+    )
+    if number is None:
+        return step
+    later = {name for each in workflow.steps[number + 1 :] for name in each.send}
+    if later.isdisjoint(map(message_channel, siblings[siblings.index(id) + 1 :])):
+        return step
+    until = workflow.steps[number].until
+    return replace(step, until=until, ends_at=ended.timestamp(), expires=True)

@@ -1,0 +1,34 @@
+"""Builds the run that sends a digest. Pure."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from notify.core.broadcasts import BroadcastOrigin
+from notify.core.labels import DIGEST_LABEL, TENANT_LABEL
+from notify.core.notification import Notification
+from notify.core.runs import PASSED_FIELDS, PERSON
+from notify.ledger.digests import Digest
+
+
+def route_of(like: Notification) -> dict[str, Any]:
+    """What a digest's run takes from an item, or from another digest. It is stored as JSON."""
+    names = "recipient", "template_version", "to", "tenant", "callback", *PASSED_FIELDS
+    route = {name: value for name in names if (value := getattr(like, name))}
+    return route | {"via": bool(like.via)}
+
+
+def digest_run(digest: Digest, route: Mapping[str, Any]) -> Notification:
+    via = BroadcastOrigin(due=digest.opened_at).to_dict() if route["via"] else {}
+    return Notification(
+        **{**route, "via": via},
+        id=digest.id,
+        channel=PERSON,
+        priority=digest.priority,
+        template=digest.workflow,
+        labels=digest_labels(route.get("tenant")),
+        created_at=digest.opened_at,
+    )
+
+
+def digest_labels(tenant: str | None) -> dict[str, str]:
+    return {DIGEST_LABEL: "true"} | ({TENANT_LABEL: tenant} if tenant else {})

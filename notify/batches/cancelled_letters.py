@@ -25,7 +25,7 @@ def letter_cancellations(
     emptied = emptying({*filter(None, digests)}, stores)
     for index, (accepted, *_) in enumerate(candidates):
         last = emptied.get(digests[index] or "")
-        if last and (accepted.generation == 1 or accepted.first_queued < last.before):
+        if last and (accepted.generation == 1 or last.covers_accepted(accepted)):
             found[index] = found[index] or last
     return found
 

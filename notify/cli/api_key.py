@@ -174,7 +174,7 @@ def revoke(context: Context, id: str, cancel: bool) -> None:
     context.caller.refuse_if_restricted("api-key revoke")
     name = revoke_key(settings_directory(context.directory), id)
     echo(f"Key {id} is revoked, and stops working within {_REVOKED_WITHIN} seconds. {_OTHER_HOSTS}")
-    command = f"notify cancel --application {name or 'NAME'} --yes"
+    command = f"notify cancel --application {name or 'NAME'} --yes --revoked"
     if not cancel:
         echo(f"What it has sent is still delivered. To stop that: {command}")
         return
@@ -195,6 +195,7 @@ def _cancel_application(context: Context, name: str) -> None:
 
     context.use_site_clock()
     request = application_request(name, context.stores.ledger, by=context.by)
+    request = replace(request, revoked=True)
     with Schedules(context.settings) as schedules:
         # The key works for a moment longer. The second pass ends what it has scheduled meanwhile.
         early = replace(request, ahead=max(request.ahead, _REVOKED_WITHIN))

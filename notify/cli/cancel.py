@@ -105,6 +105,11 @@ _OF_ENDPOINTS: Final = "This does not stop deliveries to a tenant's endpoint: di
 @click.option("--withdraw", is_flag=True, help="Also permanently delete this ID's inbox items.")
 @click.option("--list", "listing", is_flag=True, help="List the active cancellations.")
 @click.option("--lift", is_flag=True, help="Undo this cancellation.")
+@click.option(
+    "--revoked",
+    is_flag=True,
+    help="The application's key was revoked. --lift needs this to undo such a cancellation.",
+)
 @yes_option
 @json_option
 @by_option
@@ -118,6 +123,7 @@ def cancel(
     withdraw: bool,
     listing: bool,
     lift: bool,
+    revoked: bool,
     yes: bool,
     as_json: bool,
     **selected: tuple[str, ...],
@@ -132,7 +138,7 @@ def cancel(
 
     Workers archive cancelled notifications instead of sending them; "notify dead replay --reason
     cancelled" sends them after all. What is published after the cancellation is sent as usual,
-    unless you give --for.
+    unless you give --for. Cancellations add up: only --lift restores anything.
     """
     given = [(kind, value) for kind, values in selected.items() for value in values]
     given += [] if id is None else [(ID, id)]
@@ -167,11 +173,18 @@ def cancel(
         by=context.by,
         ahead=seconds("--for", ahead) or 0.0,
         keep_scheduled=keep_scheduled,
+        revoked=revoked,
     )
     if lift:
         with Schedules(context.settings) as schedules:
             lifted = cancelling.lift(context.stores, schedules, request, dry_run=not yes)
         facts, lines = {"lifted": asdict(lifted), "done": yes}, [*_lifted_lines(lifted, typed, yes)]
+        if lifted.revoked_before and not revoked:
+            lines.append(
+                f"What was accepted before {utc(lifted.revoked_before)} UTC stays cancelled,"
+                " because a key was revoked then. A replay with --reason cancelled would send that"
+                " too, so review those dead letters, and replay the real ones by their ids."
+            )
     else:
         with Schedules(context.settings) as schedules:
             report = cancelling.cancel(context.stores, schedules, request, dry_run=not yes)
@@ -230,7 +243,7 @@ def report_lines(report: CancelReport) -> Iterator[str]:
     if earlier := report.earlier:
         yield (
             f"It was cancelled already by {earlier.by or 'somebody'}, up to {utc(earlier.before)}"
-            f" UTC; this {'replaces' if report.done else 'would replace'} that."
+            f" UTC; what that has covered so far stays cancelled."
         )
     until = f"{utc(cancellation.before)} UTC"
     if cancellation.before > site_now():

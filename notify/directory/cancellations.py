@@ -101,32 +101,42 @@ local subject, selector, hashed, json, entry, kept_until, by = unpack(ARGV)
 local key = string.sub(cancelled, 1, -#'cancelled' - 1) .. subject
 local time = redis.call('TIME')
 local now = tonumber(time[1])
+local function store()
+  log_fact(log, key, 'cancelled', by, {entry = entry, kept_until = kept_until})
+  redis.call('HSET', key, 'selector', selector)
+  put_in_force(cancelled, selector, json, kept_until)
+  redis.call('HDEL', cancelled, hashed)
+end
 """
 )
 
+# Further arguments: the entries that the caller expects under the selector and under its hash. If
+# Redis has others, nothing is stored, and it returns its time in microseconds and those two.
 CANCEL: Final = Script(
     _PRELUDE
     + """
-log_fact(log, key, 'cancelled', by, {entry = entry, kept_until = kept_until})
-redis.call('HSET', key, 'selector', selector)
+local own, restored = unpack(redis.call('HMGET', cancelled, selector, hashed))
+if (own or '') ~= ARGV[8] or (restored or '') ~= ARGV[9] then
+  return {string.format('%.0f', now * 1000000 + time[2]), own or '', restored or ''}
+end
+store()
 -- Applications may cancel thousands, so only a random sample is checked for expiry.
 local stored = redis.call('HRANDFIELD', cancelled, 20, 'WITHVALUES')
 for i = 1, #stored, 2 do
   local expired = (cjson.decode(stored[i + 1]).kept_until or now) < now
-  if expired then redis.call('HDEL', cancelled, stored[i]) end
+  if expired and stored[i] ~= selector then redis.call('HDEL', cancelled, stored[i]) end
 end
-put_in_force(cancelled, selector, json, kept_until)
-redis.call('HDEL', cancelled, hashed)
-return 1
 """
 )
 
+# A further argument: 1 if the JSON is a part that stays in force
 LIFT: Final = Script(
     _PRELUDE
     + """
 local lifted = string.format('%.0f', now * 1000 + math.floor(time[2] / 1000))
 log_fact(log, key, 'lifted', by, {lifted = lifted, kept_until = kept_until})
 redis.call('HDEL', cancelled, selector, hashed)
+if ARGV[8] == '1' then store() end
 return 1
 """
 )

@@ -5,18 +5,20 @@ and the worker that gets it archives it. The worker looks up the notification's 
 round trip of its claim, which costs the same however many cancellations there are.
 
 A cancellation covers only what was accepted before its time, so a corrected notification with the
-same label or template is sent. ``directory.cancellations`` describes the keys.
+same label or template is sent. Those of one selector add up in one entry, and only
+``Cancellation.covers_accepted`` decides what that covers.
+``directory.cancellations`` describes the keys.
 """
 
 import json
 from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from functools import lru_cache
 from hashlib import blake2b
 from itertools import cycle
-from typing import Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple, Self
 
 from notify.core.conditions import without_conditions
 from notify.core.family import ancestor_ids
@@ -27,7 +29,7 @@ from notify.core.labels import (
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.stored_values import from_known_fields
-from notify.core.times import instant_from_ms
+from notify.core.times import instant, instant_from_ms
 from notify.directory.cancellations import (
     CANCEL,
     LIFT,
@@ -55,6 +57,8 @@ APPLICATION: Final = "application"
 RECIPIENT: Final = "recipient"
 OPEN_ENDED: Final = (LABEL, TEMPLATE, APPLICATION, RECIPIENT)
 """The kinds that any later notification may have too."""
+_NOT_YET: Final = datetime.max.replace(tzinfo=UTC)
+_TIMES: Final = ("before", "made_at", "scheduled_before", "revoked_before")
 
 
 class AcceptedAs(NamedTuple):
@@ -65,6 +69,17 @@ class AcceptedAs(NamedTuple):
     created_at: datetime
     first_queued: datetime
     generation: int
+
+    @classmethod
+    def queued(
+        cls, id: str, labels: Mapping[str, str] | None, at: datetime, generation: int = 1
+    ) -> "AcceptedAs":
+        """For a notification of which only one time is known."""
+        return cls(id, labels or {}, at, at, generation)
+
+    @classmethod
+    def of_send_at(cls, id: str, stored_at: datetime, queued: datetime = _NOT_YET) -> "AcceptedAs":
+        return cls(id, {SCHEDULE: id}, stored_at, queued, 1)
 
     @classmethod
     def of_item(cls, id: str, item: Member) -> "AcceptedAs":
@@ -89,6 +104,14 @@ class Cancellation:
     """Spares what ``send_at`` has stored for a later time."""
     kept_until: int = 0
     """When Redis may forget the cancellation, in epoch seconds."""
+    # Earlier releases ignore the remaining fields, and so cancel at least as much.
+    made_at: datetime | None = None
+    """When it was made, if ``before`` was still ahead then."""
+    scheduled_before: datetime | None = None
+    """Replaces ``before`` for what ``send_at`` has stored, if a later cancellation spared that."""
+    revoked_before: datetime | None = None
+    """What was accepted before this time was cancelled because an API key was revoked."""
+    revoked_by: str = ""
 
     @property
     def selector(self) -> str:
@@ -106,18 +129,54 @@ class Cancellation:
 
     def covers_accepted(self, accepted: AcceptedAs) -> bool:
         """Returns whether a notification that has the selector is old enough to be cancelled."""
-        if accepted.first_queued < self.before:
-            return True
-        if accepted.generation > 1:  # somebody has replayed it since
-            return False
-        labels = accepted.labels
+        id, labels, created_at, queued, generation = accepted
+        if generation > 1:  # a replay overrules the cancellations before it
+            return queued < self.before
         if InternalLabels(labels).run is not None:  # a run's message is as old as the run
-            return accepted.created_at < self.before
-        if labels.get(SCHEDULE) == accepted.id:  # stored by send_at
-            return not self.keep_scheduled and accepted.created_at < self.before
+            queued = min(queued, created_at)
+        if labels.get(SCHEDULE) in (id, *ancestor_ids(id, labels)):  # stored by send_at
+            stored_at = min(queued, created_at) if labels[SCHEDULE] == id else queued
+            limit = self._scheduled_limit
+            was_queued = queued < (self.made_at or self.before)
+            return was_queued or (limit is not None and stored_at < limit)
+        if queued < self.before:
+            return True
         # A firing that had begun goes on publishing for a moment. Its label is in UTC, too.
         before = self.before.astimezone(UTC).isoformat()
-        return self.kind == SCHEDULE and labels.get("planned", before) < before
+        is_firing = self.kind == SCHEDULE and InternalLabels(labels).run is None
+        return is_firing and labels.get("planned", before) < before
+
+    @property
+    def _scheduled_limit(self) -> datetime | None:
+        return None if self.keep_scheduled else self.scheduled_before or self.before
+
+    def added_to(self, earlier: "Cancellation", now: datetime) -> Self:
+        """Returns one entry for both. Of the earlier one, only the part after ``now`` ends."""
+
+        def later(own: datetime | None, other: datetime | None) -> datetime | None:
+            return max(filter(None, (own, other and min(other, now))), default=None)
+
+        before = max(self.before, min(earlier.before, now))
+        made_at = later(self.made_at or self.before, earlier.made_at or earlier.before)
+        scheduled = later(self._scheduled_limit, earlier._scheduled_limit)
+        return replace(
+            self,
+            before=before,
+            keep_scheduled=scheduled is None,
+            kept_until=max(self.kept_until, earlier.kept_until),
+            made_at=None if made_at == before else made_at,
+            scheduled_before=None if scheduled == before else scheduled,
+            revoked_before=min(before, now) if self.revoked_before else earlier.revoked_before,
+            revoked_by=self.revoked_by or earlier.revoked_by,
+        )
+
+    @property
+    def revocation(self) -> Self | None:
+        """The part that is due to a revoked API key, which an ordinary lifting leaves in force."""
+        if self.revoked_before is None:
+            return None
+        before, by = self.revoked_before, self.revoked_by
+        return replace(self, before=before, by=by, made_at=None, scheduled_before=None)
 
     @property
     def scope(self) -> str:
@@ -130,7 +189,8 @@ class Cancellation:
         return f"{self.scope} was cancelled{by}"
 
     def to_json(self) -> str:
-        return json.dumps(asdict(self) | {"before": self.before.isoformat()}, sort_keys=True)
+        values = {name: value for name, value in asdict(self).items() if value is not None}
+        return json.dumps(values, sort_keys=True, default=datetime.isoformat)
 
     @classmethod
     def from_json(cls, text: str, selector: str = "") -> Self:
@@ -138,7 +198,7 @@ class Cancellation:
         values = json.loads(text)
         if selector:
             values["value"] = selector.partition(" ")[2]
-        values["before"] = datetime.fromisoformat(values["before"])
+        values |= {name: datetime.fromisoformat(values[name]) for name in values.keys() & _TIMES}
         return from_known_fields(cls, values)
 
 
@@ -148,10 +208,18 @@ class CancellationSteps(LedgerBase):
     def cancel(self, cancellation: Cancellation) -> None:
         """Makes workers archive the notifications that match, instead of sending them.
 
-        The cancellation replaces an earlier one with the same selector.
+        The cancellation is added to an earlier one with the same selector.
         """
-        stored = self._logged(CANCEL, cancellation, cancellation.by)
-        if self.partitions.replicate("a cancellation", stored):
+        total, seen = cancellation, ["", ""]
+        while True:
+            stored = self._logged(CANCEL, total, cancellation.by, *seen)
+            lacks_replicas = self.partitions.replicate("a cancellation", stored)
+            if not stored.reply:
+                break
+            total, (now, *seen) = cancellation, stored.reply
+            for earlier in read_entries([cancellation.selector], seen):
+                total = total.added_to(earlier, instant(now))
+        if lacks_replicas:
             raise LedgerUnavailable(
                 "Redis: the cancellation is in force, but a failover could lose it:"
                 " repeat it when the replicas are back",
@@ -175,9 +243,14 @@ class CancellationSteps(LedgerBase):
         """Returns the cancellation that is in force for a selector."""
         return self.cancellations(selector).get(selector)
 
-    def lift(self, cancellation: Cancellation, by: str = "") -> None:
-        """Removes a cancellation, so that what has not been archived yet is sent."""
-        self._redis.execute(self._logged(LIFT, cancellation, by))
+    def lift(
+        self, cancellation: Cancellation, by: str = "", *, leaving: Cancellation | None = None
+    ) -> None:
+        """Removes a cancellation, so that what has not been archived yet is sent.
+
+        ``leaving`` is a part of it that stays in force.
+        """
+        self._redis.execute(self._logged(LIFT, leaving or cancellation, by, int(bool(leaving))))
 
     def lifted_at(self, wanted: Iterable[str]) -> dict[str, datetime]:
         """Returns when the cancellations of these selectors were lifted, if Redis still knows."""
@@ -190,8 +263,10 @@ class CancellationSteps(LedgerBase):
             self._redis.execute(*reads.values())
         return {each: instant_from_ms(read.reply) for each, read in reads.items() if read.reply}
 
-    def _logged(self, script: Script, cancellation: Cancellation, by: str) -> Command[int]:
-        arguments = *script_arguments(cancellation.selector, cancellation.to_json()), by
+    def _logged(
+        self, script: Script, cancellation: Cancellation, by: str, *more: str | int
+    ) -> Command[Any]:
+        arguments = *script_arguments(cancellation.selector, cancellation.to_json()), by, *more
         return script.command([self._cancelled, log_key(self._prefix)], arguments)
 
 

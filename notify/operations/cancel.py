@@ -57,7 +57,7 @@ from notify.operations.cancel_targets import RECIPIENT_HASH
 from notify.operations.old_workers import old_worker_notes
 from notify.operations.queues import read_queues
 from notify.redis_client.connection import is_out_of_memory
-from notify.schedules.ending import end_cancelled, restore_cancelled
+from notify.schedules.ending import accepted_as, end_cancelled, restore_cancelled
 from notify.schedules.recipient_index import recipient_key
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Entry, Schedules
@@ -89,7 +89,9 @@ class CancelRequest:
     application, or recipient (its hash).
 
     By the last four, ``ahead`` also cancels what is published in so many seconds from now, and
-    ``keep_scheduled`` spares what is stored for a later time. Raises ``UsageError``.
+    ``keep_scheduled`` spares what is stored for a later time. ``revoked`` says that an
+    application's key was revoked: only a request that says so too lifts that cancellation.
+    Raises ``UsageError``.
     """
 
     kind: str
@@ -97,6 +99,7 @@ class CancelRequest:
     by: str = ""
     ahead: float = 0.0
     keep_scheduled: bool = False
+    revoked: bool = False
 
     def __post_init__(self) -> None:
         if self.kind not in _VALUES:
@@ -107,6 +110,10 @@ class CancelRequest:
         if (self.ahead or self.keep_scheduled) and self.kind not in OPEN_ENDED:
             raise UsageError(
                 "--for, --keep-scheduled: need --label, --template, --application or --recipient"
+            )
+        if self.revoked and (self.kind != APPLICATION or self.keep_scheduled):
+            raise UsageError(
+                "--revoked: needs --application, and cannot be combined with --keep-scheduled"
             )
         if not 0 <= self.ahead <= _MAX_AHEAD:
             raise UsageError(f"--for: must be at most {_MAX_AHEAD // 3600}h")
@@ -191,8 +198,14 @@ def cancel(
         last = max(before, *(e.schedule.at for e in scheduled if e.schedule and e.schedule.at))
         cancellation = replace(cancellation, kept_until=int(last.timestamp() + kept))
     # Reading many schedules may have taken some seconds.
-    before = stores.ledger.now().astimezone(UTC) + timedelta(seconds=request.ahead)
-    report.cancellation = replace(cancellation, before=before)
+    now = stores.ledger.now().astimezone(UTC)
+    report.cancellation = replace(
+        cancellation,
+        before=now + timedelta(seconds=request.ahead),
+        made_at=now if request.ahead else None,
+        revoked_before=now if request.revoked else None,
+        revoked_by=request.by if request.revoked else "",
+    )
     if report.done:
         ledger.cancel(report.cancellation)
     if request.kind == ID and (joined := stores.digests.membership(request.value)):
@@ -208,8 +221,6 @@ def cancel(
     if report.done:
         with _unless_full(report.notes):
             end_cancelled(schedules, scheduled, report.cancellation)
-        if request.keep_scheduled and report.earlier:
-            restore_cancelled(schedules, cancellation.selector)
 
     if request.kind == SCHEDULE or (search and request.kind not in (ID, APPLICATION)):
         _check_running_batches(stores, report)
@@ -350,7 +361,8 @@ def lift(
     """Removes a cancellation, and returns it. What has not been archived yet is sent after all.
 
     A batch with unpublished rows becomes paused, and a schedule stays paused. A ``send_at`` is
-    scheduled again, unless it was cancelled by its id. Raises ``NotFound`` and ``Unavailable``.
+    scheduled again, unless it was cancelled by its id. Its ``revocation`` stays, unless the request
+    names that. Raises ``NotFound``, ``Unavailable``, and ``UsageError`` if all of it would stay.
     """
     ledger = stores.ledger
     kinds = (BATCH, REPLAY) if request.kind == BATCH else (request.kind,)
@@ -359,6 +371,12 @@ def lift(
     found = next(iter(known.values()), None)
     if found is None:
         raise NotFound(f"that {request.kind} is not cancelled; see notify cancel --list")
+    leaving = None if request.revoked else found.revocation
+    if leaving and leaving.before >= found.before:
+        raise UsageError(
+            f"{found.selector} was cancelled because a key was revoked, so lifting would also send"
+            " what that key has left behind; to do that anyway, add --revoked"
+        )
     if dry_run:
         return found
     if found.kind == BATCH:
@@ -367,8 +385,8 @@ def lift(
             complete = batch.sent + batch.rejected + batch.failed == batch.total
             batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
     if found.kind != ID:
-        restore_cancelled(schedules, found.selector)
-    ledger.lift(found, request.by)
+        restore_cancelled(schedules, found.selector, leaving=leaving)
+    ledger.lift(found, request.by, leaving=leaving)
     return found
 
 
@@ -440,9 +458,21 @@ def _find_scheduled(schedules: Schedules, report: CancelReport) -> list[Entry]:
     if not found:
         return []
     if cancellation.keep_scheduled:
-        report.notes.append(
-            "Scheduled ones are spared, and keep the content with which they were accepted."
+        earlier = report.earlier
+        stopped = sum(
+            each.state == "cancelled"
+            or bool(earlier and earlier.covers_accepted(accepted_as(each)))
+            for each in found
         )
+        if stopped < len(found):
+            report.notes.append(
+                "Scheduled ones are spared, and keep the content with which they were accepted."
+            )
+        if stopped:
+            report.notes.append(
+                f"Scheduled ones that were cancelled earlier ({stopped}) stay cancelled;"
+                " only --lift restores them."
+            )
         return []
     # The ledger has those that are cancelled already, and they are counted there.
     report.counts += Counter({SCHEDULED: sum(each.state != "cancelled" for each in found)})

@@ -17,7 +17,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.errors import NotifyError, ShardUnavailable
 from notify.ledger import Cancellation
-from notify.ledger.cancellations import ID, selectors
+from notify.ledger.cancellations import ID, AcceptedAs, selectors
 from notify.schedules.recipient_index import recipient_key
 from notify.schedules.schedule import Schedule, firing_labels, notification
 from notify.schedules.store import Entry, Schedules
@@ -45,8 +45,13 @@ def end_cancelled(
         schedules.update(entry.name, change)
 
 
-def restore_cancelled(schedules: Schedules, selector: str) -> None:
-    """Schedules again what was cancelled by ``selector``, unless another cancellation covers it."""
+def restore_cancelled(
+    schedules: Schedules, selector: str, *, leaving: Cancellation | None = None
+) -> None:
+    """Schedules again what was cancelled by ``selector``, unless another cancellation covers it.
+
+    ``leaving`` is the part of the selector's own that stays in force.
+    """
 
     def change(entry: Entry) -> Entry | None:
         if entry.schedule is None or entry.state != "cancelled":
@@ -57,6 +62,8 @@ def restore_cancelled(schedules: Schedules, selector: str) -> None:
     entries = [each for each in entries if selector in entry_selectors(each)]
     in_force = _in_force(schedules, entries)
     in_force.pop(selector, None)
+    if leaving:
+        in_force[selector] = leaving
     for entry in entries:
         if not covering(entry, in_force):
             schedules.ledger.reopen_unqueued(entry.name)
@@ -95,9 +102,13 @@ def entry_selectors(entry: Entry) -> list[str]:
     return selectors(entry.name, schedule.template, labels, recipient_key(schedule))
 
 
+def accepted_as(entry: Entry) -> AcceptedAs:
+    return AcceptedAs.of_send_at(entry.name, entry.position.watermark)
+
+
 def covering(entry: Entry, in_force: Mapping[str, Cancellation]) -> Cancellation | None:
     for each in filter(None, map(in_force.get, entry_selectors(entry))):
-        if entry.position.watermark < each.before and not each.keep_scheduled:
+        if each.covers_accepted(accepted_as(entry)):
             return each
     return None
 

@@ -105,9 +105,8 @@ def not_cancelled(
 
 
 def _candidate(record: NotificationRecord) -> Candidate:
-    at = record.created_at
     return Candidate(
-        AcceptedAs(record.id, record.labels, at, at, record.generation),
+        AcceptedAs.queued(record.id, record.labels, record.created_at, record.generation),
         record.template,
         record.recipient_key,
     )

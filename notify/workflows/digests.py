@@ -39,7 +39,7 @@ from notify.core.record import State
 from notify.core.runs import PASSED_FIELDS, HistoryKind, joined_a_digest
 from notify.core.tenant import Tenant
 from notify.intake.runs import check_digest_item, digest_obstacle, require_workflow
-from notify.ledger.cancellations import selectors
+from notify.ledger.cancellations import AcceptedAs, selectors
 from notify.ledger.digests import Digest, DigestItem, Member, Membership
 from notify.stores import Stores
 from notify.templates import Template
@@ -159,7 +159,8 @@ class Digests:
             digest.id, digest.workflow, digest_labels(evaluation.run.tenant), digest.person
         )
         cancellations = self._ledger.cancellations(*own)
-        if any(digest.opened_at < each.before for each in cancellations.values()):
+        accepted = AcceptedAs.queued(digest.id, {}, digest.opened_at)
+        if any(each.covers_accepted(accepted) for each in cancellations.values()):
             return True
         record = self._ledger.record(digest.id)
         if record is not None and record.state not in (State.SENDING, State.WAITING):

@@ -38,6 +38,7 @@ from notify.operations.lookup.family import digest_items, kind_of_routed, with_c
 from notify.operations.lookup.story import Details, Reader, Story
 from notify.operations.lookup.waits import wait_of
 from notify.recipients import mask
+from notify.schedules.ending import accepted_as
 from notify.schedules.recipient_index import recipient_key
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
@@ -100,8 +101,10 @@ def look_up_scheduled(
         if id in claimed:
             return look_up(id, stores, schedules)
         evidence = StatusEvidence(scheduled=statuses[id]["state"], accepted=bool(note))
-        covering = (e for e in in_force if e.selector in own[id] and _stops_scheduled(e, entry))
-        cancellation = next(covering, None) if derive_state(evidence) in PENDING_STATES else None
+        covering = _first_covering(
+            (e for e in in_force if e.selector in own[id]), accepted_as(entry)
+        )
+        cancellation = covering if derive_state(evidence) in PENDING_STATES else None
         story = Story(
             id=id,
             state=derive_state(replace(evidence, cancelled=cancellation is not None)),
@@ -116,8 +119,8 @@ def look_up_scheduled(
     return [story_of(each) for each in entries if each.name in statuses]
 
 
-def _stops_scheduled(cancellation: Cancellation, entry: Entry) -> bool:
-    return entry.position.watermark < cancellation.before and not cancellation.keep_scheduled
+def _first_covering(found: Iterable[Cancellation], accepted: AcceptedAs) -> Cancellation | None:
+    return next((each for each in found if each.covers_accepted(accepted)), None)
 
 
 def _complete(story: Story, read: Reader, stores: Stores) -> Story:
@@ -182,7 +185,7 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
         cancellation = _item_cancellation(id, membership, stores)
         evidence = replace(evidence, cancelled=cancellation is not None, in_digest=True)
     elif derive_state(evidence) in (None, *PENDING_STATES) or (ledger and ledger.is_lost):
-        accepted = admission.at if admission else hold.first_queued if hold else None
+        accepted = _accepted_as(id, details, ledger, entry, admission, hold)
         key = next((e.recipient_key for e in (record, note, hold, *records[-1:]) if e), "")
         cancellation = _pending_cancellation(
             id, stores.ledger, ledger, entry, accepted, details, key
@@ -343,7 +346,7 @@ def _late_cancellation(parent: Story, stores: Stores) -> Cancellation | None:
     if at is None or (parent.state in PENDING_STATES and not parent.membership):
         return None
     details = parent.details
-    accepted = AcceptedAs(parent.id, details.labels or {}, at, at, parent.generation)
+    accepted = AcceptedAs.queued(parent.id, details.labels, at, parent.generation)
     (found,) = covering_each(
         [Candidate(accepted, details.template, parent.person_key or "")], stores
     )
@@ -351,7 +354,7 @@ def _late_cancellation(parent: Story, stores: Stores) -> Cancellation | None:
         return found
     # Without a record, only the hashes of its labels are known.
     tags, stored = stores.ledger.tags(parent.id), stores.ledger.cancellations().values()
-    return next((each for each in stored if tag(each.selector) in tags and at < each.before), None)
+    return _first_covering((each for each in stored if tag(each.selector) in tags), accepted)
 
 
 def _item_cancellation(id: str, membership: Membership, stores: Stores) -> Cancellation | None:
@@ -360,11 +363,31 @@ def _item_cancellation(id: str, membership: Membership, stores: Stores) -> Cance
     if digest.closed_at and not membership.withdrawn:
         return None
     member = stores.digests.member(digest.id, id)
-    accepted = datetime.fromtimestamp(member.first_queued, UTC) if member else digest.opened_at
-    own = selectors(id, digest.workflow, member.labels if member else {}, digest.person)
-    return next(
-        (c for c in stores.ledger.cancellations(*own).values() if accepted < c.before), None
+    accepted = (
+        AcceptedAs.of_item(id, member) if member else AcceptedAs.queued(id, {}, digest.opened_at)
     )
+    own = selectors(id, digest.workflow, accepted.labels, digest.person)
+    return _first_covering(stores.ledger.cancellations(*own).values(), accepted)
+
+
+def _accepted_as(
+    id: str,
+    details: Details,
+    record: Record | None,
+    entry: Entry | None,
+    note: Admission | None,
+    hold: ThrottleHold | None,
+) -> AcceptedAs | None:
+    """Returns None if no store says when the notification was accepted."""
+    if record:
+        queued = datetime.fromisoformat(record.first_queued)
+        return AcceptedAs.queued(id, details.labels, queued, record.generation)
+    if entry:
+        return accepted_as(entry)
+    if note and note.send_at and note.send_at > note.at:
+        return AcceptedAs.of_send_at(id, note.at, note.send_at)
+    at = note.at if note else hold.first_queued if hold else None
+    return AcceptedAs.queued(id, details.labels, at) if at else None
 
 
 def _pending_cancellation(
@@ -372,7 +395,7 @@ def _pending_cancellation(
     ledger: Ledger,
     record: Record | None,
     entry: Entry | None,
-    accepted: datetime | None,
+    accepted: AcceptedAs | None,
     details: Details,
     recipient_key: str,
 ) -> Cancellation | None:
@@ -383,17 +406,9 @@ def _pending_cancellation(
     # Of an entry of fb34684 that the archive does not have, only the hashes of these are known.
     only_hashes = record and record.tags and details.labels is None
     stored = ledger.cancellations() if only_hashes else ledger.cancellations(*own)
-    for selector, each in stored.items():
-        covered = selector in own
-        if record:
-            covered |= tag(selector) in record.tags
-            covered &= datetime.fromisoformat(record.first_queued) < each.before
-        elif entry:
-            covered &= _stops_scheduled(each, entry)
-        elif accepted:
-            covered &= accepted < each.before
-        else:  # Nothing says when it was accepted.
-            covered &= each.kind != APPLICATION and selector in selectors(id, None, {})
-        if covered:
-            return each
-    return None
+    if accepted is None:
+        by_id = (each for each in stored.values() if each.selector in selectors(id, None, {}))
+        return next((each for each in by_id if each.kind != APPLICATION), None)
+    tags = record.tags if record else ()
+    matching = (each for name, each in stored.items() if name in own or tag(name) in tags)
+    return _first_covering(matching, accepted)

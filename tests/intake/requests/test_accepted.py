@@ -336,6 +336,8 @@ def test_lifting_a_labels_cancellation_schedules_again_what_nothing_else_covers(
     eventually(lambda: "shop:back" in str(shop.page("state=sent")), "its new record")
 
     site.cli("cancel", "--label", "other=x", "--keep-scheduled", "--yes")
+    assert shop.state("both") == "cancelled"
+    site.cli("cancel", "--label", "other=x", "--lift", "--yes")
     assert shop.state("both") == "scheduled"
 
 

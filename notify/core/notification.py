@@ -11,7 +11,7 @@ import uuid
 from collections.abc import Collection, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field, fields, replace
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from itertools import compress
 from operator import attrgetter
 from typing import Any, Final, Self
@@ -146,6 +146,7 @@ class Notification:
     _request_hash: str = field(default="", init=False, repr=False, compare=False)
     _template_files: str = field(default="", init=False, repr=False, compare=False)
     _trace: str | None = field(default=None, init=False, repr=False, compare=False)
+    _lifetime: timedelta | None = field(default=None, init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
     _email_fields: tuple[str, ...] = field(default=(), init=False, repr=False, compare=False)
     # The names of those ``_OPTIONAL_FIELDS`` that have a value.
@@ -355,12 +356,29 @@ class Notification:
         object.__setattr__(self, "_trace", read_traceparent(traceparent) if traceparent else None)
         return self
 
+    @property
+    def lifetime(self) -> timedelta | None:
+        """Its template's ``expires_after``, if that has set ``expires_at``.
+
+        Whoever plans it for another time counts it from then. It is not part of the JSON form.
+        """
+        return self._lifetime
+
+    def lasting(self, lifetime: timedelta, due: datetime) -> Self:
+        """Returns a copy that expires so long after it is due."""
+        changed = copy(self)
+        object.__setattr__(changed, "expires_at", due.astimezone(UTC) + lifetime)
+        object.__setattr__(changed, "_lifetime", lifetime)
+        return changed
+
     def expired(self, now: datetime) -> bool:
         return self.expires_at is not None and now >= self.expires_at
 
     def evolve(self, **changes: Any) -> Self:
         """Returns a copy with some fields changed, validated like a new notification."""
         changed = replace(self, **changes)
+        if self._lifetime and "expires_at" not in changes:
+            object.__setattr__(changed, "_lifetime", self._lifetime)
         if self._trace:
             changed.with_trace(self._trace)
         if self._template_files and changed.template_version == self.template_version:

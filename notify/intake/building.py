@@ -10,6 +10,7 @@ from notify.config import EmailSettings, Settings
 from notify.config.channels import MAX_MESSAGE_BYTES
 from notify.config.senders import SenderList
 from notify.config.zonenames import zone
+from notify.core.clock import site_now
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.core.labels import TENANT_LABEL
@@ -24,7 +25,7 @@ from notify.intake.broadcasts import broadcast_fields
 from notify.intake.events import build_event, is_event_request
 from notify.intake.push import check_device
 from notify.intake.request import FIELDS, RENDERED, SendRequest
-from notify.intake.runs import check_run, run_content, run_fields
+from notify.intake.runs import check_run, is_digested, run_content, run_fields
 from notify.intake.sms import prepare_sms
 from notify.recipients import read_recipient
 from notify.templates import Templates
@@ -66,9 +67,26 @@ def build(
             raise InvalidNotification("variables", "need a template")
         return Notification(**values)
     notification = Notification(**values | _render(request, templates, language))
-    if channel == PERSON and templates is not None:
-        notification.with_template_files(templates.get(notification.template or "").packed)
+    assert templates is not None
+    template = templates.get(notification.template or "")
+    if channel == PERSON:
+        notification.with_template_files(template.packed)
+    notification = _with_lifetime(notification, request, template)
     return notification.for_request(request.hash(notification.recipient))
+
+
+def _with_lifetime(built: Notification, request: SendRequest, template: Template) -> Notification:
+    """Applies ``expires_after``. Only the router knows when a ``local_time`` is due."""
+    workflow = template.workflow if built.channel == PERSON else None
+    if template.lifetime is None or built.expires_at or built.local_time:
+        return built
+    if workflow and is_digested(workflow, built.priority):
+        return built
+    now = site_now()
+    try:
+        return built.lasting(template.lifetime, max(now, request.send_at or now))
+    except OverflowError:
+        raise InvalidNotification("send_at", "is too far ahead") from None
 
 
 def _render(
@@ -123,7 +141,8 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
     if channel is None:
         settings.raise_if_invalid(notification.channel)
         raise InvalidNotification("channel", f"{notification.channel} is not configured")
-    if notification.expired(now):
+    # A caller has not chosen its template's expiry. A worker makes that a dead letter.
+    if notification.expired(now) and not notification.lifetime:
         raise InvalidNotification("expires_at", "is in the past")
     if notification.callback is not None:
         check_callback(notification.callback, settings)

@@ -104,7 +104,6 @@ class Audience(RecipientFile):
         self._empty = schedule.python is not None and not os.fstat(file.fileno()).st_size
 
     def rows(self, batch: str, after: int = 0) -> Iterator[Row]:
-        expires_at = self._schedule.expires_at(self._planned)
         for row in () if self._empty else super().rows(batch, after):
             notification, id = row.notification, f"{batch}:{row.number}"
             if notification is None:
@@ -116,13 +115,9 @@ class Audience(RecipientFile):
                 else {**notification.labels, "row": notification.id}
             )
             labels = firing_labels(self._schedule, self._planned, own)
-            changes = {
-                "id": id,
-                "labels": labels,
-                "expires_at": notification.expires_at or expires_at,
-            }
             try:
-                yield replace(row, notification=notification.evolve(**changes))
+                notification = self._schedule.with_expiry(notification, self._planned)
+                yield replace(row, notification=notification.evolve(id=id, labels=labels))
             except InvalidNotification as error:
                 yield Row.invalid(row.number, error)
 

@@ -78,7 +78,14 @@ def once_values(request: SendRequest, built: Notification) -> dict[str, Any]:
     if built.template is None or not request.language:
         values["language"] = None
     values["local_time"] = request.local_time or built.local_time
+    if built.lifetime and not values["local_time"]:
+        values["expires_after"] = built.lifetime.total_seconds()
     return values | {"at": request.send_at, "rendered": _rendering(built, request)}
+
+
+def requested_expiry(built: Notification) -> datetime | None:
+    """Returns ``expires_at``, unless that is only its template's default."""
+    return None if built.lifetime else built.expires_at
 
 
 def read_once(
@@ -119,6 +126,8 @@ def rendered(schedule: Schedule, templates: Templates) -> Schedule:
         return schedule
     built = notification(schedule, schedule.at, templates)
     content = {name: getattr(built, name) for name in CONTENT_FIELDS}
+    if built.lifetime:
+        content["expires_after"] = built.lifetime.total_seconds()
     return schedule.evolve(rendered=_rendering(built, schedule), **content)
 
 
@@ -181,6 +190,7 @@ def is_repeat(stored: Schedule, new: Schedule, now: datetime, offset: int | None
         # The zone's rules have changed since the first request.
         ignored |= {"at", "expires_after"}
     if _is_same_origin(stored, new):
+        ignored.add("expires_after")  # it may come from the template, too
         ignored.update(RENDERED, *map(_provider_fields_from_template, (stored, new)))
     return stored.model_dump(exclude=ignored) == new.model_dump(exclude=ignored)
 

@@ -233,6 +233,14 @@ class Schedule(Recurrence):
         seconds = self.expires_after
         return None if seconds is None else planned + timedelta(seconds=seconds)
 
+    def with_expiry(self, built: Notification, planned: datetime) -> Notification:
+        """A notification's own expiry comes first, then the schedule's, then its template's."""
+        if built.expires_at and not built.lifetime:
+            return built
+        if expires_at := self.expires_at(planned):
+            return built.evolve(expires_at=expires_at)
+        return built.lasting(built.lifetime, self.due(planned)) if built.lifetime else built
+
     def times(self) -> dict[str, Any]:
         """The fields of the recurrence: schedules in which they are equal plan the same
         instants."""
@@ -308,7 +316,7 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
     """
     request = firing_request(schedule, planned)
     if schedule.rendered is None:
-        return build(request, templates).with_trace(schedule.trace)
+        return schedule.with_expiry(build(request, templates), planned).with_trace(schedule.trace)
     return build(request).for_request(schedule.rendered.request_hash).with_trace(schedule.trace)
 
 

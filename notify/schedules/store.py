@@ -362,7 +362,7 @@ class Schedules:
         values = once.once_values(request, notification)
         if notification.template_files and notification.template_version:
             self._versions.keep(notification.template_version, notification.template_files)
-        schedule = self.add_once(notification.id, values, notification.expires_at)
+        schedule = self.add_once(notification.id, values, once.requested_expiry(notification))
         return scheduled_id(schedule.name, schedule.at)
 
     def add_once(
@@ -384,7 +384,8 @@ class Schedules:
 
     def plan_once(self, request: SendRequest, built: Notification, now: datetime) -> Schedule:
         """``read_once`` for a request with ``send_at``, and the notification built from it."""
-        schedule = self.read_once(built.id, once.once_values(request, built), built.expires_at, now)
+        values = once.once_values(request, built)
+        schedule = self.read_once(built.id, values, once.requested_expiry(built), now)
         return schedule.evolve(trace=built.trace) if built.trace else schedule
 
     def put_once(self, schedule: Schedule, now: datetime) -> None:

@@ -4,7 +4,7 @@ import re
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import tzinfo
+from datetime import timedelta, tzinfo
 from decimal import Decimal
 from functools import cached_property
 from pathlib import Path
@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 from pydantic import Field, StrictBool, TypeAdapter, ValidationError, field_validator
 
 from notify.config import zonenames
-from notify.config.types import Strict, describe_error, root_causes
+from notify.config.types import Duration, Strict, describe_error, root_causes
 from notify.core.person import Person
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.tenant import Tenant
@@ -57,6 +57,7 @@ _Model = TypeVar("_Model", bound=Strict)
 CONTENT_FIELDS: Final = ("subject", "body", "html", "link", "data", *PROVIDER_TEMPLATE_FIELDS)
 """The fields of a notification that a template can produce."""
 SHARED: Final = "_shared"
+_LONGEST_LIFETIME: Final = 366 * 86400
 _ONE_LINE_FILES: Final = ("subject.txt", "title.txt")
 # Every template can use these without declaring them.
 _BUILT_IN: Final = ("language", "text_direction")
@@ -68,6 +69,8 @@ class TemplateDeclaration(Strict):
     description: str = Field(min_length=1)
     language: str | None = None
     """The language of the files in the template's own folder."""
+    expires_after: Duration | None = None
+    """The default for ``expires_at``, counted from when a notification is due."""
     inline_css: StrictBool = False
     """Whether to copy the rules of ``<style>`` into ``style`` attributes."""
     text_from_html: StrictBool = False
@@ -75,6 +78,13 @@ class TemplateDeclaration(Strict):
     trusted: tuple[str, ...] = ()
     """The tenant's values whose links are not defused, such as ``tenant.name``."""
     variables: Mapping[str, Variable] = Field(default_factory=dict)
+
+    @field_validator("expires_after")
+    @classmethod
+    def _check_expiry(cls, seconds: float | None) -> float | None:
+        if seconds is not None and seconds > _LONGEST_LIFETIME:
+            raise ValueError("must be at most a year")
+        return seconds
 
     @field_validator("trusted")
     @classmethod
@@ -136,6 +146,9 @@ class Template:
         path = folder / DECLARATION
         declaration = _read_toml(TemplateDeclaration, path, self._texts[DECLARATION])
         self.description = declaration.description
+        seconds = declaration.expires_after
+        self.lifetime = None if seconds is None else timedelta(seconds=seconds)
+        """Its ``expires_after``."""
         self.variables = declaration.variables
         self.channels = self._folder.channels()
         self.languages = tuple(sorted(self._folder.translations))

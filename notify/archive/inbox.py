@@ -11,13 +11,25 @@ from datetime import datetime
 from itertools import starmap
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
-from sqlalchemy import ColumnElement, Row, Select, bindparam, delete, func, select, tuple_, update
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    Row,
+    Select,
+    bindparam,
+    delete,
+    func,
+    select,
+    tuple_,
+    update,
+)
 from sqlalchemy.dialects import sqlite
 
 from notify.archive.columns import clean
 from notify.archive.database import Database, among, postgresql_inserts
 from notify.archive.schema import INBOX_ITEMS
 from notify.core.inbox import InboxItem, InboxPage, InboxPart, NewItem
+from notify.core.memories import DEFAULT_RETENTION, is_later_use
 from notify.core.notification import ID_PATTERN
 from notify.core.times import instant, micros
 from notify.errors import InvalidInput
@@ -49,18 +61,27 @@ class InboxStore(Database):
     """Stores inbox items. ``key`` is always the hash of a person's id. With a ``part``, a method
     sees only those items."""
 
-    def add(self, items: Sequence[NewItem]) -> int:
-        """Store the items that their inboxes do not have yet, and return their number."""
+    def add(self, items: Sequence[NewItem], *, retention: float = DEFAULT_RETENTION) -> int:
+        """Store the items that their inboxes do not have yet, and return their number.
+
+        One that was accepted more than ``retention`` seconds after the stored item with its id was
+        sent is another notification, and replaces that.
+        """
         # In one order, so that two archivers with copies of the same items cannot deadlock.
-        rows = sorted(map(_to_row, items), key=lambda row: (row["person_key"], row["id"]))
+        items = sorted(items, key=lambda each: (each.person_key, each.item.id))
+        rows = [*map(_to_row, items)]
         with self.writing() as connection:
             if self.dialect == "sqlite":
                 insert = sqlite.insert(INBOX_ITEMS).on_conflict_do_nothing()
-                return connection.execute(insert, rows).rowcount if rows else 0
-            return sum(
-                len(connection.execute(each.on_conflict_do_nothing().returning(_ITEMS.at)).all())
-                for each in postgresql_inserts(INBOX_ITEMS, rows)
-            )
+                new = connection.execute(insert, rows).rowcount if rows else 0
+            else:
+                new = sum(
+                    len(
+                        connection.execute(each.on_conflict_do_nothing().returning(_ITEMS.at)).all()
+                    )
+                    for each in postgresql_inserts(INBOX_ITEMS, rows)
+                )
+            return new if new == len(rows) else new + _replace_older(connection, items, retention)
 
     def page(
         self,
@@ -186,6 +207,20 @@ class InboxStore(Database):
             total += deleted
             if deleted < _PURGED_AT_ONCE or stop():
                 return total
+
+
+def _replace_older(connection: Connection, items: Sequence[NewItem], retention: float) -> int:
+    query = select(_ITEMS.person_key, _ITEMS.id, _ITEMS.at)
+    query = query.where(among(connection, _ITEMS.id, {each.item.id for each in items}))
+    stored, replaced = {(key, id): at for key, id, at in connection.execute(query)}, 0
+    for each in items:
+        at = stored.get((each.person_key, each.item.id))
+        accepted = min(each.created_at, each.item.at)  # the publisher's clock may be ahead
+        if at is not None and is_later_use(accepted, instant(at), retention):
+            same = _ITEMS.person_key == each.person_key, _ITEMS.id == each.item.id, _ITEMS.at == at
+            values = _to_row(each) | {"read_at": None, "archived_at": None}
+            replaced += connection.execute(update(INBOX_ITEMS).where(*same).values(values)).rowcount
+    return replaced
 
 
 def _in_view(query: Select[Any], key: str, view: View, part: InboxPart | None) -> Select[Any]:

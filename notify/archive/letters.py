@@ -6,7 +6,7 @@ template, the batch and schedule, a hash of the recipient, and the searchable te
 
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
@@ -71,11 +71,12 @@ class ArchivedLetter:
         return Ending(generation=letter.generation, reason=letter.reason, attempts=letter.attempts)
 
 
-def to_rows(letters: Iterable[DeadLetter], now: datetime) -> list[dict[str, Any]]:
+def to_rows(
+    letters: Sequence[DeadLetter], now: datetime, identities: Sequence[str] = ()
+) -> list[dict[str, Any]]:
     """Return one row for each identity, from its first letter. No content makes this raise."""
     rows: dict[str, dict[str, Any]] = {}
-    for letter in letters:
-        key = identity(letter)
+    for key, letter in zip(identities or map(identity, letters), letters, strict=True):
         if key in rows:
             rows[key]["count"] += letter.id is None
         else:

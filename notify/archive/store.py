@@ -22,12 +22,14 @@ from sqlalchemy import (
 from notify.archive import migrations
 from notify.archive.columns import clean
 from notify.archive.database import Database, RowValues, insert_rows, postgresql_inserts
+from notify.archive.letter_identities import letter_identities
 from notify.archive.letters import ERASED, OPEN, ArchivedLetter, from_row, label_rows, to_rows
 from notify.archive.records.rows import record_of_letter
 from notify.archive.records.writing import delete_records_of_letters, lock_records, save_records
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
 from notify.archive.search import DeadLetterFilter, Search, count_by
-from notify.core.deadletter import DeadLetter, identity
+from notify.core.deadletter import DeadLetter
+from notify.core.memories import DEFAULT_RETENTION
 from notify.core.times import instant, micros
 
 _PAGE_SIZE: Final = 500
@@ -68,7 +70,19 @@ class Purge:
 
 
 class DeadLetterStore(Database):
-    """The archive at an SQLAlchemy URL. Every method raises ``StoreUnavailable``."""
+    """The archive at an SQLAlchemy URL. Every method raises ``StoreUnavailable``.
+
+    ``retention`` returns for a channel after how many seconds an id counts as new.
+    """
+
+    def __init__(
+        self,
+        source: str | Database,
+        *,
+        retention: Callable[[str | None], float] = lambda _: DEFAULT_RETENTION,
+    ) -> None:
+        super().__init__(source)
+        self._retention = retention
 
     def check(self) -> None:
         """Verify that the archive has our schema and can be written. It changes nothing."""
@@ -87,12 +101,13 @@ class DeadLetterStore(Database):
         A letter that is already archived stays unchanged, except that repeats of a letter without
         an id are counted.
         """
-        rows = to_rows(letters, datetime.now(UTC))
-        if not rows:
+        if not letters:
             return 0
         add = _add_to_sqlite if self.dialect == "sqlite" else _add_to_postgresql
         with self.writing() as connection:
             lock_records(connection)
+            keys = letter_identities(connection, letters, self._retention)
+            rows = to_rows(letters, datetime.now(UTC), keys)
             new = add(connection, rows)
             insert_rows(connection, LABELS, [label for row in new for label in label_rows(row)])
             if len(new) < len(rows):
@@ -101,7 +116,7 @@ class DeadLetterStore(Database):
                 these = columns.identity.in_([row["identity"] for row in rows])
                 found = connection.execute(select(columns.identity, columns.state).where(these))
                 erased = {row.identity for row in found if row.state == ERASED}
-                letters = [letter for letter in letters if identity(letter) not in erased]
+                letters = [e for key, e in zip(keys, letters, strict=True) if key not in erased]
             records = filter(None, map(record_of_letter, letters))
             save_records(connection, records, self.subscriptions)
         return len(new)

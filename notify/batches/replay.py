@@ -45,6 +45,7 @@ from notify.broker.topology import direct_to_queue
 from notify.config import Settings
 from notify.core.clock import site_now
 from notify.core.deadletter import DeadLetter
+from notify.core.memories import is_later_use
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.directory.suppressions import SuppressionList
@@ -301,7 +302,7 @@ class Replays:
         ids = sorted({row.letter.id for row in rows if row.letter.id is not None})
         records, now_ms = self.ledger.summaries(ids)
         progress, states = self.ledger.progress_of(records), latest_states(self.records, ids)
-        latest, generations = self.batches.last_deaths(ids), self.batches.generations(ids)
+        deaths, generations = self.batches.deaths(ids), self.batches.generations(ids)
         receipts = self.records.receipts(ids)
         facts = [read_letter(row, request, settings, now) for row in rows]
         readable = [each.notification for each in facts if each.notification is not None]
@@ -317,14 +318,21 @@ class Replays:
                 # If the letter's provider is no longer in use, all others of its channel count.
                 breakers = down[notification.channel]
                 provider_down = breakers.get(each.row.letter.provider or "", all(breakers.values()))
+            is_own = partial(self._is_same_use, each.row.letter)
+            replayed = generations.get(id, ())
+            died, retention = each.row.letter.dead_at, settings.retention(each.row.letter.channel)
             each = replace(
                 each,
                 known=records.get(id),
                 now_ms=now_ms,
                 progress=progress.get(id),
                 record=states.get(id),
-                latest=latest.get(id, (0, ""))[0],
-                generations=generations.get(id, ()),
+                latest=max((n for n, at in deaths.get(id, ()) if is_own(at)), default=0),
+                generations=[letter for letter in replayed if is_own(letter.at)],
+                has_later_use=any(
+                    n == 1 and is_later_use(at, died, retention) for n, at in deaths.get(id, ())
+                ),
+                is_reused=not all(is_own(letter.at) for letter in replayed),
                 receipts=receipts.get(id, ()),
                 suppression=None if notification is None else next(suppressions),
                 cancellation=cancelled[number] if cancelled else None,
@@ -335,14 +343,20 @@ class Replays:
                 verdicts.append(decide_replay(each, request, now, stored.batch if stored else ""))
                 continue
             # A letter that an earlier run took is sent, unless the ledger may have lost its record.
-            retention = settings.channel(notification.channel).send.retention
             lost = each.known is None and not ledger_would_remember(
                 stored, intact_since=intact_since, retention=retention, now=now
             )
             left_out = LeftOutReason.FORGOTTEN if lost and not request.unknown else None
+            if each.may_repeat_steps and not request.unknown:
+                left_out = left_out or LeftOutReason.UNKNOWN
             note = left_out.explanation if left_out else ""
             verdicts.append(LetterVerdict(facts=each, left_out=left_out, note=note, lost=lost))
         return verdicts
+
+    def _is_same_use(self, letter: DeadLetter, at: datetime | None) -> bool:
+        """False if what happened to the letter's id at that time concerned an earlier use of it."""
+        accepted, retention = letter.first_queued, self.settings.retention(letter.channel)
+        return not (accepted and at and is_later_use(accepted, at, retention))
 
     def _providers_down(self, letters: Sequence[Notification]) -> dict[str, dict[str, bool]]:
         """By channel, whether the breaker of each provider that is in use is open."""
@@ -403,7 +417,11 @@ class Replays:
             replace(letters[number], generation=verdict.facts.generation + 1)
             for number, verdict in ready.items()
         ]
-        again = [number for number, verdict in ready.items() if verdict.facts.forgotten]
+        again = [
+            number
+            for number, verdict in ready.items()
+            if verdict.facts.forgotten or verdict.facts.is_reused
+        ]
         taken = self.batches.take_letters(wanted, again) if wanted else {}
         opening: dict[int, NewGeneration] = {}
         for number, answer in taken.items():

@@ -9,12 +9,12 @@ from enum import StrEnum
 from typing import Any, Final, Self
 
 from notify.archive import ArchivedLetter, DeadLetterFilter
-from notify.archive.letters import DELIVERED, REPLAYED
+from notify.archive.letters import DELIVERED, OPEN, REPLAYED
 from notify.batches.batch import Batch
+from notify.batches.old_letters import age_obstacle, may_repeat_steps
 from notify.batches.store import ReplayLetter
 from notify.config import Settings
 from notify.config.providers import candidates
-from notify.core.broadcasts import TOO_OLD
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.conditions import for_any_recipient
 from notify.core.endpoints import is_probe
@@ -82,6 +82,7 @@ class LeftOutReason(StrEnum):
         "superseded",
         "it was replayed and failed again, so it has a newer dead letter",
     )
+    REUSED = "id reused", "a later notification has its id (name its number to send it anyway)"
     SAME_ID = "same id", "another dead letter in this replay has the same id"
     TAKEN = "taken", "another replay is sending it"
     TOO_OFTEN = "too often", "it has reached the maximum number of replays"
@@ -316,7 +317,7 @@ class LetterFacts:
     record: Recorded | None = None
     """These two are what the ledger and the archive contribute to its status."""
     latest: int = 0
-    """The highest generation of the id in the archive."""
+    """The highest generation of this use of the id in the archive."""
     generations: Sequence[ReplayLetter] = ()
     """The generations of the id that replays have taken."""
     receipts: Sequence[AppliedReceipt] = ()
@@ -327,6 +328,12 @@ class LetterFacts:
     configured: bool = True
     provider_accepts: bool = True
     provider_down: bool = False
+    may_repeat_steps: bool = False
+    """It is a run whose steps are forgotten, and that may have made a message."""
+    has_later_use: bool = False
+    """Whether a later use of its id has a dead letter too."""
+    is_reused: bool = False
+    """Whether replays have taken generations of an earlier use of its id."""
 
     @property
     def generation(self) -> int:
@@ -347,7 +354,7 @@ class LetterFacts:
     @property
     def doubtful(self) -> bool:
         """Whether it may have arrived."""
-        return may_have_arrived(
+        return self.may_repeat_steps or may_have_arrived(
             StatusEvidence(
                 ledger=self.progress,
                 record=self.record,
@@ -417,10 +424,8 @@ def read_letter(
             changed = _with_priority(changed, request.priority)
     except InvalidNotification as error:
         return LetterFacts(row=row, problem=str(error))
-    if changed.kind is Kind.BROADCAST:
-        retention = settings.channel(changed.channel).send.retention
-        if (now - changed.origin.due).total_seconds() > retention:
-            return LetterFacts(row=row, problem=TOO_OLD)
+    if obstacle := age_obstacle(letter, settings, now):
+        return LetterFacts(row=row, problem=obstacle)
     provider = request.edits.provider
     names = [each.name for each in candidates(settings.channel(changed.channel).providers, changed)]
     accepts = not provider or provider in names
@@ -433,7 +438,11 @@ def read_letter(
         # An erasure may have removed a copy or a listed person. The ledger has the former hash.
         content_hash = letter.digest
     return LetterFacts(
-        row=row, notification=changed, content_hash=content_hash, provider_accepts=accepts
+        row=row,
+        notification=changed,
+        content_hash=content_hash,
+        provider_accepts=accepts,
+        may_repeat_steps=may_repeat_steps(letter, settings, now),
     )
 
 
@@ -463,6 +472,8 @@ def decide_replay(
         note = f"it would be archived again as {failure.reason} ({failure.detail})"
     elif left_out is LeftOutReason.UNWANTED and facts.row.letter.reason != Reason.CANCELLED:
         note = f"{facts.cancellation}; to send it anyway: notify dead replay {facts.row.seq}"
+    elif left_out is LeftOutReason.UNKNOWN and facts.may_repeat_steps:
+        note = "it is older than send.retention, so it would repeat its messages (--unknown)"
     elif left_out is LeftOutReason.INVALID:
         note = f"{note}: {facts.problem}"
     elif other:
@@ -483,6 +494,9 @@ def _reason_to_leave_out(
         return LeftOutReason.INVALID
     if is_probe(facts.notification):
         return LeftOutReason.PROBE
+    is_named = not isinstance(request.wanted, DeadLetterFilter)
+    if facts.has_later_use and facts.row.state != OPEN and not is_named:
+        return LeftOutReason.REUSED
     other_content = known is not None and facts.content_hash not in known.hashes
     if letter.reason == Reason.CONFLICT or (
         known is not None and other_content and known.generation <= facts.generation

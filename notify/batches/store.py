@@ -322,6 +322,16 @@ class BatchStore(Database):
             found = connection.execute(query.order_by(columns.dead_at, columns.seq))
             return {row.seq: from_row(row._asdict()) for row in found}
 
+    def deaths(self, ids: Collection[str]) -> dict[str, list[tuple[int, datetime]]]:
+        """For each id, the generation and the time of each of its dead letters."""
+        columns = DEAD_LETTERS.c
+        query = select(columns.id, columns.generation, columns.dead_at).where(columns.id.in_(ids))
+        found: dict[str, list[tuple[int, datetime]]] = {}
+        with self.reading() as connection:
+            for row in connection.execute(query):
+                found.setdefault(row.id, []).append((row.generation, instant(row.dead_at)))
+        return found
+
     def last_deaths(self, ids: Collection[str]) -> dict[str, tuple[int, str]]:
         """Of each id in the archive the highest generation, and the reason of its death."""
         columns = DEAD_LETTERS.c

@@ -10,6 +10,7 @@ import click
 
 from notify.archive import DeadLetterFilter
 from notify.batches.batch import CANCELLED
+from notify.batches.old_letters import latest_letter
 from notify.batches.replay import ReplayPlan, ReplayProgress, Replays
 from notify.batches.replay_rules import (
     OWN,
@@ -161,14 +162,7 @@ def replay(
     context.use_site_clock()
     replays = Replays.using(context.stores)
     if keys:
-        # An id stands for its latest letter.
-        found = [
-            max(
-                find_letters(context.stores, key),
-                key=lambda row: (row.letter.generation, row.seq),
-            )
-            for key in keys
-        ]
+        found = [latest_letter(find_letters(context.stores, key), context.settings) for key in keys]
         letters = tuple(dict.fromkeys(row.seq for row in found))
     request = ReplayRequest(
         wanted=letters,

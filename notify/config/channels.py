@@ -23,6 +23,7 @@ from notify.config.senders import SenderList
 from notify.config.types import Duration, Number, Strict, Whole
 from notify.core.attachments import FOLDER
 from notify.core.channels import RECIPIENT_CHECKS
+from notify.core.memories import DEFAULT_RETENTION
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import RetryPolicy
 
@@ -126,7 +127,7 @@ class SendSettings(Strict):
     receivers that deduplicate. archive leaves the decision to a person."""
     max_bytes: Whole = Field(default=262_144, ge=256, le=MAX_MESSAGE_BYTES)
     """The maximum size of a notification, in bytes of JSON, excluding attachments."""
-    retention: Duration = 7 * 86400.0
+    retention: Duration = DEFAULT_RETENTION
     """How long an id is remembered for deduplication."""
 
     @cached_property

@@ -45,9 +45,11 @@ from notify.config.types import (
 )
 from notify.config.web import ApiSettings, ConsoleSettings
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, ChannelName
+from notify.core.memories import DEFAULT_RETENTION, Retentions
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS, Reason
 from notify.core.replies import keyword_form
+from notify.core.runs import PERSON
 from notify.errors import ConfigError
 
 WORKERS: Final = {"urgent": ("urgent",), "normal": ("normal", "bulk")}
@@ -415,6 +417,16 @@ class Settings(OldSettings):
         if name not in self.channels:
             self.raise_if_invalid(name)
         return self.channels[name]
+
+    def retention(self, channel: str | None) -> float:
+        """Returns a channel's ``send.retention``, or the default if it is not configured."""
+        found = self.channels.get(channel or "")
+        return found.send.retention if found else DEFAULT_RETENTION
+
+    def retentions(self, channel: str | None = None) -> Retentions:
+        """Returns what determines how long Redis remembers a notification on this channel."""
+        longest = max(map(self.retention, self.channels), default=DEFAULT_RETENTION)
+        return Retentions(self.retention(channel), self.retention(PERSON), longest)
 
     def raise_if_invalid(self, channel: str) -> None:
         """Raises ``ConfigError`` if errors in the channel's file kept it out of ``channels``."""

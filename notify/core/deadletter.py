@@ -25,7 +25,7 @@ from notify.core.kinds import Kind, kind_from_labels
 from notify.core.message import EXCHANGE, Envelope, Message, check_id, publishers_headers
 from notify.core.notification import ID_PATTERN, PRIORITIES, parse_instant
 from notify.core.outcomes import Reason
-from notify.core.times import read_time
+from notify.core.times import micros, read_time
 from notify.core.untrusted_json import TooDeep, read_json
 from notify.errors import InvalidNotification, MessageError
 
@@ -112,12 +112,17 @@ def from_envelope(
     )
 
 
-def identity(letter: DeadLetter) -> str:
-    """A key that is equal for two copies of the same dead letter."""
+def identity(letter: DeadLetter, *, accepted: datetime | None = None) -> str:
+    """A key that is equal for two copies of the same dead letter.
+
+    With the time at which it was ``accepted``, it differs from that of another use of its id.
+    """
     if letter.id is None:
         content = b"raw\0" + (letter.raw if letter.raw is not None else b"")
         return hashlib.sha256(content).hexdigest()
     key = [letter.id, letter.generation, letter.digest, letter.reason]
+    if accepted is not None:
+        key.append(micros(accepted))
     return hashlib.sha256(_canonical_json(key)).hexdigest()
 
 

@@ -20,6 +20,7 @@ from notify.config.senders import SenderList
 from notify.core.conditions import Conditions
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
+from notify.core.memories import Retentions
 from notify.core.message import Envelope
 from notify.core.notification import PRIORITIES, Notification, check_size
 from notify.core.outcomes import (
@@ -29,6 +30,7 @@ from notify.core.outcomes import (
     Reason,
     delay_for,
 )
+from notify.core.runs import PERSON
 from notify.core.traces import trace_id
 from notify.delivery.allowlist import may_reach
 from notify.delivery.caps import Capped
@@ -248,6 +250,9 @@ class BasePipeline(ABC):
             resend_only=resending if any(p.is_email_api for p in settings.providers) else None,
             first_delay=self.retry_delays[0],
         )
+        site, own = self.stores.settings.retentions(), settings.send.retention
+        person = own if self.name == PERSON else site.person
+        self._retentions = Retentions(own, person, max(own, site.longest))
         self.policies = {priority: settings.policy(priority) for priority in PRIORITIES}
         self.providers.adopt(settings)
 
@@ -391,7 +396,9 @@ class BasePipeline(ABC):
         facts = ClaimFacts(
             envelope=_as_claimed(envelope, claim),
             now=self.now(),
-            retention=self.terms.retention,
+            retentions=self._retentions,
+            interrupted=redelivered,
+            may_resend=self.terms.on_unknown == "resend",
             recipient=lookup.reply,
             unreserved=None if isinstance(reserved, Reservation) else reserved,
             cancelled=claim.cancelled,

@@ -23,6 +23,7 @@ from notify.core.family import message_channel, parent_id
 from notify.core.labels import (
     InternalLabels,
 )
+from notify.core.memories import MEMORIES
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import (
@@ -380,6 +381,7 @@ def _expires_with_its_step(envelope: Envelope, attempt: Attempt, step: NextStep)
     """
     until = InternalLabels(envelope.notification.labels).until
     watched = step.reason == Reason.EXPIRED and until is not None
+    watched &= attempt.outcome.code not in MEMORIES
     return watched and not envelope.provider and not isinstance(attempt.outcome, UnknownOutcome)
 
 

@@ -15,6 +15,7 @@ from notify.config import ChannelSettings
 from notify.core.family import message_ids
 from notify.core.kinds import Kind
 from notify.core.local_time import ALL_ZONES
+from notify.core.memories import Memory
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import (
@@ -140,6 +141,9 @@ class RunPipeline(EvaluatingPipeline):
         """A cancellation comes too late for an item that cannot leave its digest."""
         verdict = judge(facts)
         self.count_flood(verdict)
+        if isinstance(verdict, PermanentFailure) and verdict.code == Memory.DIGEST_ITEMS:
+            read = partial(self.stores.digests.get, facts.envelope.notification.id)
+            return judge(replace(facts, has_items=self.until_durable(read) is not None))
         if isinstance(verdict, PermanentFailure) and verdict.reason == Reason.CANCELLED:
             leave = partial(self.router.digests.leave, facts.envelope.notification)
             if not self.until_durable(leave):

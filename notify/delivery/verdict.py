@@ -2,7 +2,7 @@
 
 ``judge`` has every check of every kind, in their order. Erasure comes before any other reason to
 end, so that no dead letter keeps the content of an erased person. A placeholder recipient is
-nobody, and cannot be erased.
+nobody, and cannot be erased. Age comes last, because what Redis still knows is more precise.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,6 +14,7 @@ from notify.config.categories import Category
 from notify.core.broadcasts import LEFT_TEXT
 from notify.core.family import emptied_text
 from notify.core.kinds import Kind
+from notify.core.memories import MEMORIES, Memory, Retentions, outlived
 from notify.core.message import Envelope
 from notify.core.outcomes import FLOOD, CannotSend, PermanentFailure, Reason, Skipped
 from notify.core.person import Person
@@ -39,7 +40,7 @@ FLOODED: Final = PermanentFailure(
 )
 NOT_ON_ALLOWLIST: Final = Skipped(Reason.NOT_ON_ALLOWLIST, "its recipient is not on the allowlist")
 _ERASED: Final = Skipped(Reason.ERASED, ERASED_TEXT)
-_TOO_OLD: Final = "it is older than send.retention, so an endpoint could get it twice"
+_INTERRUPTED: Final = "a worker has had it before, and its outcome is older than send.retention"
 
 
 @dataclass(kw_only=True, slots=True)
@@ -48,7 +49,7 @@ class ClaimFacts:
 
     envelope: Envelope
     now: datetime
-    retention: float
+    retentions: Retentions
     recipient: RecipientStatus
     unreserved: PermanentFailure | None = None
     """Why no provider was reserved."""
@@ -65,6 +66,12 @@ class ClaimFacts:
     history: Sequence[Mapping[str, Any]] = ()
     emptied: Reason | None = None
     """Why no item of a message's digest remains."""
+    interrupted: bool = False
+    """Whether a worker has had this message before, and did not acknowledge it."""
+    may_resend: bool = False
+    """Whether an attempt with an unknown outcome is repeated, whichever provider had it."""
+    has_items: bool = False
+    """Whether Redis is known to have a digest's items, which it keeps from their due time on."""
 
 
 class Proceed:
@@ -88,6 +95,27 @@ AWAIT_RESTORE: Final = AwaitRestore()
 
 
 def judge(facts: ClaimFacts) -> Verdict:
+    verdict = _judge_kind(facts)
+    if verdict is AWAIT_RESTORE or isinstance(verdict, PermanentFailure):
+        return verdict
+    return _too_old(facts) or verdict
+
+
+def _too_old(facts: ClaimFacts) -> PermanentFailure | None:
+    envelope = facts.envelope
+    for memory in outlived(envelope, facts.now, facts.retentions, facts.history):
+        if memory is Memory.RUN_STEPS and facts.interrupted:  # its history may lack a message
+            memory = Memory.CLAIMS
+        if not (memory is Memory.DIGEST_ITEMS and facts.has_items):
+            return PermanentFailure(Reason.EXPIRED, MEMORIES[memory].detail, code=memory.value)
+    if facts.interrupted and not facts.may_resend:
+        age = (facts.now - envelope.retrying_since).total_seconds()
+        if age > MEMORIES[Memory.CLAIMS].lasts(facts.retentions):
+            return PermanentFailure(Reason.UNKNOWN_OUTCOME, _INTERRUPTED, code=Memory.CLAIMS.value)
+    return None
+
+
+def _judge_kind(facts: ClaimFacts) -> Verdict:
     match kind := facts.envelope.kind:
         case Kind.PLAIN:
             return _erased(facts) or _stopped(facts) or _judge_plain(facts)
@@ -156,8 +184,6 @@ def _judge_event(facts: ClaimFacts) -> Verdict:
         return AWAIT_RESTORE
     if failure := _lost_tenant(facts):
         return failure
-    if (facts.now - event.created_at).total_seconds() > facts.retention:
-        return PermanentFailure(Reason.EXPIRED, _TOO_OLD)
     return EXPIRED if event.expired(facts.now) else PROCEED
 
 

@@ -17,12 +17,10 @@ from hashlib import blake2b
 from typing import Final
 
 from notify.core.consent import CANCELLATIONS
+from notify.core.memories import CANCELLATIONS_KEPT
 from notify.directory.changes import CHANGE_FUNCTIONS
 from notify.directory.facts import FACT_FUNCTIONS
 from notify.redis_client.connection import Script
-
-KEPT: Final = 30 * 86400
-"""For at least so many seconds, Redis keeps a cancellation after what it covers was due."""
 
 
 def cancelled_key(prefix: str) -> str:
@@ -47,7 +45,7 @@ def script_arguments(selector: str, stored: str) -> tuple[str, str, str, str, st
     """The first arguments of the scripts below, for a cancellation's JSON."""
     values, hashed = json.loads(stored), hashed_selector(selector)
     before = int(datetime.fromisoformat(values["before"]).timestamp())
-    until = int(values.get("kept_until") or before + KEPT)  # fb34684 did not store it
+    until = int(values.get("kept_until") or before + CANCELLATIONS_KEPT)  # fb34684 had none
     entry = json.dumps(values | {"value": hashed.partition(" ")[2]}, sort_keys=True)
     return cancellation_subject(selector), selector, hashed, stored, entry, until
 

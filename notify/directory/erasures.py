@@ -15,6 +15,7 @@ from datetime import datetime
 from typing import Final
 
 from notify.core.consent import ERASURE_MARKS
+from notify.core.memories import FACTS_KEPT
 from notify.core.times import instant
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key
 from notify.directory.facts import FACT_FUNCTIONS
@@ -41,20 +42,22 @@ end
 )
 """Lua functions, which need ``FACT_FUNCTIONS``. ``prefix`` ends with a colon."""
 
-# KEYS: the change log, then a set for each person. ARGV: the prefix, then the addresses.
+# KEYS: the change log, then a set for each person.
+# ARGV: the prefix, the seconds to keep the marks, then the addresses.
 _MARK: Final = Script(
     CHANGE_FUNCTIONS
     + FACT_FUNCTIONS
     + MARK_FUNCTIONS
     + """
 local prefix, t = ARGV[1], redis.call('TIME')
-for _, hash in ipairs({unpack(ARGV, 2)}) do
+FACT_KEPT = tonumber(ARGV[2])
+for _, hash in ipairs({unpack(ARGV, 3)}) do
   local fact = mark_fact(math.max(t[1] * 1000000 + t[2], marked_at(prefix, hash)))
   log_fact(KEYS[1], prefix .. ERASURE_MARKS .. hash, 'marked', 'notify', fact)
   apply_mark(prefix, hash, fact)
 end
 for n = 2, #KEYS do
-  redis.call('SADD', KEYS[n], unpack(ARGV, 2))
+  redis.call('SADD', KEYS[n], unpack(ARGV, 3))
   redis.call('EXPIRE', KEYS[n], FACT_KEPT)
 end
 """
@@ -74,7 +77,15 @@ def read_mark(micros: str | None) -> datetime | None:
 class ErasedAddresses:
     """Addresses are given as hashes. Thread-safe. Methods raise ``LedgerUnavailable``."""
 
-    def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
+    def __init__(
+        self,
+        redis: SharedRedis,
+        *,
+        prefix: str,
+        replicas: int | None = None,
+        kept: float = FACTS_KEPT,
+    ) -> None:
+        self._kept = int(kept)
         self._redis = redis
         self._replication = Replication(redis, replicas)
         self._prefix = prefix
@@ -86,7 +97,7 @@ class ErasedAddresses:
             return
         sets = [f"{self._own}of:{each}" for each in people]
         marked: Command[None] = _MARK.command(
-            [log_key(self._prefix), *sets], (f"{self._prefix}:", *keys)
+            [log_key(self._prefix), *sets], (f"{self._prefix}:", self._kept, *keys)
         )
         self._replication.confirm(self._prefix, marked)
 

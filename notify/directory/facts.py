@@ -11,7 +11,9 @@ copier then logs.
 
 from typing import Final
 
-KEPT_SECONDS: Final = 90 * 86400
+from notify.core.memories import FACTS_KEPT
+
+KEPT_SECONDS: Final = FACTS_KEPT
 """A backup of up to this age can be reconciled with the other store."""
 
 FACT_FUNCTIONS: Final = (

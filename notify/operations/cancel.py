@@ -24,12 +24,12 @@ from notify.config import Settings
 from notify.core.clock import site_now
 from notify.core.kinds import PARENT_KINDS, kind_from_labels
 from notify.core.labels import PERSON_LABEL
+from notify.core.memories import MEMORIES, Memory
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
 from notify.core.runs import joined_a_digest
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.core.times import duration
-from notify.directory.cancellations import KEPT
 from notify.errors import (
     LedgerUnavailable,
     NotFound,
@@ -352,7 +352,7 @@ def is_stopped(record: Record | None) -> bool:
 
 
 def _seconds_kept(settings: Settings) -> float:
-    return max([KEPT, *(channel.send.retention for channel in settings.channels.values())])
+    return MEMORIES[Memory.CANCELLATIONS].lasts(settings.retentions())
 
 
 def lift(

@@ -11,7 +11,6 @@ from datetime import UTC, datetime
 from typing import Final
 
 from notify.client import InternalClient
-from notify.config.channels import SendSettings
 from notify.core.deadletter import DeadLetter, fingerprint, from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
@@ -19,7 +18,7 @@ from notify.errors import NotifyError, ShardUnavailable
 from notify.ledger import Cancellation
 from notify.ledger.cancellations import ID, AcceptedAs, selectors
 from notify.schedules.recipient_index import recipient_key
-from notify.schedules.schedule import Schedule, firing_labels, notification
+from notify.schedules.schedule import firing_labels, notification
 from notify.schedules.store import Entry, Schedules
 
 _WAIT_FOR_SHARD: Final = 10.0
@@ -152,11 +151,7 @@ def _end_in_ledger(
         envelope = Envelope(notification=built, first_queued=accepted)
         letter, request_hash = from_envelope(envelope, reason, detail, (), now), built.request_hash
     # The id stays used for as long as it would have been if the notification had been sent.
-    kept = _retention(schedules, schedule) + max(0.0, (schedule.at - now).total_seconds())
+    kept = schedules.settings.retention(schedule.channel) + max(
+        0.0, (schedule.at - now).total_seconds()
+    )
     return letter if schedules.ledger.end_unqueued(letter, request_hash, kept) else None
-
-
-def _retention(schedules: Schedules, schedule: Schedule) -> float:
-    """The channel's retention, or the default if the channel has been removed since."""
-    channel = schedules.settings.channels.get(schedule.channel) if schedule.channel else None
-    return (channel.send if channel else SendSettings()).retention

@@ -1,7 +1,7 @@
 """Remembers deleted inbox items, so that the archiver drops a copy that is still on its way.
 
-inbox-deleted:HASH    exists for a deleted item; the hash covers its person and its id. For a
-                      withdrawn run or broadcast it has the time, in microseconds
+inbox-deleted:HASH    when an item was deleted, or a run or broadcast withdrawn, in microseconds.
+                      An item's hash covers its person and its id
 inbox-withdrawals     the ids of the withdrawals that the archiver has yet to finish, by their times
 """
 
@@ -11,6 +11,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from notify.config import Settings
+from notify.core.clock import site_now
 from notify.core.times import instant, micros
 from notify.redis_client.connection import Command, Replication, Script, SharedRedis
 
@@ -18,6 +19,8 @@ ANYBODY: Final = ""
 """In place of a person's hash, for a deletion that knows only the item's id."""
 _SENDER: Final = "sender"
 _DELETION_KEPT: Final = 30 * 86400
+_UNDATED: Final = "1"
+"""What earlier releases store for a deleted item."""
 _AT_ONCE: Final = 10
 
 # KEYS: the note, and the unfinished withdrawals. ARGV: the id, and the seconds to keep the note
@@ -46,19 +49,24 @@ class InboxDeletions:
 
     def add(self, person_key: str, ids: Iterable[str], *, keep: float) -> None:
         """Notes the deletion of these items for ``keep`` seconds."""
-        keys = (self._key(person_key, id) for id in ids)
-        if commands := [Command[Any]("SET", key, 1, "EX", int(keep)) for key in keys]:
+        keys, now = (self._key(person_key, id) for id in ids), micros(site_now())
+        if commands := [Command[Any]("SET", key, now, "EX", int(keep)) for key in keys]:
             self._replication.confirm(self._prefix, *commands)
 
-    def cover(self, items: Sequence[tuple[str, str]]) -> list[bool]:
-        """Returns for each person's hash and id whether that item was deleted."""
+    def cover(self, items: Sequence[tuple[str, str, datetime]]) -> list[bool]:
+        """Returns for each person's hash, id and time whether that item was deleted since."""
         commands = [
-            Command[int]("EXISTS", self._key(key, id), self._key(ANYBODY, id), read_only=True)
-            for key, id in items
+            Command[list[str | None]](
+                "MGET", self._key(key, id), self._key(ANYBODY, id), read_only=True
+            )
+            for key, id, _ in items
         ]
         if commands:
             self._redis.execute(*commands)
-        return [each.reply > 0 for each in commands]
+        return [
+            any(at == _UNDATED or since <= instant(at) for at in each.reply if at)
+            for each, (_, _, since) in zip(commands, items, strict=True)
+        ]
 
     def begin(self, id: str, *, keep: float) -> None:
         """Notes that the items of a run, a digest or a broadcast are withdrawn."""

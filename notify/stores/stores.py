@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from notify.broker import Publisher
 from notify.broker.queues import SharedDepths
 from notify.config import Settings
+from notify.core.memories import MEMORIES, Memory
 from notify.directory.changes import ChangeLog
 from notify.directory.endpoints import EndpointStore
 from notify.directory.erasure_notes import ErasureNotes
@@ -185,7 +186,8 @@ class Stores:
     @_Once
     def erasures(self) -> ErasedAddresses:
         redis = self.settings.redis
-        return ErasedAddresses(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+        kept = MEMORIES[Memory.ERASURE_MARKS].lasts(self.settings.retentions())
+        return ErasedAddresses(self.redis, prefix=redis.prefix, replicas=redis.replicas, kept=kept)
 
     @_Once
     def erasure_notes(self) -> ErasureNotes:
@@ -248,7 +250,7 @@ class Stores:
     def dead_letters(self) -> "DeadLetterStore":
         from notify.archive import DeadLetterStore
 
-        return DeadLetterStore(self.database)
+        return DeadLetterStore(self.database, retention=lambda name: self.settings.retention(name))
 
     @_Once
     def records(self) -> "RecordStore":

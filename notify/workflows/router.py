@@ -21,6 +21,7 @@ from notify.core.family import (
     emptied_text,
     left_out_notes,
     message_id,
+    message_ids,
 )
 from notify.core.kinds import Kind
 from notify.core.local_time import PLANNED_TEXT, instant_in
@@ -269,6 +270,7 @@ class Router:
         )
         if run.kind is not Kind.DIGEST:
             self._keep_steps_with_content(evaluation)
+            _apply_lifetime(evaluation)
         self._read_suppressions(evaluation)
         return evaluation
 
@@ -427,7 +429,16 @@ class Router:
             evaluation.note_all(step.events)
         if all(evaluation.has_noted(*each) for each in events):
             return
-        self._publish(built or self._build(evaluation, step), evaluation.envelope.moved)
+        messages = built or self._build(evaluation, step)
+        if evaluation.envelope.generation > 1:
+            # Only its claim drops the copy of a message, and a channel may forget that sooner.
+            age, made = (
+                evaluation.now.timestamp() - step.started_at,
+                message_ids(evaluation.history),
+            )
+            retention = self.settings.retention
+            messages = [e for e in messages if e.id not in made or age < retention(e.channel)]
+        self._publish(messages, evaluation.envelope.moved)
         language = f", in {step.language}" if step.language else ""
         started = f"workflow {evaluation.template.name}{language}"
         evaluation.note(HistoryKind.STARTED, started, step.language or "")
@@ -440,6 +451,17 @@ class Router:
             envelope = Envelope(notification=notification, first_queued=now, moved=moved)
             message = encode(envelope, now=now)
             self._publisher.publish(*direct_to_queue(message))
+
+
+def _apply_lifetime(evaluation: Evaluation) -> None:
+    """Gives its template's expiry to a run that has a ``local_time``, or has come over AMQP."""
+    run, lifetime = evaluation.run, evaluation.template.lifetime
+    if lifetime is None or run.expires_at or (evaluation.workflow.digest and not run.is_urgent):
+        return
+    due = evaluation.envelope.first_queued
+    if run.local_time:
+        due = max(due, instant_in(run.local_time, evaluation.zone))
+    evaluation.envelope = evaluation.envelope.evolve(notification=run.lasting(lifetime, due))
 
 
 def _until_local_time(evaluation: Evaluation) -> Waiting | None:

@@ -35,6 +35,7 @@ from notify.archive.receipts import (
     release_receipts,
 )
 from notify.archive.records.digest_items import link_written
+from notify.archive.records.expired_digests import lacks_its_items, unsent_items
 from notify.archive.records.rows import (
     CHANGES,
     MAX_TEXT,
@@ -57,6 +58,7 @@ from notify.archive.schema import (
     RECEIPTS,
 )
 from notify.archive.subscriptions import Subscriptions
+from notify.core.kinds import Kind
 from notify.core.partitions import partition_of
 from notify.core.receipts import DeliveryReceipt
 from notify.core.record import NotificationRecord, State
@@ -113,6 +115,7 @@ def save_records(
     stored = _StoredRecords(connection, {record.id for record in records})
     news = _merge(connection, records, stored, change, subscriptions)
     save_records(connection, match_receipts(connection, stored.known), subscriptions)
+    save_records(connection, unsent_items(connection, news), subscriptions)
     return news
 
 
@@ -255,9 +258,10 @@ def _write_changes(
 
 
 def _progress(record: NotificationRecord) -> tuple[int, datetime]:
-    """An item that is withdrawn from its digest is cancelled after it was routed."""
+    """An item ends after it was routed if it is withdrawn from its digest, or that expires."""
     withdrawn = record.state is State.CANCELLED and left_its_digest(record.attempts)
-    return len(STATES) if withdrawn else STATES.index(record.state), record.changed_at
+    expired = lacks_its_items(record) and record.kind is Kind.RUN
+    return len(STATES) if withdrawn or expired else STATES.index(record.state), record.changed_at
 
 
 def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from notify.archive import ArchivedLetter
 from notify.archive.letters import DELIVERED, DISMISSED, ERASED, OPEN, REPLAYED
+from notify.archive.records.expired_digests import lacks_its_items
 from notify.core.deadletter import DeadLetter
 from notify.core.family import ancestor_ids, digest_in_family, parent_id
 from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
@@ -197,6 +198,9 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         return Advice("nothing: Notify sends it automatically")
     if story.reason == Reason.LOST or (story.has_failed and _lacks_its_letter(story)):
         return _advise_recovered(story)
+    if state is State.FAILED and record and lacks_its_items(record):
+        text = "its digest has expired: if it is still wanted, the application must send it again"
+        return Advice(text, runbook=runbook)
     if state in DEAD_STATES:
         return Advice(f"fix the cause. {_NO_CONTENT}", runbook=runbook)
     if state is State.UNDELIVERED:
@@ -311,16 +315,20 @@ def advise_letter(
     unsuppressed: bool,
     cancelled: bool,
     obstacle: str | None = None,
+    repeats_steps: bool = False,
 ) -> Advice:
     """Advises on a dead letter whose notification is now in ``state``.
 
     ``unsuppressed`` says that the suppression that stopped it has been removed since, and
     ``cancelled`` that a cancellation covers it. ``obstacle`` is why no replay can deliver it.
+    ``repeats_steps`` says that it is a run whose steps are forgotten.
     """
     letter = row.letter
     explained = explain_letter(letter)
     _, text, runbook = explained
-    replay = f"notify dead replay {letter.id}{' --unknown' if may_have_arrived else ''}"
+    replay = (
+        f"notify dead replay {letter.id}{' --unknown' if may_have_arrived or repeats_steps else ''}"
+    )
     hopeless = letter.reason in _NOT_REPLAYABLE and explained not in _FIXABLE
     if letter.reason == Reason.CANCELLED and joined_a_digest(letter.attempts):
         text, hopeless = _SEND_ANEW, True  # Its digest does not take it back.
@@ -359,4 +367,6 @@ def advise_letter(
         text = "a receipt says that it did not arrive, so it is safe to replay it"
     elif unsuppressed:
         text = "the suppression has been removed since, so it can be replayed"
+    if repeats_steps and replay:
+        text += ". It is older than send.retention, so a replay also repeats what it has sent"
     return Advice(text, replay, runbook)

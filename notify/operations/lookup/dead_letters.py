@@ -17,10 +17,12 @@ from notify.archive import ArchivedLetter
 from notify.archive.ids import latest_states
 from notify.batches.batch import Batch
 from notify.batches.cancelled_letters import letter_cancellations
+from notify.batches.old_letters import age_obstacle, may_repeat_steps
 from notify.batches.replay_rules import describe_change
 from notify.batches.store import FAILED, SENT, BatchStore
 from notify.config import Settings
 from notify.config.types import parse_duration
+from notify.core.clock import site_now
 from notify.core.conditions import without_conditions
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.endpoints import is_probe
@@ -127,7 +129,9 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
     is_same = attempts and attempts[-1]["reason"] == letter.reason == Reason.EXPIRED
     content, ledger, unsuppressed = letter.notification or {}, None, False
     obstacle = "it was a test of a disabled endpoint" if is_probe(letter) else None
-    cancelled = False
+    now, cancelled = site_now(), False
+    obstacle = obstacle or age_obstacle(letter, stores.settings, now)
+    repeats = may_repeat_steps(letter, stores.settings, now)
     try:
         ledger = stores.ledger.record(letter.id) if letter.id else None
         if letter.reason in _SUPPRESSIONS and letter.channel and letter.recipient:
@@ -149,6 +153,7 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
         unsuppressed=unsuppressed,
         cancelled=cancelled,
         obstacle=obstacle,
+        repeats_steps=repeats,
     )
     facts = list_facts(row, reveal) | {
         "labels": dict(without_conditions(letter.labels)),
@@ -161,7 +166,7 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
         "broker": _broker_deaths(letter.headers),
         "means": attempts[-1]["means"] if is_same else explained.means,
         "notification_state": state,
-        "may_have_arrived": arrived,
+        "may_have_arrived": arrived or repeats,
         "became": became,
         "cancelled": cancelled,
         "obstacle": obstacle,

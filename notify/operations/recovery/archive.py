@@ -62,7 +62,7 @@ def advance_change_counter(
 
 def _deleted_among(sent_at: dict[ItemKey, datetime], stores: Stores) -> list[ItemKey]:
     """The items that were deleted, or were withdrawn with their run or broadcast."""
-    covered = stores.inbox_deletions.cover([each[:2] for each in sent_at])
+    covered = stores.inbox_deletions.cover([(*each[:2], at) for each, at in sent_at.items()])
     found = {each for each, is_deleted in zip(sent_at, covered, strict=True) if is_deleted}
     by_sender: dict[str, list[ItemKey]] = {}
     for each in sent_at:

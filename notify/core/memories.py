@@ -1,0 +1,142 @@
+"""What Redis remembers in order to guard a send, for how long, and what ends when it forgets. Pure.
+
+Keys expire, while messages and dead letters wait without limit. A missing key proves nothing about
+a notification that is older than its memory, so the verdict ends that as ``expired``.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime
+from enum import StrEnum
+from typing import Any, Final, NamedTuple
+
+from notify.core.kinds import Kind
+from notify.core.labels import InternalLabels
+from notify.core.local_time import ALL_ZONES
+from notify.core.message import Envelope
+from notify.core.notification import Notification
+from notify.core.runs import HistoryKind
+from notify.core.times import read_time
+
+DEFAULT_RETENTION: Final = 7 * 86400.0
+CANCELLATIONS_KEPT: Final = 30 * 86400
+FACTS_KEPT: Final = 90 * 86400
+
+
+class Memory(StrEnum):
+    """The value is stored, as the ``code`` of the attempt that has found a notification too old."""
+
+    RUN_STEPS = "run_steps"
+    DIGEST_ITEMS = "digest_items"
+    CLAIMS = "claims"
+    ERASURE_MARKS = "erasure_marks"
+    CANCELLATIONS = "cancellations"
+    ADMISSIONS = "admissions"
+
+
+class Retentions(NamedTuple):
+    """``send.retention`` in seconds: a channel's own, that of ``person``, and the site's longest.
+
+    A channel's retention is always longer than its retries.
+    """
+
+    own: float = DEFAULT_RETENTION
+    person: float = DEFAULT_RETENTION
+    longest: float = DEFAULT_RETENTION
+
+
+class MemoryRule(NamedTuple):
+    """A memory ``lasts`` so many seconds, and ``ends`` older notifications of these kinds."""
+
+    lasts: Callable[[Retentions], float]
+    ends: frozenset[Kind]
+    detail: str = ""
+
+
+MEMORIES: Final = {
+    Memory.RUN_STEPS: MemoryRule(
+        lambda each: each.person,
+        frozenset({Kind.RUN}),
+        "it is older than send.retention, so the steps that it has taken are no longer known",
+    ),
+    # Of messages, it ends only a digest's: the items say whether that is still wanted.
+    Memory.DIGEST_ITEMS: MemoryRule(
+        lambda each: max(each.person, each.own),
+        frozenset({Kind.DIGEST, Kind.MESSAGE}),
+        "it is older than send.retention, so the digest's items are no longer known",
+    ),
+    # These kinds publish their children again, and rely on the children's claims. Any other message
+    # is still sent, unless a worker has had it without acknowledging it: its outcome is unknown.
+    Memory.CLAIMS: MemoryRule(
+        lambda each: each.own,
+        frozenset({Kind.BROADCAST, Kind.EVENT}),
+        "it is older than send.retention, so somebody could get it twice",
+    ),
+    Memory.ERASURE_MARKS: MemoryRule(
+        lambda each: max(FACTS_KEPT, each.longest),
+        frozenset({Kind.PLAIN, Kind.RUN, Kind.MESSAGE, Kind.DIGEST}),
+        "it has waited so long that a cancellation or an erasure would no longer be known",
+    ),
+    Memory.CANCELLATIONS: MemoryRule(
+        lambda each: max(CANCELLATIONS_KEPT, each.longest),
+        frozenset(Kind),
+        "it has waited so long that a cancellation would no longer be known",
+    ),
+    # The message is still sent. Its id is accepted again, and the claim lets one copy through.
+    Memory.ADMISSIONS: MemoryRule(lambda each: each.own, frozenset()),
+}
+_ENDED_BY: Final = {
+    kind: [(memory, rule.lasts) for memory, rule in MEMORIES.items() if kind in rule.ends]
+    for kind in Kind
+}
+
+
+def outlived(
+    envelope: Envelope,
+    now: datetime,
+    retentions: Retentions,
+    history: Sequence[Mapping[str, Any]] = (),
+) -> Iterator[Memory]:
+    """Yields the memories that no longer cover a message, and so end it."""
+    notification = envelope.notification
+    match kind := envelope.kind:
+        case Kind.RUN:
+            since = _run_began(envelope, retentions.person, history)
+        case Kind.DIGEST | Kind.BROADCAST | Kind.EVENT:
+            since = min(envelope.first_queued, due_time(notification))
+        case _:
+            since = envelope.first_queued
+    age = (now - since).total_seconds()
+    for memory, lasts in _ENDED_BY[kind]:
+        if age > lasts(retentions) and (
+            memory is not Memory.DIGEST_ITEMS or InternalLabels(notification.labels).of_digest
+        ):
+            yield memory
+
+
+def due_time(notification: Notification) -> datetime:
+    """When a notification was to be queued for the first time. No replay changes that."""
+    if notification.via:
+        return notification.origin.due
+    planned = read_time(notification.labels.get("planned"))
+    return max(notification.created_at, planned or notification.created_at)
+
+
+def is_later_use(accepted: datetime, earlier: datetime, retention: float) -> bool:
+    """Whether an id that was in use at the ``earlier`` time was ``accepted`` as a new one."""
+    return (accepted - earlier).total_seconds() > retention
+
+
+def _run_began(
+    envelope: Envelope, retention: float, history: Sequence[Mapping[str, Any]]
+) -> datetime:
+    """The earliest time at which a run can have made a message that it must not make again."""
+    run, began = envelope.notification, envelope.first_queued
+    if envelope.generation > 1 or run.via:
+        due = due_time(run)
+        # A run that was too old when it was replayed starts anew: the replay has checked that.
+        if (began - due).total_seconds() <= retention:
+            began = min(began, due)
+    if run.local_time and history and history[0].get("reason") == HistoryKind.HELD:
+        held_until = read_time(history[0].get("code")) or began
+        return min(max(began, held_until), began + ALL_ZONES)
+    return began

@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 from notify.core import deadletter
 from notify.core.clock import SITE_CLOCK
-from tests.workflows.changes import stepping
+from tests.support.workflows import stepping
 
 WORKFLOWS = {
     "steps": 'always = ["sms"]\n'

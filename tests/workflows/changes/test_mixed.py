@@ -14,9 +14,9 @@ from notify.templates import Template
 from notify.testing.sandbox import Answer
 from tests.support.looping import results
 from tests.support.workflows.families_site import families_site
+from tests.support.workflows.stepping import stepped_notify
 from tests.workflows.changes.history import History
 from tests.workflows.changes.history_checks import Comparison
-from tests.workflows.changes.stepping import stepped_notify
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise]
 

@@ -151,7 +151,7 @@ def deploy(
             Deployment(
                 directory=tmp_path / f"deployment-{len(made)}",
                 sandbox=sandbox,
-                servers=vhost.servers,
+                servers=options.pop("servers", vhost.servers),
                 vhost_url=vhost.url,
                 prefix=f"t{uuid4().hex[:8]}",
                 cluster_url=options.pop("cluster_url", cluster_url),

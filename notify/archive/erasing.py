@@ -378,7 +378,7 @@ class PrivacyStore(Database):
         """Like ``note_erasure``, with an entry for each of the note's proofs."""
         # A restored archive may lack the salt, or have made another one since.
         for name in (_PROOF, _PROOF + note.salt[:8]):
-            if note.salt not in self._salts():
+            if note.salt not in self.salts():
                 self._add_salt(name, note.salt)
         first, *others = note.proofs
         rows = [_erasure_row(note.at, note.actor, first, note.counts["letters"], note.counts)]
@@ -391,7 +391,7 @@ class PrivacyStore(Database):
         query = select(ERASURES).order_by(ERASURES.c.at.desc(), ERASURES.c.seq.desc()).limit(limit)
         if person is not None:
             query = query.where(
-                ERASURES.c.proof.in_([proof(person, each) for each in self._salts()])
+                ERASURES.c.proof.in_([proof(person, each) for each in self.salts()])
             )
         with self.reading() as connection:
             return [
@@ -406,11 +406,11 @@ class PrivacyStore(Database):
 
     def salt(self) -> str:
         """Return the salt for new proofs, which is created on first use."""
-        if not self._salts():
+        if not self.salts():
             self._add_salt(_PROOF, secrets.token_hex(32))
-        return self._salts()[0]
+        return self.salts()[0]
 
-    def _salts(self) -> Sequence[str]:
+    def salts(self) -> Sequence[str]:
         columns = ERASURE_KEYS.c
         query = select(columns.value).where(columns.name.startswith(_PROOF)).order_by(columns.name)
         with self.reading() as connection:

@@ -21,7 +21,9 @@ from notify.archive.consent import (
     subjects_after,
 )
 from notify.archive.database import Database
+from notify.archive.meta import identify, read_meta
 from notify.archive.records.counter import move_checkpoint
+from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CONSENT
 from notify.core.channels import CHANNELS
 from notify.core.consent import PROVIDER_MODES, erased_with
 from notify.directory.sync import INDEXED, PAGE, ConsentSync
@@ -57,7 +59,12 @@ class ConsentKeeper:
         with self._archive.writing() as connection:
             # Reading under the lock keeps us from saving what was erased since we read it.
             last = last_change(connection, lock=True)
-            page = self._redis.read()
+            page, archived = self._redis.read(), identify(connection)
+            if page.archive != archived[IDENTITY]:
+                self._redis.adopt_archive(archived)
+                page = self._redis.read()
+            # The wait must not end before it is known whether results are missing too.
+            self._redis.compare_counter(archived.get(COUNTER, 0))
             if restoring := has_others(connection, page.position, page.changes):
                 self._redis.mark_lost()
                 if not page.lost:
@@ -75,7 +82,7 @@ class ConsentKeeper:
         settled = self._redis.settle(
             page, restored, position=position, complete=complete, archiver=self._archiver
         )
-        if settled and complete and (restoring or page.lost):
+        if settled and complete and (restoring or (page.lost and not page.is_held)):
             log.warning("people and suppressions are restored", extra=event(position=position))
         if page.lost and not settled:
             time.sleep(_RETRY_PAUSE)
@@ -89,10 +96,18 @@ class ConsentKeeper:
     def _is_idle(self) -> bool:
         page = self._redis.read(limit=1)
         unannounced = self._archiver and page.position and not page.has_archiver
-        if page.changes or page.lost or unannounced:
+        if page.changes or (page.lost and not page.is_held) or unannounced:
             return False
-        with self._archive.reading() as connection:
-            return last_change(connection) == page.position
+        archived = read_meta(self._archive)
+        is_known = page.archive == archived.get(IDENTITY, 0)
+        return is_known and archived[LAST_CONSENT] == page.position
+
+
+def adopt_archive(redis: ConsentSync, archive: Database) -> None:
+    """Makes Redis refer to this archive, as the keeper's next step would."""
+    with archive.writing() as connection:
+        last_change(connection, lock=True)
+        redis.adopt_archive(identify(connection))
 
 
 def copy_subjects(redis: ConsentSync, archive: Database, subjects: list[str]) -> bool:

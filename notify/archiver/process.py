@@ -19,6 +19,7 @@ from notify.archiver.erasures import LateLetters
 from notify.archiver.inbox import inbox_jobs
 from notify.archiver.letters import CountedArchive, Redriver
 from notify.archiver.mover import linking, moving
+from notify.archiver.restores import RestoreRedis, restore_jobs
 from notify.archiver.retention import purging_when_valid
 from notify.archiver.settling import ReceiptArchive
 from notify.broker.queues import count_queues
@@ -49,9 +50,10 @@ _ERASURE_SECONDS: Final = 1.0
 _SWEEP_SECONDS: Final = 30.0
 
 
-def run_archiver(settings: Settings) -> None:
+def run_archiver(settings: Settings, restore: RestoreRedis | None = None) -> None:
     """Archive dead letters and purge expired ones, until SIGTERM or SIGINT.
 
+    ``restore`` is part of ``notify recover``, which this package may not import.
     Raises ``StoreUnavailable`` if the archive does not answer at the start, unless it waits for
     its servers.
     """
@@ -83,6 +85,7 @@ def run_archiver(settings: Settings) -> None:
         relay = CallbackRelay(stores.database, publisher, metrics)
         jobs: dict[str, Job] = {
             **consent_jobs(stores.consent_sync, stores.database, stop),
+            **(restore_jobs(stores, restore, stop) if restore else {}),
             **compaction_jobs(stores, stop),
             **inbox_jobs(stores, metrics, stop),
             "clock": following_clock(stores.ledger, stop),

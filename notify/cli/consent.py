@@ -2,7 +2,10 @@
 
 import click
 
+from notify.archive.meta import read_meta
 from notify.cli.context import Context, by_option, echo, pass_context
+from notify.directory.watch import HOLD_REMEDY
+from notify.errors import StoreUnavailable, UsageError
 from notify.operations.directory import consent as operations
 
 
@@ -26,6 +29,8 @@ def restore(context: Context) -> None:
     """
     operations.restore(context.stores)
     echo("Redis has all people, preferences and suppressions of the archive")
+    if context.stores.ledger.consent.state().is_held:
+        echo(f"it still lacks results and schedules; run: {HOLD_REMEDY}")
 
 
 @consent.command("end-wait")
@@ -36,13 +41,29 @@ def end_wait(context: Context, yes: bool) -> None:
     """Send waiting notifications although opt-outs are not restored.
 
     Until the restore, people who have opted out get notifications, and stored people are unknown.
-    The archiver still restores them as soon as it can.
+    What was sent since a snapshot can be sent again. This is for a long outage of the archive;
+    otherwise use "notify recover".
     """
     watch = context.stores.ledger.consent
-    if not watch.state().waiting:
+    state = watch.state()
+    if not state.waiting:
         echo("nothing is waiting for a restore")
+    elif state.is_marked and _archive_answers(context):
+        raise UsageError(f"Redis is from a backup, and the archive answers; run: {HOLD_REMEDY}")
     elif yes:
         watch.end_wait(context.by)
         echo("the wait is over; lost opt-outs are ignored until they are restored")
+    elif state.is_held:
+        echo(
+            "with --yes, this would send notifications to people who have opted out, and some of"
+            f" them twice; to avoid that, run: {HOLD_REMEDY}"
+        )
     else:
         echo("this would send notifications to people who have opted out; add --yes to do so")
+
+
+def _archive_answers(context: Context) -> bool:
+    try:
+        return bool(read_meta(context.stores.database))
+    except StoreUnavailable:
+        return False

@@ -5,7 +5,7 @@ Each imports its program when it is run, so that no process loads another's code
 
 import os
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -65,8 +65,15 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
 def archiver(context: Context) -> None:
     """Store records, receipts and dead letters in the archive, and publish callbacks."""
     from notify.archiver.process import run_archiver
+    from notify.stores import Stores
 
-    run_archiver(context.settings)
+    def restore(stores: Stores, on_page: Callable[[], None]) -> None:
+        # Its libraries take memory, which only a restore should cost.
+        from notify.operations.recovery.steps import restore_redis
+
+        restore_redis(stores, lambda _: on_page())
+
+    run_archiver(context.settings, restore)
 
 
 @click.command()

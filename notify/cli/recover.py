@@ -60,7 +60,12 @@ _AFTER_A_LOSS: Final = (
     multiple=True,
     help="Limit --lost-before to this queue, such as notify.sms.normal. Can be repeated.",
 )
-@click.option("--redis-restored", is_flag=True, help="Redis was restored from a snapshot.")
+@click.option(
+    "--redis-restored",
+    is_flag=True,
+    help="Redis was restored from a snapshot. That is noticed without it, unless the snapshot is"
+    " unmarked and the archive was restored too.",
+)
 @yes_option
 @json_option
 @by_option
@@ -75,7 +80,7 @@ def recover(
 ) -> None:
     """Reconcile RabbitMQ, Redis and the archive after one of them was lost or restored.
 
-    Run it after the restore, and before Notify's processes start; "notify runbook
+    It ends the hold of a restored Redis, and may run beside Notify's processes; "notify runbook
     restore-from-backup" has the steps. It scans the stores, and prints one line for each repair.
     It is safe to interrupt and to repeat. On a healthy site it changes nothing, unless an option
     claims a loss.
@@ -129,6 +134,8 @@ def _print_text(evidence: LossEvidence, repairs: Iterator[Repair], applied: bool
         echo(f"{len(times)} of RabbitMQ's queues have no message from before {last} UTC.")
     if evidence.has_redis_lost:
         echo("Redis has lost data, or was restored.")
+    if evidence.wait.waiting:
+        echo("The hold on sending has ended." if applied else "Sending is on hold.")
     for action, number in counts.items():
         echo(f"{_SUMMARIES[action]}: {number}")
     if counts[RepairAction.END_LOST]:

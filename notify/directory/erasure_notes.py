@@ -7,6 +7,7 @@ import json
 import secrets
 from collections.abc import Iterator
 from dataclasses import asdict
+from datetime import timedelta
 
 from notify.core.consent import ErasureNote
 from notify.core.stored_values import from_known_fields
@@ -23,9 +24,10 @@ class ErasureNotes:
         self._prefix = prefix
         self._start = f"{prefix}:erasure:note:"
 
-    def add(self, note: ErasureNote) -> None:
+    def add(self, note: ErasureNote, *, age: timedelta = timedelta(0)) -> None:
         key, text = self._start + secrets.token_hex(8), json.dumps(asdict(note))
-        self._replication.confirm(self._prefix, Command[bool]("SET", key, text, "EX", KEPT_SECONDS))
+        kept = max(1, KEPT_SECONDS - int(age.total_seconds()))
+        self._replication.confirm(self._prefix, Command[bool]("SET", key, text, "EX", kept))
 
     def scan(self) -> Iterator[ErasureNote]:
         """Yields the notes in no order. It scans the whole database."""

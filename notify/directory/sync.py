@@ -11,13 +11,14 @@ erased, by its time in microseconds. Only these are removed from an archive that
 import json
 import re
 import secrets
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import filterfalse
 from typing import Any, Final
 
+from notify.core.archive_meta import IDENTITY, LAST_RECORD
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
 from notify.core.consent import (
     DEVICES,
@@ -35,6 +36,7 @@ from notify.core.consent import (
 )
 from notify.core.times import micros
 from notify.directory.addresses import AddressIndex
+from notify.directory.archive_identity import ADOPT_ARCHIVE, MERGE_FUNCTIONS, has_history
 from notify.directory.cancellations import (
     ADOPT,
     CANCELLATION_FUNCTIONS,
@@ -50,6 +52,7 @@ from notify.directory.provider_modes import MODE_FUNCTIONS
 from notify.directory.tenant_search import TenantSearch
 from notify.directory.tenants import TENANT_INDEX_FUNCTIONS
 from notify.directory.topics import TOPIC_INDEX_FUNCTIONS
+from notify.directory.watch import WATCH_FUNCTIONS
 from notify.redis_client.connection import Command, Script, SharedRedis, translated
 
 PAGE: Final = 1000
@@ -72,6 +75,8 @@ class LogPage:
     lost: bool
     has_archiver: bool
     recopy: bool
+    is_held: bool = False
+    archive: int | None = None
 
 
 class ConsentSync:
@@ -86,7 +91,7 @@ class ConsentSync:
 
     def read(self, limit: int = PAGE) -> LogPage:
         state, entries = self._redis.run(_READ, self._keys, [limit])
-        version, position, lost, archiver, recopy = state
+        version, position, lost, archiver, recopy, held, archive = state
         return LogPage(
             changes=tuple(
                 read_change(id, dict(zip(flat[::2], flat[1::2], strict=True)))
@@ -97,7 +102,19 @@ class ConsentSync:
             lost=bool(lost),
             has_archiver=bool(archiver),
             recopy=bool(recopy),
+            is_held=bool(held),
+            archive=int(archive) if archive else None,
         )
+
+    def adopt_archive(self, archived: Mapping[str, int]) -> None:
+        """Notes the identity of the archive with these rows of ``meta``."""
+        history = int(has_history(archived)), archived[LAST_RECORD]
+        arguments = archived[IDENTITY], secrets.token_hex(8), *history
+        self._redis.run(ADOPT_ARCHIVE, self._keys[1:], arguments)
+
+    def compare_counter(self, archived: int) -> None:
+        """Begins a hold if Redis is marked, or its counter is below the archive's."""
+        self._redis.run(_COMPARE_COUNTER, self._keys, [f"0:{archived}"])
 
     def mark_lost(self, *, everything: bool = False) -> None:
         """Makes notifications wait. With ``everything``, the restore begins at the first change."""
@@ -114,7 +131,7 @@ class ConsentSync:
     ) -> bool:
         """Removes the page from the log, writes the restored subjects, and moves the position.
 
-        ``complete`` ends the wait. Returns False if the step has to be made again.
+        ``complete`` ends the wait, but no hold. Returns False if the step has to be made again.
         """
         arguments = (
             *(page.version, secrets.token_hex(8), position, int(complete), int(archiver)),
@@ -234,7 +251,7 @@ class ConsentSync:
         return int(read.reply or 0)
 
     def note_records_checkpoint(self, number: int) -> None:
-        self._redis.execute(Command[int]("HSET", self._keys[1], "records", number))
+        self._redis.run(_NOTE_CHECKPOINT, self._keys, [number])
 
     def _scan(self, pattern: str, count: int) -> Iterator[list[str]]:
         client: Any = self._redis.client
@@ -336,8 +353,17 @@ return {cursor, subjects}
 _REINDEX: Final = Script(_PRELUDE + "for _, subject in ipairs(ARGV) do reindex(subject) end")
 
 _READ: Final = Script("""
-return {redis.call('HMGET', KEYS[2], 'version', 'position', 'lost', 'archiver', 'recopy'),
+return {redis.call('HMGET', KEYS[2], 'version', 'position', 'lost', 'archiver', 'recopy', 'held',
+    'archive'),
   redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', ARGV[1])}
+""")
+
+_COMPARE_COUNTER: Final = Script(WATCH_FUNCTIONS + "watch_consent(KEYS[2], ARGV[1])")
+
+_NOTE_CHECKPOINT: Final = Script("""
+if tonumber(ARGV[1]) > (tonumber(redis.call('HGET', KEYS[2], 'records')) or 0) then
+  redis.call('HSET', KEYS[2], 'records', ARGV[1])
+end
 """)
 
 _MARK_LOST: Final = Script("""
@@ -347,10 +373,27 @@ if ARGV[1] ~= '' then redis.call('HSET', KEYS[2], 'position', 0, 'version', ARGV
 
 _SETTLE: Final = Script(
     _PRELUDE
+    + MERGE_FUNCTIONS
     + """
 local version, next_version, position, complete, archiver = unpack(ARGV)
 local entries, restored = cjson.decode(ARGV[6]), cjson.decode(ARGV[7])
 if (redis.call('HGET', state, 'version') or '') ~= version then return 0 end
+local held, merging, newest = unpack(redis.call('HMGET', state, 'held', 'merging', 'changed'))
+local function note_time(time)
+  if tonumber(time) <= (tonumber(newest) or 0) then return end
+  newest = time
+  redis.call('HSET', state, 'changed', time)
+end
+local function merged(subject, archived, at)
+  local own, family = read_hash(prefix .. subject), split(subject)
+  if not next(own) then
+    local removed_at = redis.call('ZSCORE', emptied, subject)
+      or family ~= SUPPRESSIONS and redis.call('ZSCORE', forgotten, subject)
+    return (tonumber(removed_at) or 0) > at and own or archived
+  end
+  if at > tonumber(merging) then return merge(family, archived, own) end
+  return merge(family, own, archived)
+end
 local function note_removal(id, fields)
   local subject, mode, written = fields[2], fields[8], fields[10]
   local is_empty = written == '{}' and redis.call('EXISTS', prefix .. subject) == 0
@@ -367,6 +410,7 @@ if #entries > 0 then
   if #archived ~= #entries then return 0 end
   for _, entry in ipairs(archived) do note_removal(unpack(entry)) end
   redis.call('XDEL', log, unpack(entries))
+  note_time(string.match(entries[#entries], '%d+') .. '000')
 end
 redis.call('HSET', state, 'version', next_version)
 if archiver == '1' then redis.call('HSET', state, 'archiver', 1) end
@@ -381,6 +425,8 @@ end
 for _, each in ipairs(restored) do
   local subject, fields, changed_at = unpack(each)
   local key = prefix .. subject
+  if merging then fields = merged(subject, fields, tonumber(changed_at)) end
+  note_time(changed_at)
   local index, recipient_key = string.match(subject, '^(' .. SUPPRESSIONS .. '[^:]+):(.+)$')
   -- An earlier release adds suppressions without logging them. The log's times are milliseconds.
   local since = index and tonumber(redis.call('HGET', key, 'since'))
@@ -402,7 +448,8 @@ local settling = complete == '1' and redis.call('EXISTS', state .. ':settling') 
 if complete == '1' and not settling then
   -- If the archive has less than a worker has seen, there is nothing more to wait for.
   position = math.max(tonumber(position), tonumber(redis.call('HGET', state, 'seen')) or 0)
-  redis.call('HDEL', state, 'lost', 'seen', 'ended')
+  redis.call('HDEL', state, 'seen', 'merging')
+  if not held then redis.call('HDEL', state, 'lost', 'ended') end
 end
 redis.call('HSET', state, 'position', string.format('%.0f', position))
 return settling and 0 or 1
@@ -447,9 +494,10 @@ return subjects
 _COPY: Final = Script(
     _COMPARE
     + """
-local position, lost, recopy = unpack(redis.call('HMGET', state, 'position', 'lost', 'recopy'))
-local pending = pending_subjects()
-if lost or not pending or (tonumber(position) or 0) < tonumber(ARGV[1]) then return 0 end
+local position, lost, recopy, held =
+  unpack(redis.call('HMGET', state, 'position', 'lost', 'recopy', 'held'))
+local pending, is_behind = pending_subjects(), (tonumber(position) or 0) < tonumber(ARGV[1])
+if lost and not held or not pending or is_behind then return 0 end
 for _, each in ipairs(cjson.decode(ARGV[2])) do
   local mode, fields = compare(unpack(each))
   -- A pending change explains the difference, unless the archive also lacks earlier ones.

@@ -1,6 +1,6 @@
-"""Notices that Redis has lost people, preferences or suppressions, so that notifications wait.
+"""Notices that Redis has lost data, so that notifications wait.
 
-The archive numbers their changes. The hash ``PREFIX:consent`` has these fields:
+The archive numbers the changes to consent. The hash ``PREFIX:consent`` has these fields:
 
     position   Redis has every archived change up to this number
     archiver   set once an archiver has run, which could restore a loss
@@ -10,6 +10,14 @@ The archive numbers their changes. The hash ``PREFIX:consent`` has these fields:
     version    changes with every step of an archiver, see ``sync``
     recopy     set while the archive may lack what Redis has
     records    a checkpoint of the archive's records, see ``archive.records.counter``
+    archive    the identity of the archive that the position refers to, see ``archive_identity``
+    counter    see ``ledger.counters``; ``durable`` is a value that it can no longer fall below
+    snapshot   the mark of a backup, see ``snapshots``; ``noticed`` is its value once it was seen
+    held       when the hold began, in milliseconds
+    restored   set during a hold if this Redis itself has lost data, and not only a shard
+
+A *hold* prolongs the wait until results and schedules are restored too. ``notify recover`` ends it,
+and so does the archiver unless there is a mark.
 
 The position never falls, so a worker that has seen a higher one knows of a loss. A Redis that has
 never had an archiver gives workers no position to remember, so nothing waits for one.
@@ -25,11 +33,41 @@ from notify.core.times import instant_from_ms
 from notify.directory.changes import state_key
 from notify.redis_client.connection import Command, Script, SharedRedis
 
+HOLD_REMEDY: Final = "notify recover --yes"
+"""The command that ends every wait."""
+
 WATCH_FUNCTIONS: Final = """
+local function later_ms(than)
+  local time = redis.call('TIME')
+  return string.format('%.0f', math.max(time[1] * 1000 + math.floor(time[2] / 1000), than + 1))
+end
+local function raise_counter(state, above)
+  local value = later_ms(math.max(redis.call('HGET', state, 'counter') or 0, above))
+  redis.call('HSET', state, 'counter', value)
+  return value
+end
+-- A restore that is under way cannot end the new hold, because its time differs.
+local function begin_hold(state)
+  local now = later_ms(redis.call('HGET', state, 'held') or 0)
+  redis.call('HSET', state, 'held', now, 'lost', now)
+  redis.call('HDEL', state, 'ended')
+  return now
+end
+-- Takes "POSITION:COUNTER", the highest values that the caller knows of.
 -- Returns the position to remember, and 1 if notifications must wait, or else 0.
-local function watch_consent(state, seen)
-  local position, lost, ended, archiver = unpack(
-    redis.call('HMGET', state, 'position', 'lost', 'ended', 'archiver'))
+local function watch_consent(state, known)
+  local seen, durable = string.match(known, '(%d+):(%d+)')
+  local position, lost, ended, archiver, counter, snapshot, noticed, held = unpack(redis.call(
+    'HMGET', state, 'position', 'lost', 'ended', 'archiver', 'counter', 'snapshot', 'noticed',
+    'held'))
+  if (tonumber(counter) or 0) < tonumber(durable) or snapshot and snapshot ~= noticed then
+    lost, ended = begin_hold(state), false
+    raise_counter(state, durable)
+    redis.call('HSET', state, 'restored', 1, 'noticed', snapshot or '', 'seen', seen)
+  elseif held and not lost then  -- The archiver of an earlier release has ended the wait.
+    lost = held
+    redis.call('HSET', state, 'lost', lost)
+  end
   position = tonumber(position) or 0
   if position < tonumber(seen) and not lost then
     lost = redis.call('TIME')[1] .. '000'
@@ -39,7 +77,25 @@ local function watch_consent(state, seen)
 end
 """
 
-_WATCH: Final = Script(WATCH_FUNCTIONS + "return {watch_consent(KEYS[1], ARGV[1])}")
+_WATCH: Final = Script(
+    WATCH_FUNCTIONS
+    + """
+local position, waiting = watch_consent(KEYS[1], ARGV[1])
+return {position, waiting, unpack(redis.call('HMGET', KEYS[1], 'durable', 'held'))}
+"""
+)
+_HOLD: Final = Script(
+    WATCH_FUNCTIONS + "if redis.call('HEXISTS', KEYS[1], 'held') == 0 then begin_hold(KEYS[1]) end"
+)
+# ARGV: the time of the hold, and 1 if it may have a mark
+_END_HOLD: Final = Script("""
+local held, snapshot, noticed = unpack(redis.call('HMGET', KEYS[1], 'held', 'snapshot', 'noticed'))
+if snapshot and (snapshot ~= noticed or ARGV[2] ~= '1') or held and held ~= ARGV[1] then
+  return 0
+end
+redis.call('HDEL', KEYS[1], 'held', 'restored', 'snapshot', 'noticed')
+return 1
+""")
 _END_WAIT: Final = Script("""
 if redis.call('HEXISTS', KEYS[1], 'lost') == 0 then return 0 end
 return redis.call('HSETNX', KEYS[1], 'ended', ARGV[1])
@@ -55,6 +111,17 @@ class ConsentState:
     """When a loss was noticed that has not been restored yet."""
     ended_by: str | None = None
     """Who has let notifications go out before that restore."""
+    hold: str = ""
+    """Identifies the hold, once a process has begun it."""
+    is_marked: bool = False
+    """Whether Redis is from a backup, and waits for ``notify recover``."""
+    is_restored: bool = False
+    """Whether the hold is about the Redis of ``redis.url`` itself."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether results and schedules have to be restored, even if the wait was ended."""
+        return self.is_marked or bool(self.hold)
 
     @property
     def waiting(self) -> bool:
@@ -72,7 +139,18 @@ class ConsentWatch:
         self.key = state_key(prefix)
         self.seen = 0
         self.waiting = False
+        self.is_held = False
+        self._durable = 0
         self._intact_at: datetime | None = None
+
+    @property
+    def known(self) -> str:
+        """The argument of the Lua function ``watch_consent``."""
+        return f"{self.seen}:{self._durable}"
+
+    def note_durable(self, counter: int) -> None:
+        """Remembers a value of the counter below which Redis is a restored copy."""
+        self._durable = max(self._durable, counter)
 
     def note(self, position: int, waiting: int) -> None:
         """Remembers the results of the Lua function ``watch_consent``."""
@@ -82,8 +160,10 @@ class ConsentWatch:
     def check(self) -> bool:
         """Looks for a loss as a claim does, and returns whether notifications wait."""
         asked = site_now()
-        position, waiting = self._redis.run(_WATCH, [self.key], [self.seen])
+        position, waiting, durable, held = self._redis.run(_WATCH, [self.key], [self.known])
         self.note(position, waiting)
+        self.note_durable(int(durable or 0))
+        self.is_held = bool(held)
         # A process that has never seen Redis intact knows only when the loss was noticed.
         self._intact_at = (self._intact_at or self.state().lost_at) if waiting else asked
         return self.waiting
@@ -97,13 +177,31 @@ class ConsentWatch:
 
     def state(self) -> ConsentState:
         """Reads the hash, and changes nothing."""
-        read: Command[list[str | None]]
-        read = Command("HMGET", self.key, "position", "lost", "ended", read_only=True)
+        names = "position", "lost", "ended", "held", "restored", "snapshot", "noticed"
+        read: Command[list[str | None]] = Command("HMGET", self.key, *names, read_only=True)
         self._redis.execute(read)
-        position, lost, ended = read.reply
-        lost_at = instant_from_ms(lost) if lost else None
-        return ConsentState(position=int(position or 0), lost_at=lost_at, ended_by=ended)
+        position, lost, ended, held, restored, snapshot, noticed = read.reply
+        lost_at = instant_from_ms(since) if (since := lost or held) else None
+        if snapshot is not None and snapshot != noticed:
+            lost_at, ended = site_now(), None
+        return ConsentState(
+            position=int(position or 0),
+            lost_at=lost_at,
+            ended_by=ended,
+            hold=held or "",
+            is_marked=snapshot is not None,
+            is_restored=snapshot is not None or bool(restored),
+        )
+
+    def hold(self) -> None:
+        """Begins a hold, unless there is one."""
+        self._redis.run(_HOLD, [self.key], [])
+
+    def end_hold(self, began: ConsentState) -> bool:
+        """Leaves only the wait for consent. Returns False if another hold has begun since."""
+        return bool(self._redis.run(_END_HOLD, [self.key], [began.hold, int(began.is_marked)]))
 
     def end_wait(self, by: str) -> bool:
         """Lets notifications go out before the restore. Returns False if they were not waiting."""
+        self.check()
         return bool(self._redis.run(_END_WAIT, [self.key], [by]))

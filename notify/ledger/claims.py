@@ -188,7 +188,7 @@ class ClaimSteps(LedgerBase):
                 partition.steps_seen,
                 provider,
                 terms.first_delay,
-                int(self.consent.waiting) if at_home else self.consent.seen,
+                int(self.consent.waiting) if at_home else self.consent.known,
                 int(may_wait),
             ),
         )
@@ -308,7 +308,7 @@ class ClaimSteps(LedgerBase):
         """Returns the command with which a claim on a cluster begins its reads at home."""
         home = self.partitions.home
         keys = home.marker, home.probe, self.consent.key
-        command: Command[list[int]] = scripts.CHECK_HOME.command(keys, [self.consent.seen])
+        command: Command[list[int]] = scripts.CHECK_HOME.command(keys, [self.consent.known])
         command.group = Once(command.args)
         return command
 

@@ -15,6 +15,7 @@ from notify.ledger.cancellations import CancellationSteps
 from notify.ledger.claims import ClaimSteps
 from notify.ledger.compaction import Compaction
 from notify.ledger.corrections import CorrectionSteps
+from notify.ledger.counters import DurableCounters
 from notify.ledger.families import FamilyNotes
 from notify.ledger.health import LedgerHealth, ServerNeeds, check_servers, read_health
 from notify.ledger.holds import ThrottleHolds
@@ -64,6 +65,7 @@ class Ledger(
         self.runs = Runs(redis, prefix=prefix, replicas=replicas)
         self.compaction = Compaction(redis, prefix=prefix)
         self.holds = ThrottleHolds(redis, prefix=prefix)
+        self.counters = DurableCounters(self.partitions)
         self._replicas = replicas
         self._needs = ServerNeeds(file=durability == "disk", known_policy=not assume_noeviction)
 

@@ -26,8 +26,10 @@ from functools import partial
 from typing import Any, Final
 
 from notify.config.settings import RedisSettings
+from notify.directory.changes import state_key
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger.compaction import STORE_FUNCTIONS
+from notify.ledger.counters import COUNTER_FIELD
 from notify.ledger.health import ServerNeeds, check_settings
 from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.scripts import STREAM, MarkerField
@@ -271,6 +273,11 @@ class LedgerMove:
         if to == HOME:
             self._home.confirm(home, _OPEN.command([home.marker], [*fields, *sums]))
         else:
+            # The archive may have counters from an earlier time on a cluster.
+            if counter := self._ask(
+                self._home, home, "HGET", state_key(home.prefix), COUNTER_FIELD
+            ):
+                fields += [COUNTER_FIELD, counter]
             for each in self._cluster.all:
                 own = [*fields, *(() if each.number else sums)]
                 self._cluster.confirm(each, _OPEN.command([each.marker], own))

@@ -1,5 +1,6 @@
 """Pauses and resumes batches of every kind: files, replays, and the recipients of schedules."""
 
+from datetime import datetime
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -34,20 +35,27 @@ def check_resumable(batch: Batch) -> None:
 def rewind_batch(stores: Stores, batch: Batch) -> Batch:
     """Prepares to publish all rows again. Raises ``UsageError`` if one could then be sent twice."""
     batches, ledger = BatchStore(stores.database), stores.ledger
-    now, intact_since = ledger.now(), ledger.health().intact_since
-    begun = batch.created_at or now
-    kept = min((stores.settings.channel(e).send.retention for e in batch.published), default=inf)
-    if batch.state == CANCELLED:
-        problem = "is cancelled"
-    elif intact_since is None or begun < intact_since:
-        problem = "is older than a loss of Redis, so its sent rows could be sent again"
-    elif (now - begun).total_seconds() > kept / 2:
-        problem = "is older than half of send.retention, so its sent rows could be sent again"
-    elif batch.running or not batches.rewind(batch):
+    problem = why_not_rewound(batch, stores.settings, ledger.now(), ledger.health().intact_since)
+    if not problem and (batch.running or not batches.rewind(batch)):
         problem = "is running; pause it first"
-    else:
-        return batches.get(batch.name)
-    raise UsageError(f"--from-start: batch {batch.name} {problem}")
+    if problem:
+        raise UsageError(f"--from-start: batch {batch.name} {problem}")
+    return batches.get(batch.name)
+
+
+def why_not_rewound(
+    batch: Batch, settings: Settings, now: datetime, intact_since: datetime | None
+) -> str | None:
+    """Says why a batch's rows must not be published again, if that is so."""
+    begun = batch.created_at or now
+    kept = min((settings.channel(e).send.retention for e in batch.published), default=inf)
+    if batch.state == CANCELLED:
+        return "is cancelled"
+    if intact_since is None or begun < intact_since:
+        return "is older than a loss of Redis, so its sent rows could be sent again"
+    if (now - begun).total_seconds() > kept / 2:
+        return "is older than half of send.retention, so its sent rows could be sent again"
+    return None
 
 
 def resume_batch(stores: Stores, batch: Batch, options: Options) -> Batch:

@@ -145,6 +145,7 @@ class Sampler:
         metrics.records_waiting.set(health.backlog)
         metrics.at_risk.set(health.at_risk)
         metrics.consent_lost.set(consent.lost_at is not None)
+        metrics.restore_hold.set(consent.is_held)
         waited = time.time() - consent.lost_at.timestamp() if consent.lost_at else 0.0
         metrics.consent_wait.set(max(0.0, waited) if consent.waiting else 0.0)
         for name, labels in self._labels.items():

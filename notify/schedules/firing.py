@@ -34,9 +34,7 @@ from notify.templates import Templates
 log = logging.getLogger(__name__)
 
 RETRY_AFTER: Final = 5.0
-AWAITING_RESTORE: Final = (
-    "Redis has lost data, and is not restored yet: notify runbook consent-lost"
-)
+AWAITING_RESTORE: Final = "Redis has lost data, and is not restored yet; run: notify recover --yes"
 # The clock of whoever asks for a firing may be this far ahead.
 _CLOCK_TOLERANCE: Final = timedelta(seconds=60)
 # Errors in these fields can pass without an edit, such as a file that is not there yet.

@@ -682,7 +682,7 @@ class Schedules:
     def notice_loss(self) -> None:
         """Makes older schedules wait for the restore, if the archive shows that Redis needs one."""
         redis = ConsentSync(self._shared, prefix=self.settings.redis.prefix)
-        notice_loss(redis, self.settings.archive.url)
+        notice_loss(redis, self.ledger, self.settings.archive.url)
 
     def awaiting_restore(self, entries: Sequence[Entry]) -> set[str]:
         """Names the entries that must not fire yet, because Redis may have lost their stops."""

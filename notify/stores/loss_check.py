@@ -1,37 +1,65 @@
 """Lets a process that has seen nothing of Redis yet notice that Redis is behind the archive."""
 
+import json
+import subprocess
+import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final
 
 from notify.config.platform import sqlite_file
+from notify.core.archive_meta import COUNTER
+from notify.directory.archive_identity import is_another_archive
 from notify.directory.sync import PAGE, ConsentSync
 from notify.errors import Unavailable
+from notify.ledger import Ledger
 
-_TIMEOUT: Final = 5.0
+TIMEOUT: Final = 5.0
+"""Sending does not depend on the archive, so that delays a start by no more than this."""
+_CHILD_TIMEOUT: Final = 30.0
+_CHILD: Final = f"from {__name__} import print_meta; print_meta()"
+_META: Final = "SELECT name, value FROM meta"
 _LATER: Final = (
     "SELECT subject, entry FROM consent_changes WHERE seq > {:d} ORDER BY seq LIMIT {:d}"
 )
 
 
-def notice_loss(redis: ConsentSync, archive_url: str) -> None:
-    """Begins the wait for a restore if the archive has changes that Redis lacks.
+def compare_with_archive(ledger: Ledger, meta: Mapping[str, int], noted: int | None = None) -> bool:
+    """Begins a hold if Redis is behind the archive, or has ``noted`` another one's identity.
+
+    Returns whether there is a hold. Raises ``LedgerUnavailable``.
+    """
+    watch = ledger.consent
+    watch.note_durable(meta.get(COUNTER, 0))
+    if is_another_archive(noted, meta) or (
+        ledger.partitions.cluster and ledger.counters.behind(meta)
+    ):
+        watch.hold()
+    watch.check()
+    return watch.is_held
+
+
+def notice_loss(redis: ConsentSync, ledger: Ledger, archive_url: str) -> None:
+    """Begins the wait for a restore if the archive has changes or results that Redis lacks.
 
     Sending does not depend on the archive, so one that does not answer is passed over. Raises
     ``LedgerUnavailable``.
     """
     before = redis.read(limit=1)
     later: list[tuple[str, str]] = []
+    meta: dict[str, int] = {}
 
     def read() -> None:
         with suppress(OSError, Unavailable):
+            meta.update(_query(archive_url, _META))
             later.extend(_query(archive_url, _LATER.format(before.position, PAGE + 1)))
 
     reader = threading.Thread(target=read, name="loss check", daemon=True)
     reader.start()
-    reader.join(_TIMEOUT)
+    reader.join(TIMEOUT)
+    compare_with_archive(ledger, {**meta}, redis.read(limit=1).archive)
     if archived := {*later}:
         page = redis.read()
         # With another version, an archiver has made a step, and has looked for a loss itself.
@@ -41,7 +69,28 @@ def notice_loss(redis: ConsentSync, archive_url: str) -> None:
             redis.mark_lost()
 
 
-def _query(url: str, query: str) -> Sequence[tuple[str, str]]:
+def read_meta_lightly(url: str) -> dict[str, int]:
+    """Returns the rows of the archive's ``meta``, or none if it cannot be read.
+
+    A child process reads PostgreSQL, so that the caller does not keep its libraries in memory.
+    """
+    with suppress(OSError, ValueError, subprocess.SubprocessError):
+        if file := sqlite_file(url):
+            return dict(query_sqlite(file, _META)) if file.is_file() else {}
+        command = sys.executable, "-P", "-c", _CHILD
+        child = subprocess.run(
+            command, input=url.encode(), capture_output=True, timeout=_CHILD_TIMEOUT, check=True
+        )
+        return dict(json.loads(child.stdout))
+    return {}
+
+
+def print_meta() -> None:
+    """The child's program. It reads the URL from standard input, because of the password."""
+    json.dump(_query(sys.stdin.buffer.read().decode(), _META), sys.stdout)
+
+
+def _query(url: str, query: str) -> Sequence[tuple[str, Any]]:
     """Only PostgreSQL needs ``notify.archive``, whose libraries take much memory."""
     if not (file := sqlite_file(url)):
         from notify.archive.database import Database

@@ -8,14 +8,16 @@ from notify.broker import declare, reach, topology
 from notify.broker.management import Management
 from notify.broker.topology import Topology
 from notify.config import Settings
+from notify.core.clock import site_now
 from notify.errors import LedgerUnavailable
+from notify.stores.queue_identities import adopt_identities, read_identities, with_identities
 from notify.stores.redis_check import check_redis
 from notify.stores.stores import Stores
 
 _RECOVER: Final = "run: notify recover"
 _UNNOTED: Final = (
     "Redis does not answer, so the new queues could not be noted."
-    f" If they replace lost ones, {_RECOVER} --lost-before TIME"
+    f" If they replace lost ones, start Redis and {_RECOVER}"
 )
 
 
@@ -40,21 +42,26 @@ def declare_all(settings: Settings) -> str | None:
         for policy in plan.policies(api.version()):
             api.set_policy(policy)
         try:
-            lost = _note_missing(names, api, stores)
+            now = stores.ledger.now()
+            missing, lost = _note_missing(names, api, stores)
         except LedgerUnavailable:
             missing = names - api.queues().keys()
-            declare(settings.broker, plan)
+            declare(settings.broker, with_identities(plan, missing, site_now()))
             return _UNNOTED if missing else None
         with suppress(LedgerUnavailable):
             stores.ledger.mark()
-        declare(settings.broker, plan)
+        declare(settings.broker, with_identities(plan, missing, now))
         with suppress(LedgerUnavailable):
+            lost.update(adopt_identities(read_identities(api), stores))
             stores.queue_losses.note_declared(names)
     return f"{len(lost)} queues were missing, with their messages; {_RECOVER}" if lost else None
 
 
-def _note_missing(names: set[str], api: Management, stores: Stores) -> set[str]:
-    """Notes which queues have existed and are gone, before declaring them hides that."""
+def _note_missing(names: set[str], api: Management, stores: Stores) -> tuple[set[str], set[str]]:
+    """Notes which queues have existed and are gone, before declaring them hides that.
+
+    Returns all missing queues, and those among them.
+    """
     # In this order, a queue that somebody else is declaring for the first time is no loss.
     declared = stores.queue_losses.declared()
     missing = names - api.queues().keys()
@@ -64,7 +71,7 @@ def _note_missing(names: set[str], api: Management, stores: Stores) -> set[str]:
         lost = missing
     if lost:
         stores.queue_losses.note_lost(lost)
-    return lost
+    return missing, lost
 
 
 def check_services(settings: Settings, queues: Sequence[tuple[str, str]]) -> Settings:

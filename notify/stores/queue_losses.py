@@ -24,6 +24,13 @@ for _, queue in ipairs(ARGV) do
 end
 """)
 # ARGV: queues and their times
+_NOTE_AT: Final = Script("""
+for n = 1, #ARGV, 2 do
+  local noted = tonumber(redis.call('HGET', KEYS[1], ARGV[n])) or 0
+  if noted < tonumber(ARGV[n + 1]) then redis.call('HSET', KEYS[1], ARGV[n], ARGV[n + 1]) end
+end
+""")
+# ARGV: queues and their times
 _FORGET: Final = Script("""
 for n = 1, #ARGV, 2 do
   local queue, time = ARGV[n], ARGV[n + 1]
@@ -82,6 +89,11 @@ class QueueLossNotes:
     def note_lost(self, queues: Collection[str]) -> None:
         """Notes that these queues have none of the messages that were published until now."""
         self._redis.run(_NOTE, [self._recreated], [*queues])
+
+    def note_lost_at(self, times: Mapping[str, datetime]) -> None:
+        """Like ``note_lost``, for earlier times. A note of a later loss stays."""
+        pairs = ((queue, micros(at)) for queue, at in times.items())
+        self._redis.run(_NOTE_AT, [self._recreated], [*chain.from_iterable(pairs)])
 
     def read(self) -> QueueLosses:
         stored: Command[dict[str, str]] = Command("HGETALL", self._recreated, read_only=True)

@@ -467,6 +467,10 @@ class ExporterMetrics(ProcessMetrics):
             "notify_consent_lost",
             "1 while Redis is known to lack people or suppressions that the archive has",
         )
+        self.restore_hold = self._gauge(
+            "notify_restore_hold",
+            "1 while a restored Redis lacks results and schedules; notify recover --yes ends that",
+        )
         self.consent_wait = self._gauge(
             "notify_consent_wait_seconds",
             "How long notifications that are not urgent have waited for their restore, or 0",

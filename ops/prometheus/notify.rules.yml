@@ -414,16 +414,16 @@ groups:
             replica. Notifications that were already sent may be sent again if they are republished.
           runbook_url: "{{ $externalURL }}/user/notify/ledger-lost-keys.md"
 
-      # A running archiver ends the wait by itself, so a short one pages nobody.
+      # A running archiver ends most waits by itself, so a short one pages nobody.
       - alert: NotifyConsentLost
         expr: max(notify_consent_wait_seconds) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "notifications wait for lost people and suppressions to be restored"
+          summary: "notifications wait, because Redis was restored or has lost data"
           description: >-
-            Redis has lost people, preferences or suppressions, and no archiver has restored them.
-            Until then, only urgent notifications are sent.
+            Redis may lack opt-outs and results, so only new urgent notifications are sent.
+            "notify recover --yes" restores them from the archive, and ends the wait.
           runbook_url: "{{ $externalURL }}/user/notify/consent-lost.md"
 
       - alert: NotifyBrokerDown

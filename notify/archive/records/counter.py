@@ -12,9 +12,9 @@ from datetime import datetime
 from typing import Final
 
 from sqlalchemy import Connection, func, select, update
-from sqlalchemy.dialects import postgresql, sqlite
 
 from notify.archive.database import Database, update_rows
+from notify.archive.meta import raise_meta
 from notify.archive.records.rows import CHANGES
 from notify.archive.records.writing import lock_records
 from notify.archive.schema import META, NOTIFICATIONS
@@ -38,7 +38,7 @@ def move_checkpoint(archive: Database, known: int) -> int:
     if checkpoint < known:
         return known
     if checkpoint < counter:
-        _write_checkpoint(archive, counter)
+        raise_meta(archive, {_CHECKPOINT: counter})
     return counter
 
 
@@ -67,15 +67,4 @@ def advance_counter(archive: Database, known: int, since: datetime | None) -> It
             break
         after = rows[-1].change
         yield len(rows)
-    _write_checkpoint(archive, counter)
-
-
-def _write_checkpoint(archive: Database, number: int) -> None:
-    dialect = postgresql if archive.dialect == "postgresql" else sqlite
-    new = dialect.insert(META).values(name=_CHECKPOINT, value=number)
-    with archive.writing() as connection:
-        connection.execute(
-            new.on_conflict_do_update(
-                index_elements=["name"], set_={"value": number}, where=META.c.value < number
-            )
-        )
+    raise_meta(archive, {_CHECKPOINT: counter})

@@ -11,7 +11,7 @@ from notify.archive.letters import DISMISSED, OPEN, REPLAYED
 from notify.archive.records.rows import record_from_row
 from notify.archive.schema import DEAD_LETTERS, NOTIFICATIONS
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord
+from notify.core.record import NotificationRecord, State
 from notify.core.times import micros
 
 _PAGE: Final = 500
@@ -34,6 +34,16 @@ def latest_records(archive: Database, since: datetime) -> Iterator[list[Notifica
             return
         yield [record_from_row(row) for row in rows if row.latest and row.changed_at >= oldest]
         page = query.where(_RECORDS.change < rows[-1].change)
+
+
+def has_open_records(archive: Database, since: datetime, until: datetime) -> bool:
+    """Whether a record of that period is waiting, or may have children that are."""
+    query = select(_RECORDS.seq).where(
+        _RECORDS.changed_at.between(micros(since), micros(until)),
+        _RECORDS.state.in_((State.WAITING.value, State.ROUTED.value)),
+    )
+    with archive.reading() as connection:
+        return connection.scalar(query.limit(1)) is not None
 
 
 def letter_summaries(

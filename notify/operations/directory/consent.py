@@ -8,8 +8,11 @@ from contextlib import suppress
 from itertools import chain
 
 from notify.archive.consent import current_states, has_others, histories, is_new, last_change
+from notify.archive.meta import meta_rows
+from notify.archive.records.counter import read_checkpoint
 from notify.archiver.consent import ConsentKeeper, copy_subjects
 from notify.core.consent import Change
+from notify.directory.archive_identity import is_another_archive
 from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.recipients import read_recipient
 from notify.stores import Stores
@@ -40,9 +43,19 @@ def needs_restore(stores: Stores) -> bool:
     """Whether Redis lacks changes that the archive has, noticed by a worker or not."""
     with stores.database.snapshot() as connection:
         # This fixes the snapshot before Redis is read, so a working archiver causes no alarm.
-        last_change(connection)
+        archived = meta_rows(connection)
         page = stores.consent_sync.read()
+        if is_another_archive(page.archive, archived):
+            return True
         return has_others(connection, page.position, page.changes)
+
+
+def is_archive_restored(stores: Stores) -> bool:
+    """Whether Redis knows of records that the archive lacks, until ``notify recover`` has run."""
+    known, noted = stores.consent_sync.records_checkpoint(), stores.consent_sync.read(1).archive
+    with stores.database.reading() as connection:
+        is_older = read_checkpoint(connection) < known
+        return is_older or is_another_archive(noted, meta_rows(connection))
 
 
 def require_restored(stores: Stores) -> None:

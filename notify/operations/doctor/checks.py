@@ -358,6 +358,17 @@ ALL_CHECKS: Final = (
         "notifications that are not urgent wait, or go to people who have opted out",
         causes=("archive-answers", "archive-writes", "archive-schema", "units"),
     ),
+    Check(
+        "redis-restored",
+        "consent-lost",
+        "notifications wait, or those that were sent since the snapshot are sent again",
+        causes=("archive-answers", "archive-writes", "archive-schema"),
+    ),
+    Check(
+        "archive-restored",
+        "restore-from-backup",
+        "erased data is back, cursors skip changes, and a loss of Redis would lead to duplicates",
+    ),
     Check("workers-concurrency", "queue-grows", "notifications wait longer than they need to"),
     Check(
         "queues-recreated",

@@ -1,5 +1,5 @@
-"""Checks that Redis has the archive's people, tenants, subscriptions and suppressions, and that
-the tenants' senders are allowed. The check itself is pure."""
+"""Checks that neither Redis nor the archive is behind the other, and that the tenants' senders are
+allowed. The check itself is pure."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -7,17 +7,19 @@ from dataclasses import dataclass
 from typing import Final
 
 from notify.archive import SCHEMA
+from notify.archive.meta import read_meta
 from notify.config import EmailSettings, Settings
 from notify.config.platform import sqlite_file
 from notify.core.times import utc
-from notify.directory.watch import ConsentState
+from notify.directory.watch import HOLD_REMEDY, ConsentState
 from notify.errors import StoreUnavailable
-from notify.operations.directory.consent import needs_restore
+from notify.operations.directory.consent import is_archive_restored, needs_restore
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 from notify.stores import Stores
 
 _MAX_BACKLOG: Final = 10_000
 _PAGE: Final = 500
+_COMPLETE: Final = "Redis has every archived change to people and suppressions"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -30,20 +32,33 @@ class ConsentFacts:
     backlog: int
     refused_tenants: Sequence[str] = ()
     """Those whose sender the email channel does not allow."""
+    is_redis_behind: bool = False
+    is_archive_behind: bool = False
 
 
 def gather(settings: Settings) -> ConsentFacts:
     """Raises ``LedgerUnavailable``. Makes neither tables nor a file."""
     path, lacking = sqlite_file(settings.archive.url), None
+    redis_behind = archive_behind = False
     with Stores(settings, create_tables=False) as stores:
         with suppress(StoreUnavailable):
             if path is not None and not path.exists():
                 lacking = False
             elif (version := stores.dead_letters.version()) in (None, SCHEMA):
                 lacking = version is not None and needs_restore(stores)
+                if version is not None:
+                    redis_behind = bool(stores.ledger.counters.behind(read_meta(stores.database)))
+                    archive_behind = is_archive_restored(stores)
         state = stores.ledger.consent.state()
         backlog, refused = len(stores.changes), [*_with_refused_senders(stores)]
-        return ConsentFacts(state=state, lacking=lacking, backlog=backlog, refused_tenants=refused)
+        return ConsentFacts(
+            state=state,
+            lacking=lacking,
+            backlog=backlog,
+            refused_tenants=refused,
+            is_redis_behind=redis_behind,
+            is_archive_behind=archive_behind,
+        )
 
 
 def _with_refused_senders(stores: Stores) -> Iterator[str]:
@@ -55,9 +70,26 @@ def _with_refused_senders(stores: Stores) -> Iterator[str]:
             return
 
 
+def _check_restores(facts: ConsentFacts) -> Iterator[Finding]:
+    state, remedy = facts.state, f"run: {HOLD_REMEDY}"
+    if state.is_held or facts.is_redis_behind:
+        cause = "was restored from a backup" if state.is_marked else "is behind the archive"
+        effect = "only new urgent notifications are sent" if state.waiting else "nothing waits"
+        yield critical("redis-restored", f"Redis {cause}, and {effect}; {remedy}")
+    else:
+        yield fine("redis-restored", "nothing shows that Redis is a restored copy")
+    if facts.is_archive_behind:
+        yield critical("archive-restored", f"the archive was restored or replaced; {remedy}")
+    else:
+        yield fine("archive-restored", "nothing shows that the archive is a restored copy")
+
+
 def check(facts: ConsentFacts) -> Iterator[Finding]:
+    yield from _check_restores(facts)
     state, lost = facts.state, "Redis has lost people or suppressions"
-    if state.lost_at and state.waiting:
+    if state.is_held and facts.lacking is False:
+        yield fine("consent-restored", _COMPLETE)
+    elif state.lost_at and state.waiting:
         waiting = f"notifications that are not urgent have waited since {utc(state.lost_at)}"
         yield critical("consent-restored", f"{lost}; {waiting} for the archiver to restore them")
     elif state.lost_at:
@@ -69,7 +101,7 @@ def check(facts: ConsentFacts) -> Iterator[Finding]:
     elif facts.lacking is None:
         yield note("consent-restored", "no loss was noticed; not compared with the archive")
     else:
-        yield fine("consent-restored", "Redis has every archived change to people and suppressions")
+        yield fine("consent-restored", _COMPLETE)
     backlog = f"{facts.backlog} changes to people and suppressions wait for the archiver"
     yield (warning if facts.backlog > _MAX_BACKLOG else fine)("consent-backlog", backlog)
     if refused := facts.refused_tenants:

@@ -9,13 +9,13 @@ from typing import Final
 
 from notify.archive import PrivacyStore
 from notify.archive.inbox import ItemKey
-from notify.archive.records.counter import advance_counter, read_checkpoint
+from notify.archive.records.counter import advance_counter
 from notify.archiver.consent import note_checkpoint
 from notify.archiver.withdrawals import delete_items, unrelated_ids
 from notify.core.consent import ErasureNote
 from notify.core.family import possible_broadcast
 from notify.core.times import instant, utc
-from notify.operations.directory.consent import copy_to_archive
+from notify.operations.directory.consent import copy_to_archive, is_archive_restored
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.stores import Stores
 
@@ -50,9 +50,8 @@ def advance_change_counter(
     """Acts if Redis knows a later state of the archive. If both come from one backup, neither
     shows the restore, and the caller says when they were ``restored_at``."""
     known = stores.consent_sync.records_checkpoint()
-    with stores.database.reading() as connection:
-        if restored_at is None and read_checkpoint(connection) >= known:
-            return
+    if restored_at is None and not is_archive_restored(stores):
+        return
     if apply:
         for count in advance_counter(stores.database, known, restored_at):
             examined(count)

@@ -7,6 +7,7 @@ from typing import Final
 from notify.batches.batch import CANCELLED, FINISHED, PRIORITY, RUNNING, Batch
 from notify.batches.outcomes import WAITING, count_outcomes
 from notify.batches.store import BatchStore
+from notify.operations.batches import why_not_rewound
 from notify.operations.recovery.evidence import LossEvidence
 from notify.operations.recovery.repairs import Repair, RepairAction
 
@@ -20,11 +21,24 @@ def incomplete_batches(evidence: LossEvidence) -> Iterator[Repair]:
             # Counting would finish a published batch, and a report must change nothing.
             counts = count_outcomes(replace(batch, state=RUNNING), evidence.stores)
             if waiting := counts.rows[WAITING]:
-                detail = f"up to {waiting} of its rows are lost"
-                if "path" in batch.source:
-                    detail += f": notify batch resume {batch.name} --from-start"
-                yield Repair(RepairAction.CHECK_BATCH, batch.name, detail)
+                yield Repair(
+                    RepairAction.CHECK_BATCH, batch.name, _advice(batch, waiting, evidence)
+                )
         before = page[-1].created_at
+
+
+def _advice(batch: Batch, waiting: int, evidence: LossEvidence) -> str:
+    lost, since = f"up to {waiting} of its rows are lost", max(evidence.intact_since.values())
+    if "path" not in batch.source:
+        return lost
+    settings = evidence.stores.settings
+    is_configured = batch.published.keys() <= settings.channels.keys()
+    if is_configured and not why_not_rewound(batch, settings, evidence.now, since):
+        return f"{lost}: notify batch resume {batch.name} --from-start"
+    return (
+        f"{lost} or were sent unrecorded; list them, to compare with the provider's log:"
+        f" notify batch show {batch.name} --outcomes -"
+    )
 
 
 def _was_queued(batch: Batch, evidence: LossEvidence) -> bool:

@@ -2,21 +2,34 @@
 
 from collections.abc import Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from itertools import islice
 
-from notify.archive.records.scanning import latest_records
+from notify.archive.meta import raise_meta, read_meta
+from notify.archive.records.scanning import has_open_records, latest_records
+from notify.archiver.consent import adopt_archive
 from notify.broker.management import Management
-from notify.broker.queues import consumers, count_queues
+from notify.broker.queues import consumers
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config.channels import SendSettings
+from notify.core.archive_meta import RECOVERED_BROKER
 from notify.core.record import NotificationRecord, State
 from notify.core.status import CLOSED_STATES
+from notify.core.times import instant
+from notify.directory.archive_identity import is_another_archive
+from notify.directory.watch import ConsentState
 from notify.errors import ShardUnavailable, TopologyMismatch, UsageError
 from notify.ledger import Record
 from notify.ledger.partitions import Partition
 from notify.stores import Stores, provision
+from notify.stores.loss_check import compare_with_archive
+from notify.stores.queue_identities import (
+    Identities,
+    adopt_identities,
+    read_identities,
+    replaced_queues,
+)
 from notify.stores.queue_losses import QueueLosses
 
 
@@ -31,8 +44,13 @@ class LossEvidence:
     """Home and each partition have every key that was written since then."""
     restored: Sequence[Partition] = ()
     """Those whose markers do not show their loss yet."""
-    emptied: Sequence[str] = ()
-    """The queues whose loss is not noted yet."""
+    unnoticed_since: datetime | None = None
+    """Set if only the operator knows of the restore: since then, home has counted as intact."""
+    wait: ConsentState = field(default_factory=ConsentState)
+    """The hold that this recovery ends, if there is one."""
+    identities: Identities = field(default_factory=dict)
+    replaced: Mapping[str, datetime] = field(default_factory=dict)
+    """When the queues were created whose predecessors' loss is not noted yet."""
 
     @property
     def home_intact_since(self) -> datetime:
@@ -42,7 +60,7 @@ class LossEvidence:
     def has_redis_lost(self) -> bool:
         """Whether this recovery is also about Redis, even if an interrupted run has noted that."""
         with_queues = any(each <= self.home_intact_since for each in self.queues.times.values())
-        return with_queues or bool(self.restored)
+        return with_queues or bool(self.restored) or self.wait.is_held
 
     @property
     def horizon(self) -> datetime:
@@ -64,56 +82,93 @@ class LossEvidence:
         return self.intact_since[self.stores.ledger.partitions.of(id)] <= time
 
 
-def gather(stores: Stores, *, lost_before: datetime | None, redis_restored: bool) -> LossEvidence:
-    """Asks every store, and changes nothing. Also raises ``TopologyMismatch``, ``UsageError``."""
-    health, now, partitions = stores.ledger.health(), stores.ledger.now(), stores.ledger.partitions
+def gather_of_redis(stores: Stores) -> LossEvidence:
+    """Like ``gather``, without RabbitMQ and without the operator's word."""
+    ledger, partitions = stores.ledger, stores.ledger.partitions
+    # In this order, a loss that somebody else notices meanwhile is not missed.
+    restored = {*ledger.counters.behind(read_meta(stores.database))}
+    wait, health = ledger.consent.state(), ledger.health()
     for shard in health.shards:
         if shard.problem:
             raise ShardUnavailable(shard.name, shard.problem)
-    if lost_before and lost_before > now:
+    since = {
+        each: (health.markers[each.prefix] if partitions.cluster else health).intact_since
+        for each in (partitions.home, *partitions.all)
+    }
+    restored |= {each for each, time in since.items() if time is None}
+    if wait.is_restored:
+        restored.add(partitions.home)
+    known = {each: time for each, time in since.items() if time}
+    evidence = LossEvidence(
+        stores=stores, now=ledger.now(), queues=QueueLosses(), intact_since=known, wait=wait
+    )
+    return _with_restored(evidence, restored)
+
+
+def gather(stores: Stores, *, lost_before: datetime | None, redis_restored: bool) -> LossEvidence:
+    """Asks every store, and changes nothing. Also raises ``TopologyMismatch``, ``UsageError``."""
+    evidence, home = gather_of_redis(stores), stores.ledger.partitions.home
+    if lost_before and lost_before > evidence.now:
         raise UsageError("--lost-before: is in the future")
-    names = _existing_queues(stores)
+    names, identities = _existing_queues(stores)
     if lost_before and redis_restored and any(consumers(stores.settings.broker, names).values()):
         raise UsageError(
             "workers are running, and --lost-before with --redis-restored would end all their"
             " backlog as unknown; use both only before Notify starts"
         )
-    since = {
-        each: (health.markers[each.prefix] if partitions.cluster else health).intact_since
-        for each in (partitions.home, *partitions.all)
-    }
-    evidence = LossEvidence(
-        stores=stores,
-        now=now,
-        queues=replace(stores.queue_losses.read(), everywhere=lost_before),
-        intact_since={each: time or now for each, time in since.items()},
-    )
-    restored = {each for each, time in since.items() if time is None} | _behind(evidence)
-    if redis_restored:
-        restored.add(partitions.home)
-    # On a new host the queues are declared before Redis is restored, which then has no note of it.
-    emptied = names if partitions.home in restored and _are_idle(names, stores) else []
+    evidence = _with_restored(evidence, _behind(evidence))
+    if redis_restored and home not in evidence.restored:
+        evidence = replace(evidence, unnoticed_since=evidence.home_intact_since)
+        evidence = _with_restored(evidence, {home})
+    replaced = _new_to_archive(names, identities, evidence) | replaced_queues(identities, stores)
+    noted = stores.queue_losses.read()
+    later = {queue: max(at, noted.times.get(queue, at)) for queue, at in replaced.items()}
+    queues = replace(noted, times={**noted.times, **later}, everywhere=lost_before)
+    return replace(evidence, queues=queues, identities=identities, replaced=replaced)
+
+
+def _with_restored(evidence: LossEvidence, restored: set[Partition]) -> LossEvidence:
     return replace(
         evidence,
-        queues=replace(
-            evidence.queues, times={**evidence.queues.times, **dict.fromkeys(emptied, now)}
-        ),
-        intact_since={**evidence.intact_since, **dict.fromkeys(restored, now)},
-        restored=[*restored],
-        emptied=emptied,
+        intact_since={**evidence.intact_since, **dict.fromkeys(restored, evidence.now)},
+        restored=[*restored.union(evidence.restored)],
     )
+
+
+def _new_to_archive(
+    names: Sequence[str], identities: Identities, evidence: LossEvidence
+) -> dict[str, datetime]:
+    """An empty Redis knows no earlier RabbitMQ. Records that are older than every queue do."""
+    if not identities.keys() >= {*names}:
+        return {}
+    archive, created = evidence.stores.database, min(map(min, identities.values()))
+    is_news = created > read_meta(archive).get(RECOVERED_BROKER, 0)
+    if is_news and has_open_records(archive, evidence.horizon, instant(created)):
+        return dict.fromkeys(identities, instant(created))
+    return {}
 
 
 def keep(evidence: LossEvidence) -> LossEvidence:
-    """Stores what the repairs would hide from a second run, if this one is interrupted."""
-    stores = evidence.stores
-    if evidence.emptied:
-        stores.queue_losses.note_lost(evidence.emptied)
-        noted = replace(evidence.queues, times=stores.queue_losses.read().times)
-        evidence = replace(evidence, queues=noted)
+    """Begins the hold, and stores what the repairs would hide from a run after an interruption."""
+    stores, ledger = evidence.stores, evidence.stores.ledger
+    if evidence.replaced:
+        stores.queue_losses.note_lost_at(evidence.replaced)
+        adopt_identities(evidence.identities, stores)
+    if evidence.queues.times and evidence.identities:
+        created = min(map(min, evidence.identities.values()))
+        raise_meta(stores.database, {RECOVERED_BROKER: created})
+    archived = read_meta(stores.database)
+    if is_another := is_another_archive(stores.consent_sync.read(limit=1).archive, archived):
+        adopt_archive(stores.consent_sync, stores.database)
     if evidence.restored:
-        stores.ledger.mark()
-        stores.ledger.mark_loss(evidence.restored)
+        compare_with_archive(ledger, archived)
+        ledger.mark()
+        ledger.mark_loss(evidence.restored)
+        ledger.counters.catch_up(evidence.restored, archived)
+    if evidence.restored or is_another:
+        # A mark that has come since the evidence was gathered needs a recovery of its own.
+        wait = replace(ledger.consent.state(), is_marked=evidence.wait.is_marked)
+        return replace(evidence, wait=wait)
     return evidence
 
 
@@ -127,7 +182,11 @@ def is_behind(entry: Record | None, record: NotificationRecord) -> bool:
 
 
 def _behind(evidence: LossEvidence) -> set[Partition]:
-    """The partitions that lack one of the newest results, which the ledger itself has written."""
+    """The partitions that lack one of the newest results, which the ledger itself has written.
+
+    This finds a loss that no counter covers: of the last second, or under an earlier release. It
+    never causes a hold.
+    """
     stores, found = evidence.stores, set()
     for page in islice(latest_records(stores.database, evidence.horizon), 2):
         results = {
@@ -146,22 +205,14 @@ def _behind(evidence: LossEvidence) -> set[Partition]:
     return found
 
 
-def _existing_queues(stores: Stores) -> list[str]:
-    """Returns the work queues and the delay queues."""
+def _existing_queues(stores: Stores) -> tuple[list[str], Identities]:
+    """Returns the work queues and the delay queues, and the identities of all queues."""
     names = [queue.name for queue in provision.wanted(stores.settings).queues]
     with closing(Management(stores.settings.broker)) as api:
         existing = api.queues() if api.virtual_host_exists() else {}
+        identities = read_identities(api)
     if missing := [each for each in names if each not in existing]:
         raise TopologyMismatch(
             [f"RabbitMQ lacks {len(missing)} queues; run: notify queues declare"]
         )
-    return [each for each in names if each not in ARCHIVER_QUEUES]
-
-
-def _are_idle(names: Sequence[str], stores: Stores) -> bool:
-    """Whether RabbitMQ has no notification at all. One may be between two queues, so ask twice."""
-    return not any(
-        counts.ready or counts.consumers
-        for _ in range(2)
-        for counts in count_queues(stores.settings.broker, names).values()
-    )
+    return [each for each in names if each not in ARCHIVER_QUEUES], identities

@@ -1,11 +1,19 @@
 """Gives Redis the changes that only the archive's change log has."""
 
 from collections.abc import Iterator
+from datetime import timedelta
 
+from notify.archive import PrivacyStore
 from notify.archive.consent import changed_subjects
+from notify.archive.erasure_notes import rebuild_notes
+from notify.archive.meta import read_meta
 from notify.archiver.consent import ConsentKeeper
+from notify.core.times import instant, utc
+from notify.directory.archive_identity import is_another_archive
+from notify.directory.facts import KEPT_SECONDS
 from notify.directory.sync import PAGE
 from notify.operations.directory.consent import needs_restore
+from notify.operations.recovery.evidence import LossEvidence
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.stores import Stores
 
@@ -16,7 +24,8 @@ def restore_facts(stores: Stores, *, apply: bool, examined: OnExamined) -> Itera
     if not (state.lost or needs_restore(stores)):
         return
     keeper = ConsentKeeper(stores.consent_sync, stores.database, archiver=False)
-    after = state.position
+    is_another = is_another_archive(state.archive, read_meta(stores.database))
+    after = 0 if is_another else state.position
     while True:
         with stores.database.reading() as connection:
             rows = changed_subjects(connection, after, PAGE)
@@ -31,3 +40,16 @@ def restore_facts(stores: Stores, *, apply: bool, examined: OnExamined) -> Itera
             keeper.step()
     if apply:
         keeper.catch_up()
+
+
+def restore_erasure_notes(
+    evidence: LossEvidence, *, apply: bool, examined: OnExamined
+) -> Iterator[Repair]:
+    """Lets Redis repeat the erasures from before its loss, if the archive is restored next."""
+    stores = evidence.stores
+    period = evidence.now - timedelta(seconds=KEPT_SECONDS), evidence.home_intact_since
+    known = {each.at for each in stores.erasure_notes.scan()}
+    for note in rebuild_notes(PrivacyStore(stores.database), period, known, examined):
+        if apply:
+            stores.erasure_notes.add(note, age=evidence.now - instant(note.at))
+        yield Repair(RepairAction.RESTORE_FACT, f"erasure of {utc(instant(note.at))}")

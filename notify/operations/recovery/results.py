@@ -12,6 +12,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import PERSON
 from notify.core.status import CLOSED_STATES, DEAD_STATES
+from notify.ledger import Record
 from notify.ledger.recovery import FinalState
 from notify.operations.recovery.endings import mark_ancestors
 from notify.operations.recovery.evidence import LossEvidence, is_behind
@@ -52,10 +53,12 @@ def _lacking(records: Sequence[NotificationRecord], evidence: LossEvidence) -> I
     for record in records:
         entry, note = entries.get(record.id), notes.get(record.id)
         letter = letters.get((record.id, record.generation))
-        if not is_behind(entry, record) or record.id in unclaimed:
+        is_refuted = entry is not None and _is_refuted(entry, record)
+        if not (is_refuted or is_behind(entry, record)) or record.id in unclaimed:
             continue
         has_moved_on = entry and evidence.knows_all_since(record.id, entry.changed_at)
-        if has_moved_on or (letter and letter.state == REPLAYED):  # its message decides
+        is_replayed = letter and letter.state == REPLAYED
+        if (has_moved_on and not is_refuted) or is_replayed:  # its message decides
             continue
         if record.state is State.UNDELIVERED and record.sent_at is None:  # it has a dead letter
             record = replace(record, state=State.UNKNOWN, reason=Reason.UNKNOWN_OUTCOME)
@@ -68,6 +71,13 @@ def _lacking(records: Sequence[NotificationRecord], evidence: LossEvidence) -> I
             is_archived=True,
             has_letter=letter is not None,
         )
+
+
+def _is_refuted(entry: Record, record: NotificationRecord) -> bool:
+    """Whether the ledger has given up on something whose result the archive has."""
+    has_result = record.sent_at is not None or record.state in CLOSED_STATES
+    is_guess = entry.is_lost or entry.state == State.UNKNOWN
+    return has_result and is_guess and entry.generation <= record.generation
 
 
 def drop_digests(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Iterator[Repair]:

@@ -60,7 +60,8 @@ def due_schedules(stores: Stores) -> Iterator[Repair]:
                 if entry.schedule is None or entry.state != "active" or cancellation:
                     continue
                 position = entry.position
-                if due := (*position.running, *plan(entry.schedule, position.watermark, now).fire):
+                planned = plan(entry.schedule, position.planned_until(entry.schedule), now)
+                if due := (*position.running, *planned.fire):
                     more = f", and {len(due) - 1} more" if due[1:] else ""
                     detail = f"planned for {utc(due[0])} UTC{more}"
                     yield Repair(RepairAction.WILL_SEND, entry.name, detail)

@@ -1,29 +1,31 @@
-"""Corrects the records that a restored archive shows as waiting or failed, from the ledger.
+"""Gives a restored archive the ledger's results, where it has no record or an outdated one.
 
 Once the ledger has forgotten their ids, a replay or a repeat would otherwise send them again.
 """
 
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import datetime, timedelta
 
-from notify.archive.records.counter import read_checkpoint
 from notify.archive.records.scanning import close_replayed_letters, latest_records
 from notify.archiver.mover import move_waiting
 from notify.core.callbacks import callback_for, is_reported
+from notify.core.heartbeats import HEARTBEAT_ID
 from notify.core.record import NotificationRecord, State
 from notify.core.status import DEAD_STATES, StatusEvidence, derive_state
 from notify.core.times import EPOCH
 from notify.ledger import Record
+from notify.operations.directory.consent import is_archive_restored
+from notify.operations.recovery import descriptions
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.stores import Stores
 
 
 def copy_results(stores: Stores, *, apply: bool, examined: OnExamined) -> Iterator[Repair]:
     """It must precede ``advance_change_counter``, after which nothing shows the restore."""
-    known = stores.consent_sync.records_checkpoint()
-    with stores.database.reading() as connection:
-        if read_checkpoint(connection) >= known:
-            return
+    if not is_archive_restored(stores):
+        return
+    began = stores.ledger.now()
     if apply:
         move_waiting(stores.stream, stores.database)
     for page in latest_records(stores.database, EPOCH):
@@ -35,6 +37,27 @@ def copy_results(stores: Stores, *, apply: bool, examined: OnExamined) -> Iterat
             stores.records.add(newer)
         yield from (Repair(RepairAction.COPY_RESULT, each.id, each.state) for each in newer)
         examined(len(page))
+    for ids in stores.ledger.partitions.scan_ids("n"):
+        missing = [*_missing(ids, began, stores)]
+        if apply and missing:
+            stores.records.add(missing)
+        yield from (Repair(RepairAction.COPY_RESULT, each.id, each.state) for each in missing)
+        examined(len(ids))
+
+
+def _missing(ids: list[str], before: datetime, stores: Stores) -> Iterator[NotificationRecord]:
+    """Yields records for the results that only the ledger has. Of a sent notification, that knows
+    neither the channel nor the recipient."""
+    archived = stores.records.get_many(ids)
+    unknown = [id for id in ids if not archived[id] and not id.startswith(HEARTBEAT_ID)]
+    oldest = before - timedelta(seconds=stores.settings.archive.keep_sent)
+    for entry in stores.ledger.records(unknown).values():
+        is_erased = entry.step and not entry.details
+        if oldest < entry.changed_at < before and not is_erased:
+            bare = descriptions.of_entry(entry, None)
+            waiting = replace(bare, generation=entry.generation, state=State.WAITING)
+            if record := _newer(waiting, entry, stores):
+                yield record
 
 
 def _newer(record: NotificationRecord, entry: Record, stores: Stores) -> NotificationRecord | None:

@@ -1,24 +1,33 @@
 """The order of a recovery's steps, and what no recovery can know."""
 
+from collections import deque
 from collections.abc import Iterator
+from itertools import chain
 
+from notify.archiver.consent import ConsentKeeper
 from notify.archiver.mover import move_waiting
+from notify.archiver.restores import advance_counters
 from notify.broker.topology import INBOX, RECEIPTS
+from notify.directory.watch import HOLD_REMEDY
+from notify.errors import LedgerUnavailable
 from notify.operations.recovery.archive import advance_change_counter, reconcile_archive
 from notify.operations.recovery.batches import incomplete_batches
 from notify.operations.recovery.endings import end_stranded, resend_callbacks
-from notify.operations.recovery.evidence import LossEvidence, keep
-from notify.operations.recovery.facts import restore_facts
+from notify.operations.recovery.evidence import LossEvidence, gather_of_redis, keep
+from notify.operations.recovery.facts import restore_erasure_notes, restore_facts
 from notify.operations.recovery.possibly_lost import PossibleLosses
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.operations.recovery.results import drop_digests, restore_results
+from notify.operations.recovery.revisions import revise_lost
 from notify.operations.recovery.schedules import due_schedules, reconcile_schedules
 from notify.operations.recovery.stale_records import copy_results
+from notify.stores import Stores
 
 
 def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Iterator[Repair]:
     """Yields each repair once it is made, or what it would be. Raises ``Unavailable``."""
     stores = evidence.stores
+    yield from revise_lost(evidence, apply=apply, examined=examined)
     evidence = keep(evidence) if apply else evidence
     has_lost = bool(evidence.queues) or evidence.has_redis_lost
     for repair in _repairs(evidence, apply, examined):
@@ -27,10 +36,43 @@ def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Ite
     if has_lost:
         yield from incomplete_batches(evidence)
         yield from due_schedules(stores)
+    if apply and has_lost:
+        _end_hold(evidence)
+        advance_counters(stores)
+    yield from restore_erasure_notes(evidence, apply=apply, examined=examined)
     if apply and evidence.queues.times:
         stores.queue_losses.forget(evidence.queues)
     for suspect in PossibleLosses(evidence, examined):
         yield Repair(RepairAction.POSSIBLY_LOST, suspect.id, suspect.queues[0])
+
+
+def restore_redis(stores: Stores, examined: OnExamined) -> None:
+    """The archiver's part of a recovery, which ends the hold of an unmarked copy.
+
+    It ends no notification, and does not need RabbitMQ. Raises ``Unavailable``.
+    """
+    evidence = gather_of_redis(stores)
+    if evidence.wait.is_marked or not evidence.wait.is_held:
+        return
+    evidence = keep(evidence)
+    repairs = chain(
+        restore_facts(stores, apply=True, examined=examined),
+        restore_results(evidence, apply=True, examined=examined),
+        reconcile_schedules(stores, apply=True, examined=examined),
+        drop_digests(evidence, apply=True, examined=examined),
+    )
+    deque(repairs, maxlen=0)
+    _end_hold(evidence)
+    deque(restore_erasure_notes(evidence, apply=True, examined=examined), maxlen=0)
+
+
+def _end_hold(evidence: LossEvidence) -> None:
+    stores = evidence.stores
+    if not evidence.wait.is_held:
+        return
+    if not stores.ledger.consent.end_hold(evidence.wait):
+        raise LedgerUnavailable(f"a store was replaced during the recovery; run: {HOLD_REMEDY}")
+    ConsentKeeper(stores.consent_sync, stores.database, archiver=False).catch_up()
 
 
 def _repairs(evidence: LossEvidence, apply: bool, examined: OnExamined) -> Iterator[Repair]:
@@ -61,6 +103,11 @@ def caveats(evidence: LossEvidence) -> Iterator[str]:
             "Notify has no note of what Client, a command or a schedule published and no"
             " worker saw. If that was lost, it is not listed; send it again with the same ids."
             " Leave out what was cancelled or erased since, because that would count as new."
+        )
+    if losses and not evidence.has_redis_lost:
+        yield (
+            "Nothing shows that Redis was restored. If it was, from a provider's snapshot or a"
+            " backup of 0.5 or earlier, add --redis-restored before any request is repeated."
         )
     if any(losses.of_queue(each, evidence.horizon) for each in (INBOX, RECEIPTS)):
         yield "Inbox items and receipts that waited for the archiver are lost, and not listed."

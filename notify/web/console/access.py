@@ -4,6 +4,7 @@ Each handler takes a ``Viewer``, ``Support`` or ``Operator``: the user, who has 
 ``console.login`` says how users are known.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Annotated, Final
@@ -11,6 +12,7 @@ from typing import Annotated, Final
 from fastapi import Depends, HTTPException, Request
 
 from notify.config.web import LOOPBACK, ROLES, ConsoleSettings, Role
+from notify.errors import LedgerUnavailable
 from notify.web.console.login import logged_in
 from notify.web.console.pages import url, with_query
 from notify.web.services import ServicesDep
@@ -50,6 +52,8 @@ class Requires:
         request.state.user = user
         if not user.may(self.role):
             raise HTTPException(403, f"This needs the {self.role} role; you are {user.role}.")
+        with suppress(LedgerUnavailable):  # for the banner on every page
+            request.state.is_held = services.stores.ledger.consent.state().waiting
         return user
 
 

@@ -63,7 +63,7 @@ def test_workers_go_on_with_the_next_master_and_send_nothing_without_a_claim(
     killed: bool, deploy: Callable[..., Deployment], watched: Watched
 ) -> None:
     deployment = deploy(unknown="resend", concurrency=16, give_up_after="10m")
-    worker = deployment.worker()
+    worker, archiver = deployment.worker(), deployment.archiver()
     master = watched.master()
     with ExitStack() as paused:
         with Load(deployment) as load:
@@ -88,3 +88,5 @@ def test_workers_go_on_with_the_next_master_and_send_nothing_without_a_claim(
     repeats = sum(sent.values()) - len(sent)
     assert repeats <= deployment.ledger.health().at_risk
     assert worker.popen.poll() is None
+    assert archiver.popen.poll() is None and "behind the archive" not in archiver.text()
+    assert not deployment.ledger.consent.state().is_held

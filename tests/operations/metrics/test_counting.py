@@ -302,6 +302,9 @@ def test_the_wait_for_consent_is_shown(sampled, ended_by, waiting):
     assert value(look(), "notify_consent_lost") == 1
     waited = value(look(), "notify_consent_wait_seconds")
     assert waited >= 90 if waiting else waited == 0
+    assert value(look(), "notify_restore_hold") == 0
+    redis.consent.state = lambda: ConsentState(lost_at=lost_at, ended_by=ended_by, is_marked=True)
+    assert value(look(), "notify_restore_hold") == 1
 
 
 def test_queues_and_servers_are_shown(sampled: tuple[Look, Redis, Broker]) -> None:

@@ -5,6 +5,7 @@ import shlex
 import sqlite3
 import subprocess
 from contextlib import closing
+from uuid import uuid4
 
 import pytest
 
@@ -94,9 +95,10 @@ class BackedUpSite(Stores):
 
     def dump(self):
         if file := sqlite_file(self.settings.archive.url):
+            copy = f"{file}.{uuid4().hex}.dump"
             with closing(sqlite3.connect(file)) as live:
-                live.execute("VACUUM INTO ?", [f"{file}.dump"])
-            return f"{file}.dump"
+                live.execute("VACUUM INTO ?", [copy])
+            return copy
         return self._postgresql("pg_dump", "--format=custom")
 
     def restore_archive(self, dump):

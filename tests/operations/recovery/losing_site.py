@@ -2,10 +2,14 @@
 
 import json
 from contextlib import closing
+from datetime import UTC, datetime
 
 import pytest
 
+from notify.archive.meta import read_meta
 from notify.broker.topology import work_queue
+from notify.core.archive_meta import COUNTED, LAST_CONSENT, LAST_RECORD
+from notify.directory.snapshots import snapshot_mark
 from notify.stores import provision
 from tests.support.rabbitmq.topology import Rabbit
 from tests.support.waiting import eventually
@@ -24,6 +28,16 @@ def site(running_site):
     """Its API and its archiver run. A test starts its own workers, and finds no earlier backlog."""
     with closing(Losses(running_site)) as running_site.losses:
         yield running_site
+
+
+def until_counted(stores):
+    """Waits until the archiver's counter covers all that the archive has."""
+
+    def is_counted():
+        meta = read_meta(stores.database)
+        return meta.get(COUNTED, 0) == meta[LAST_CONSENT] + meta[LAST_RECORD]
+
+    eventually(is_counted, "the archiver's counter")
 
 
 class Losses:
@@ -84,6 +98,8 @@ class Losses:
         """Every key that lasts, with its value, on each of the ledger's servers."""
         stores, partitions = self.site.stores, self.site.ledger.partitions
         eventually(lambda: not len(stores.stream) and not len(stores.changes), "the archiver")
+        if self.site.archiver.popen.poll() is None:
+            until_counted(stores)
 
         def dump(server):
             keys = server.client.scan_iter(f"{self.deployment.prefix}:*", 1000)
@@ -93,7 +109,8 @@ class Losses:
         places = {partitions.home, *(own[0] for own in partitions.by_shard().values())}
         return {each: partitions.on_server(each, dump) for each in places}
 
-    def restore(self, snapshot):
+    def restore(self, snapshot, *, marked=True):
+        """Unless it is ``marked``, the archiver restores the results."""
         self.stop_workers()
         for place, present in self.snapshot().items():
 
@@ -105,4 +122,7 @@ class Losses:
 
             self.site.archiver.kill()
             self.site.ledger.partitions.on_server(place, replace)
+        if marked:
+            mark = snapshot_mark(self.deployment.prefix, datetime.now(UTC))
+            self.site.stores.redis.client.hset(*mark)
         self.site.archiver = self.deployment.archiver()

@@ -131,10 +131,13 @@ def test_what_a_restored_host_shows_as_waiting_is_unknown_and_no_repeat_sends_it
         each.respond("sent")
     site.losses.stop_workers()
     queued = sent(site)
-    site.losses.purge()
+    snapshot = site.losses.snapshot()
+    site.losses.recreate(*site.losses.queues)
+    site.losses.restore(snapshot)
     ids = *(each.leaf for each in waiting), *(each.id for each in queued)
     expected = dict.fromkeys(ids, "end_unknown") | {"changed_after": "advance_counter"}
-    assert site.losses.recover("--redis-restored", "--yes") == expected
+    lost = [e.record.id for _, page in site.ledger.unsent() for e in page if e.record.is_lost]
+    assert site.losses.recover("--yes") == expected | dict.fromkeys(lost, "end_unknown")
     assert "revocations" in site.losses.report["notes"][-1]
 
     site.start_worker()
@@ -171,15 +174,15 @@ def test_a_restored_digest_that_was_sent_takes_no_item_and_is_dropped(site):
     site.until_archived(first := send_item(site, who, workflow, 1), "routed")
     digest, snapshot = site.stores.digests.membership(first).digest.id, site.losses.snapshot()
     site.until_archived(f"{digest}:email", "sent")
-    site.losses.restore(snapshot)
+    site.losses.restore(snapshot, marked=False)
+    eventually(lambda: site.stores.digests.get(digest).closed_at, "the archiver's restore")
 
     site.start_worker()
     second = send_item(site, who, workflow, 2)
     joined = eventually(lambda: site.stores.digests.membership(second), "its digest")
     make_due(site, joined.digest.id)
     until_all_listed(site, who, [1, 2])
-    assert site.losses.recover("--redis-restored", "--yes")[digest] == "drop_finished"
-    assert site.stores.digests.get(digest).closed_at
+    assert joined.digest.id != digest
 
 
 @pytest.mark.one_redis

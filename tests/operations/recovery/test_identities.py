@@ -1,0 +1,219 @@
+"""Stores are replaced by others, or are lost one after the other."""
+
+import json
+from datetime import UTC, datetime
+
+import pytest
+
+from notify.archive.meta import read_meta
+from notify.archiver.mover import move_waiting
+from notify.archiver.restores import advance_counters
+from notify.core.archive_meta import COUNTER
+from notify.directory.snapshots import snapshot_mark
+from notify.errors import LedgerUnavailable
+from notify.operations.doctor import consent as doctor
+from notify.operations.recovery import steps
+from notify.operations.recovery.evidence import gather
+from notify.recipients import hash_recipient
+from notify.stores import Stores, provision
+from notify.stores.loss_check import compare_with_archive
+from notify.testing.sandbox import Answer
+from tests.operations.recovery.backed_up_site import site
+from tests.support.archive.databases import on_sqlite
+from tests.support.deployment import sms
+from tests.support.directory.erasing import NUMBER, OTHER, record
+from tests.support.rabbitmq.topology import Rabbit
+from tests.support.waiting import eventually
+
+__all__ = ["site"]
+pytestmark = [pytest.mark.broker, pytest.mark.promise, pytest.mark.one_redis]
+reuses_queues = pytest.mark.reuses_queues
+
+
+def mark(site):
+    site.redis.client.hset(*snapshot_mark(site.prefix, datetime.now(UTC)))
+
+
+def is_held_at_a_start(site):
+    with Stores(site.settings) as fresh:
+        return compare_with_archive(fresh.ledger, read_meta(site.database))
+
+
+def advised(site):
+    findings = doctor.check(doctor.gather(site.settings))
+    return [each.check.name for each in findings if "notify recover --yes" in str(each)]
+
+
+def suppressed(site):
+    listed = site.cli("suppression list --reveal")
+    return [each for each in (NUMBER, OTHER) if each in listed]
+
+
+@reuses_queues
+@pytest.mark.parametrize(
+    ("archive_url", "earlier_release", "archiver"),
+    [("sqlite", False, True), ("sqlite", True, False), ("postgresql", False, False)],
+    indirect=["archive_url"],
+)
+def test_an_archive_that_comes_back_late_gives_its_oldest_opt_outs(site, earlier_release, archiver):
+    empty = site.dump()
+    site.cli(f"suppression add sms {NUMBER}")
+    site.shop.put("ada", sms="+491701234501", language="de")
+    site.archive()
+    if earlier_release:
+        with site.database.writing() as connection:
+            connection.exec_driver_sql("DELETE FROM meta WHERE name = 'identity'")
+    dump = site.dump()
+    site.restore_archive(empty)
+    site.restore_redis({})
+    site.cli(f"suppression add sms {OTHER}")
+    for name in ("ada", "bo", "cy", "di"):
+        site.shop.put(name, sms="+491701234502")
+    site.archive()
+
+    site.restore_archive(dump)
+    assert advised(site) == ["archive-restored"]
+    if archiver:
+        site.archive()
+        steps.restore_redis(site, lambda _: None)
+        assert suppressed(site) == [NUMBER, OTHER] and not site.ledger.consent.state().waiting
+    for _ in ("now", "after the next loss"):
+        site.cli("recover --yes")
+        ada = site.cli("person show ada --reveal --json")
+        assert "+491701234502" in ada and '"de"' in ada
+        assert suppressed(site) == [NUMBER, OTHER] and advised(site) == []
+        site.restore_redis({})
+
+
+@reuses_queues
+@on_sqlite
+def test_an_empty_archive_in_between_undoes_no_change(site):
+    empty = site.dump()
+    site.cli(f"suppression add sms {NUMBER}")
+    site.archive()
+    dump = site.dump()
+    site.suppressions.remove("sms", NUMBER, by="eve")
+    site.cli(f"suppression add sms {OTHER}")
+    site.archive()
+    site.restore_archive(empty)
+    site.archive()
+    assert not site.ledger.consent.state().waiting
+    site.restore_archive(dump)
+    site.cli("recover --yes")
+    assert suppressed(site) == [OTHER] and not site.ledger.consent.state().waiting
+
+
+@reuses_queues
+def test_a_recovered_archive_has_the_results_for_a_loss_of_redis(site, deployment):
+    site.archive()
+    dump, worker = site.dump(), deployment.worker()
+    deployment.send(sent := sms())
+    deployment.until_sent(sent.id)
+    worker.stop()
+    move_waiting(site.stream, site.database)
+    site.archive()
+    site.restore_archive(dump)
+    assert advised(site) == ["archive-restored"]
+    assert site.recover()[sent.id] == "copy_result"
+    assert sent.id in site.cli(f"find {sent.id}") and "sent" in site.cli(f"status {sent.id}")
+
+    site.restore_redis({})
+    assert advised(site) == ["redis-restored"] and is_held_at_a_start(site)
+    site.cli("recover --yes")
+    assert site.ledger.record(sent.id).state == "sent" and advised(site) == []
+
+
+@reuses_queues
+def test_a_recovered_redis_has_the_erasures_for_a_loss_of_the_archive(site):
+    site.shop.put("ada", sms=NUMBER)
+    site.records.add([record("private", "sms", NUMBER), record("other", "sms", OTHER)])
+    site.archive()
+    snapshot, dump = site.snapshot(), site.dump()
+    site.shop.erase("ada")
+    log, (note,) = site.cli("privacy log"), site.erasure_notes.scan()
+    site.restore_redis(snapshot)
+    mark(site)
+    site.recover()
+    (rebuilt,) = site.erasure_notes.scan()
+    assert {*rebuilt.keys} == {*note.keys} - {hash_recipient("", NUMBER)}
+    assert rebuilt.people == note.people
+
+    site.restore_archive(dump)
+    site.cli("recover --yes")
+    found = site.records.get_many(["private", "other"])
+    assert (len(found["private"]), len(found["other"]), site.cli("privacy log")) == (0, 1, log)
+
+
+@on_sqlite
+def test_a_whole_host_ends_as_unknown_in_any_order(site, deployment):
+    deployment.sandbox.script(NUMBER, then=Answer(status=500))
+    worker = deployment.worker()
+    deployment.send(waiting := sms(recipient=NUMBER))
+    eventually(lambda: len(site.stream), "an attempt")
+    worker.stop()
+    move_waiting(site.stream, site.database)
+    snapshot, dump = site.snapshot(), site.dump()
+
+    def outcome(*commands):
+        for each in commands:
+            site.cli(each)
+        status = json.loads(site.run("status", waiting.id, "--json").out)
+        assert site.records.get_many([waiting.id])[waiting.id][-1].state == status["state"]
+        assert "nothing to recover" in site.cli("recover")
+        site.restore_redis(snapshot)
+        site.restore_archive(dump)
+        return status["state"]
+
+    mark(site)
+    assert outcome("recover --yes") == "waiting"  # RabbitMQ is still the same.
+    with Rabbit(deployment.vhost_url).channel() as channel:
+        for queue in provision.wanted(site.settings).queues:
+            channel.queue_delete(queue.name)
+    mark(site)
+    assert outcome("queues declare", "recover --yes") == "unknown"
+    deployment.send(sms())  # The new queues are not idle, and the snapshot has no note of them.
+    mark(site)
+    assert outcome("recover --yes") == "unknown"
+    assert outcome("queues declare", "recover --yes") == "failed"
+    assert outcome("recover --yes", "recover --redis-restored --yes") == "unknown"
+    site.redis.client.delete(f"{site.prefix}:queues:identities")  # as in a backup of 0.5
+    assert outcome("recover --redis-restored --yes") == "unknown"
+    site.restore_redis({})
+    assert outcome("queues declare", "recover --yes") == "unknown"
+
+
+@reuses_queues
+@on_sqlite
+def test_a_counter_that_a_crash_takes_back_never_reaches_the_archive(site, monkeypatch):
+    site.records.add([record("first", "sms", NUMBER)])
+    advance_counters(site)
+    on_disk, stored = site.snapshot(), read_meta(site.database)[COUNTER]
+    site.records.add([record("second", "sms", NUMBER)])
+    crash = "notify.ledger.counters.wait_until_durable"
+    monkeypatch.setattr(crash, lambda *_, **__: site.restore_redis(on_disk))
+    advance_counters(site)
+    assert read_meta(site.database)[COUNTER] == stored and not is_held_at_a_start(site)
+
+
+@reuses_queues
+@on_sqlite
+def test_only_its_own_recovery_ends_a_hold(site):
+    watch = site.ledger.consent
+    site.consent_sync.mark_lost()
+    watch.end_wait("eve")
+    mark(site)  # of a backup that was taken after that
+    snapshot = site.snapshot()
+    assert watch.state().waiting and watch.check()
+    site.redis.client.hdel(watch.key, "lost", "seen", "ended")  # as the archiver of 0.5 does
+    assert watch.state().waiting and watch.check()
+
+    site.records.add([record("sent", "sms", NUMBER)])
+    evidence = gather(site, lost_before=None, redis_restored=False)
+    repairs = steps.recover(evidence, apply=True, examined=lambda _: None)
+    next(repairs)
+    site.restore_redis(snapshot)
+    with pytest.raises(LedgerUnavailable, match="replaced during the recovery"):
+        list(repairs)
+    assert watch.check()
+    site.cli("recover --yes")
+    assert not watch.check()

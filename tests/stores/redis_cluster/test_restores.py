@@ -1,0 +1,64 @@
+"""A shard that has lost its data holds the site until its results are restored."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from notify.archive.meta import read_meta
+from notify.archiver.mover import move_waiting
+from notify.archiver.restores import advance_counters
+from notify.ledger import Duplicate, counters, moving
+from notify.ledger.moving import CLUSTER, HOME
+from notify.operations.ledger_move import prepare_move
+from notify.operations.recovery.steps import restore_redis
+from notify.redis_client.connection import Command
+from notify.stores.loss_check import compare_with_archive
+from tests.stores.redis_cluster.shards import for_id, id_in, shard_down
+
+pytestmark = [pytest.mark.redis, pytest.mark.promise, pytest.mark.xdist_group("shards")]
+
+
+def archive_one(site, stores, partition):
+    driver = for_id(site.driver(stores), id_in(stores.ledger, partition))
+    driver.arrange("sent", 1, 1)
+    move_waiting(stores.stream, stores.database)
+    return driver
+
+
+def is_held(stores):
+    return compare_with_archive(stores.ledger, read_meta(stores.database))
+
+
+def test_an_emptied_partition_is_restored_and_the_others_stay_intact(site):
+    stores = site.stores()
+    stores.ledger.mark()
+    driver, lost = archive_one(site, stores, 3), stores.ledger.partitions.all[3]
+    advance_counters(stores)
+    before = datetime.now(UTC)
+    keys = lost.marker, lost.key(driver.notification.id)
+    stores.ledger.partitions.execute(lost.own(Command("DEL", *keys)))
+    archive_one(site, stores, 4)
+    assert is_held(stores) and stores.ledger.consent.waiting
+
+    restore_redis(stores, lambda _: None)
+    assert not (is_held(stores) or stores.ledger.consent.waiting)
+    assert driver.claim() == Duplicate()
+    markers = stores.ledger.health().markers
+    assert [name for name, each in markers.items() if each.intact_since > before] == [lost.prefix]
+
+
+def test_neither_an_outage_of_a_shard_nor_a_move_is_a_loss(site, monkeypatch):
+    for module in (counters, moving):  # That takes a second for each server.
+        monkeypatch.setattr(module, "wait_until_durable", lambda *_, **__: None)
+    stores = site.stores()
+    stores.ledger.mark()
+    archive_one(site, stores, 0)
+    advance_counters(stores)
+    archive_one(site, stores, 15)
+    with shard_down(site.cluster, 0):
+        advance_counters(stores)
+        assert not is_held(stores)
+    assert not is_held(stores)
+    for side in (HOME, CLUSTER):
+        prepare_move(stores).move(side)
+        assert not is_held(site.stores(clustered=side == CLUSTER))

@@ -126,6 +126,8 @@ def test_a_host_without_any_data_comes_back(bare: Host) -> None:
     assert bare.shell(listing) == before
     assert "in-backup" in bare.follow(restoring("Start") + restoring("Verify"))
     bare.wait_delivered(bare.send("+491701234574"))
+    assert bare.show("notify-backup.timer", "UnitFileState") == "enabled"
+    bare.run("systemctl", "disable", "--now", "notify-backup.timer")
     bare.shell("systemctl start notify-schedules && rm /etc/default/notify-backup")
     bare.wait_green(but="redis-keys-lost")
 

@@ -14,7 +14,7 @@ from notify.config import WORKERS
 from notify.drills.account import RecordAccount
 from notify.drills.disaster.account import REMOVED, RoundEvidence, take_second_account
 from notify.drills.disaster.advice import CarelessOperator
-from notify.drills.disaster.mistakes import Incident, Mistakes, Step
+from notify.drills.disaster.mistakes import Incident, Mistakes, OperatorStep
 from notify.drills.disaster.round import Round
 from notify.drills.disaster.traffic import RETRIED, Case, Fate, Phase, WaitsIn
 from notify.drills.plan import Loss
@@ -24,9 +24,9 @@ from notify.errors import NotifyError
 from notify.local.processes import wait_until_consumed
 
 _COMMANDS: Final = {
-    Step.DECLARE: "queues declare",
-    Step.APPLY_COPY: "schedule apply --copy --yes",
-    Step.RECOVER: "recover --yes",
+    OperatorStep.DECLARE: "queues declare",
+    OperatorStep.APPLY_COPY: "schedule apply --copy --yes",
+    OperatorStep.RECOVER: "recover --yes",
 }
 # Seconds for which the processes are left to themselves before the operator's next step.
 _UNATTENDED: Final = 8.0
@@ -73,7 +73,7 @@ class CarelessRound(Round):
         queue, delete = work_queue("sms", "normal"), self._mistakes.deletes_queue
         self._screen.announce(f"lost: {queue} is {'deleted' if delete else 'purged'}")
         self._operator.empty_queue(queue, delete=delete)
-        self._take(Step.START, ())
+        self._take(OperatorStep.START, ())
         self._follow_advice()
         if self._application.status(case).get("reason") == "lost":
             self._application.send([case])
@@ -116,7 +116,7 @@ class CarelessRound(Round):
         lost_at = time.time()
         self._screen.announce(f"lost: {incident}")
         self._operator.destroy(incident.loss)
-        if incident.loss.of_archive and Step.RESTORE_ARCHIVE not in incident.steps:
+        if incident.loss.of_archive and OperatorStep.RESTORE_ARCHIVE not in incident.steps:
             self._operator.restore_archive()
         self._operator.restore_redis(incident.loss, marked=incident.marked)
         self._application.release_recipients(cases)
@@ -130,18 +130,18 @@ class CarelessRound(Round):
         self._application.send(wanted)
         return lost_at
 
-    def _take(self, step: Step, cases: Sequence[Case]) -> None:
-        if step is Step.START:
+    def _take(self, step: OperatorStep, cases: Sequence[Case]) -> None:
+        if step is OperatorStep.START:
             self._processes.resume()
             time.sleep(_UNATTENDED)
-        elif step is Step.REPEAT:
+        elif step is OperatorStep.REPEAT:
             with suppress(NotifyError):  # The API may be off, or lack its queues.
                 self._application.send(cases)
                 time.sleep(_UNATTENDED)
-        elif step is Step.RESTORE_ARCHIVE:
+        elif step is OperatorStep.RESTORE_ARCHIVE:
             self._processes.suspend(kill=True)
             self._operator.restore_archive()
-            self._take(Step.START, ())
+            self._take(OperatorStep.START, ())
         else:
             self._operator.attempt(_COMMANDS[step])
 

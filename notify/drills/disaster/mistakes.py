@@ -11,7 +11,7 @@ _SKIPPED: Final = 0.4
 _REPEATED: Final = 0.3
 
 
-class Step(StrEnum):
+class OperatorStep(StrEnum):
     """Something that is done once the lost store's replacement is there."""
 
     DECLARE = "declare the queues"
@@ -31,7 +31,7 @@ class Incident:
     """The processes are not stopped for the restore."""
     marked: bool
     """The snapshot has the backup's mark, which a hosting provider's snapshot lacks."""
-    steps: tuple[Step, ...]
+    steps: tuple[OperatorStep, ...]
 
     def __str__(self) -> str:
         unmarked = "" if self.marked else ", from an unmarked snapshot"
@@ -62,11 +62,15 @@ def draw_mistakes(loss: Loss, seed: int) -> Mistakes:
 
 
 def _incident(loss: Loss, rng: Random) -> Incident:
-    steps = [e for e in (Step.DECLARE, Step.APPLY_COPY, Step.RECOVER) if rng.random() > _SKIPPED]
+    steps = [
+        e
+        for e in (OperatorStep.DECLARE, OperatorStep.APPLY_COPY, OperatorStep.RECOVER)
+        if rng.random() > _SKIPPED
+    ]
     steps += [each for each in steps if rng.random() < _REPEATED]
-    steps += [Step.START, Step.REPEAT]
+    steps += [OperatorStep.START, OperatorStep.REPEAT]
     if loss is Loss.ARCHIVE and rng.choice((False, True)):
-        steps.append(Step.RESTORE_ARCHIVE)
+        steps.append(OperatorStep.RESTORE_ARCHIVE)
     rng.shuffle(steps)
     return Incident(
         loss=loss,

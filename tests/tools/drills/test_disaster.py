@@ -9,7 +9,7 @@ from notify.drills.disaster.account import (
     take_round_account,
     take_second_account,
 )
-from notify.drills.disaster.mistakes import Step, draw_mistakes
+from notify.drills.disaster.mistakes import OperatorStep, draw_mistakes
 from notify.drills.disaster.runbook import Operator
 from notify.drills.disaster.traffic import Case, Fate, Phase, WaitsIn, disaster_cases
 from notify.drills.plan import Loss
@@ -101,7 +101,7 @@ def test_a_second_loss_must_bring_nothing_back():
 def test_a_seed_fixes_the_mistakes_and_seeds_cover_each_kind():
     drawn = [draw_mistakes(Loss.REDIS, seed) for seed in range(40)]
     assert drawn[7] == draw_mistakes(Loss.REDIS, 7)
-    assert {each.first.steps.count(Step.RECOVER) for each in drawn} == {0, 1, 2}
+    assert {each.first.steps.count(OperatorStep.RECOVER) for each in drawn} == {0, 1, 2}
     assert len({(e.first.marked, e.first.keeps_running, e.deletes_queue) for e in drawn}) == 8
     assert {each.second.loss for each in drawn} == {*Loss} - {Loss.HOST}
 

@@ -55,6 +55,7 @@ OWNERS = {
     "standardwebhooks": {"providers", "drills"},
     "starlette": {"web"},
     "tenacity": {"archive", "broker", "delivery", "loop"},
+    "tzdata": {"config"},
     "uvicorn": {"web"},
     "xlrd": {"tables"},
 }

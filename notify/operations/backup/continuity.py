@@ -9,15 +9,13 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final, Self
 
-from sqlalchemy import inspect, literal, select
-
 from notify.archive.database import Database
-from notify.archive.schema import ACTIVITY, BATCHES, DEAD_LETTERS, META, NOTIFICATIONS
+from notify.archive.inventory import has_history
+from notify.archive.meta import meta_rows
 from notify.config.folders import private_file
+from notify.core.archive_meta import IDENTITY, LAST_RECORD
 
 _FILE: Final = ".archive.json"
-# Not the people and suppressions: the archiver copies those from Redis into an empty archive.
-_HISTORY: Final = (NOTIFICATIONS, DEAD_LETTERS, BATCHES, ACTIVITY)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,13 +31,11 @@ class ArchiveSummary:
     def of(cls, url: str) -> Self:
         """Raises ``StoreUnavailable``."""
         with closing(Database(url)) as archive, archive.reading() as connection:
-            names = inspect(connection).get_table_names()
-            rows = (select(literal(1)).select_from(e).limit(1) for e in _HISTORY if e.name in names)
-            numbers = {row.name: row.value for row in connection.execute(select(META))}
+            numbers = meta_rows(connection)
             return cls(
-                identity=numbers.get("identity", 0),
-                changes=numbers.get("changes", 0),
-                has_history=any(map(connection.scalar, rows)),
+                identity=numbers.get(IDENTITY, 0),
+                changes=numbers.get(LAST_RECORD, 0),
+                has_history=has_history(connection),
             )
 
     @classmethod

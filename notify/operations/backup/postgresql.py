@@ -8,12 +8,9 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote, urlsplit
 
-from sqlalchemy import Connection, inspect, text
-
 from notify.archive import migrations
 from notify.archive.database import Database
-from notify.archive.schema import METADATA
-from notify.compat.archive.tables import kept_tables
+from notify.archive.inventory import attached_objects, table_names
 from notify.errors import ConfigError, NotifyError, StoreUnavailable
 from notify.operations.backup.tools import installed, run_tool
 
@@ -25,15 +22,6 @@ _MAJOR: Final = re.compile(r"\(PostgreSQL\) (\d+)")
 _NEW_PARAMETER: Final = 17
 # These name roles, or need a superuser.
 _LEFT_OUT: Final = ("--no-acl", "--no-comments", "--no-publications", "--no-security-labels")
-# What an administrator has attached to the tables. pg_dump cannot leave it out.
-_ATTACHED: Final = text("""
-WITH ours AS (SELECT CAST(unnest(CAST(:tables AS text[])) AS regclass) AS oid)
-SELECT 'trigger ' || tgname FROM pg_trigger JOIN ours ON tgrelid = ours.oid WHERE NOT tgisinternal
-UNION SELECT 'policy ' || polname FROM pg_policy JOIN ours ON polrelid = ours.oid
-UNION SELECT 'index ' || CAST(indexrelid AS regclass)
-FROM pg_index JOIN ours ON indrelid = ours.oid JOIN pg_depend ON objid = indexrelid
-WHERE refclassid IN (CAST('pg_opclass' AS regclass), CAST('pg_proc' AS regclass))
-""")
 
 
 def dump_postgresql(url: str, folder: Path, warn: Callable[[str], None]) -> None:
@@ -42,9 +30,9 @@ def dump_postgresql(url: str, folder: Path, warn: Callable[[str], None]) -> None
         if migrations.version(connection) is None:
             raise StoreUnavailable("archive.url: the database has no archive")
         schema = connection.exec_driver_sql("SELECT quote_ident(current_schema())").scalar()
-        ours, others = ([f'{schema}."{e}"' for e in sorted(s)] for s in _tables(connection))
-        attached = sorted(connection.scalars(_ATTACHED, {"tables": ours}))
-    if attached:
+        ours, others = ([f'{schema}."{e}"' for e in sorted(s)] for s in table_names(connection))
+        attached = attached_objects(connection, ours)
+    if attached:  # pg_dump cannot leave them out.
         warn(
             f"Notify did not create {', '.join(attached)}; to restore, see: notify runbook back-up"
         )
@@ -77,17 +65,6 @@ def run_on_postgresql(program: str, url: str, *arguments: str) -> None:
     run_tool(
         _fitting(program, url), "--no-password", f"--dbname={address}", *arguments, variables=login
     )
-
-
-def _tables(connection: Connection) -> tuple[set[str], set[str]]:
-    """The names of Notify's tables in the current schema, and of its other tables and views."""
-    found = inspect(connection)
-    schema = found.default_schema_name
-    ours = tables = {*found.get_table_names(schema)}
-    if migrations.version(connection) == migrations.NEWEST:  # Other versions have other tables.
-        ours = tables & {*METADATA.tables, *kept_tables(connection), "alembic_version"}
-    views = {*found.get_view_names(schema), *found.get_materialized_view_names(schema)}
-    return ours, tables - ours | views
 
 
 def _fitting(name: str, url: str) -> str:

@@ -6,8 +6,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
-from redis import Connection
-
 from notify.config import Settings
 from notify.directory.snapshots import snapshot_mark
 from notify.errors import NotifyError
@@ -60,10 +58,9 @@ def encoded_mark(settings: Settings) -> bytes:
     Redis runs them if it loads the file as ``appendonly.aof``, and ignores them in a ``dump.rdb``.
     """
     with closing(open_redis(settings.redis.url, settings.redis.timeout)) as client:
-        database = client.connection_pool.connection_kwargs.get("db", 0)
+        unconnected: Any = client.connection_pool.make_connection()
     mark = snapshot_mark(settings.redis.prefix, datetime.now(UTC))
-    encoder: Any = Connection()
-    return b"".join(encoder.pack_commands([("SELECT", database), ("HSET", *mark)]))
+    return b"".join(unconnected.pack_commands([("SELECT", unconnected.db), ("HSET", *mark)]))
 
 
 def _tools(product: str, job: str) -> list[str]:

@@ -354,7 +354,8 @@ _CAUSES: Final = {
     (Reason.INVALID, "is not in categories.toml"): UNKNOWN_CATEGORY,
     (Reason.INVALID, "no longer has the items"): Explanation(
         "Redis no longer has the items of this digest",
-        "have the application send the items again, with new ids. A replay cannot restore them",
+        "run notify recover, and have the application repeat the items with their ids. A replay"
+        " cannot restore them",
         _UNEXPECTED,
     ),
     (Reason.UNREACHABLE, "no step is left"): Explanation(

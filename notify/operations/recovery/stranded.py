@@ -16,6 +16,7 @@ from notify.broker.topology import DEAD
 from notify.core.broadcasts import LARGE_AUDIENCE
 from notify.core.family import joined_digest, message_ids, parent_id
 from notify.core.kinds import Kind
+from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import HistoryKind
 from notify.core.times import read_time
@@ -209,7 +210,7 @@ def _forgotten_items(
     digests = _latest([*joined.values()], evidence)
     for id, digest_id in joined.items():
         item, record = routed[id], digests.get(digest_id)
-        has_ended = record and record.state is not State.WAITING
+        has_ended = record and record.state is not State.WAITING and not _was_invalid(record)
         if has_ended or stores.digests.membership(id):
             continue
         entry, digest = stores.ledger.record(id), stores.digests.get(digest_id)
@@ -219,6 +220,15 @@ def _forgotten_items(
                 item, generation=item.generation + 1, changed_at=evidence.now, attempts=()
             )
             yield Stranded(lost, entry, may_be_sent=not due or due <= evidence.home_intact_since)
+
+
+def _was_invalid(digest: NotificationRecord) -> bool:
+    """Whether a digest has failed before its first message, as it does without its items."""
+    return (
+        digest.reason == Reason.INVALID
+        and digest.generation == 1
+        and not message_ids(digest.attempts)
+    )
 
 
 def _collecting_until(history: Iterable[Mapping[str, Any]]) -> datetime | None:

@@ -279,3 +279,20 @@ def test_after_a_restore_only_a_digest_that_was_not_due_is_resumed(site):
     site.start_worker()
     until_all_listed(site, late, [1])
     assert not listed(site, early)
+
+
+def test_the_items_of_a_digest_that_failed_without_them_keep_their_ids(site):
+    who, workflow = site.someone(), write_digest(site, 'wait = "30m"')
+    site.start_worker()
+    site.until_archived(send_item(site, who, workflow, 1, id=who.run), "routed")
+    emptied = site.stores.digests.membership(who.run).digest
+    site.until_archived(emptied.id, "waiting")
+    site.stores.digests.erase(emptied.person)
+    site.until_archived(emptied.id, "failed")
+    assert "new id" not in status(site, who.run)["advice"]["text"]
+    assert site.losses.recover("--redis-restored", "--yes")[who.run] == "end_lost"
+    send_item(site, who, workflow, 1, id=who.run)
+    make_due(
+        site, eventually(lambda: site.stores.digests.membership(who.run), "a digest").digest.id
+    )
+    until_all_listed(site, who, [1])

@@ -9,7 +9,7 @@ from notify.core.kinds import Kind
 from notify.local.servers import PrivateServers
 from notify.local.servers.cluster import RABBITMQ_ADVANCED_SETTINGS
 from tests.operations.recovery.losing_site import Losses
-from tests.support.manual import RUNBOOKS, commands
+from tests.support.manual import RUNBOOKS
 from tests.support.waiting import eventually
 from tests.support.workflows.digests import send_item, until_all_listed, write_digest
 from tests.support.workflows.kind_rows import ROWS, kinds_site
@@ -17,7 +17,7 @@ from tests.support.workflows.waiting_places import make_due
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise, pytest.mark.slow]
 
-STEPS = commands(RUNBOOKS / "move-to-a-new-host.md")
+STEPS = [*map(str.strip, (RUNBOOKS / "move-to-a-new-host.md").read_text().splitlines())]
 KINDS = Kind.PLAIN, Kind.RUN, Kind.BROADCAST, Kind.EVENT
 
 
@@ -33,7 +33,7 @@ def install(root):
 
 
 def follow(start, root):
-    (line,) = (each.line.strip() for each in STEPS if each.line.strip().startswith(start))
+    (line,) = (each for each in STEPS if each.startswith(start))
     subprocess.run(["bash", "-ec", re.sub(r"(?<= )/", f"{root}/", line)], check=True, cwd=root)
 
 

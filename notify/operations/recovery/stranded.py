@@ -46,6 +46,8 @@ def find_stranded(evidence: LossEvidence, schedules: Schedules, examined: OnExam
     """Children come before their parents, so that an interruption leaves none of them behind."""
     if max(evidence.intact_since.values()) > evidence.horizon:
         yield from _from_archive(evidence, examined)
+    if evidence.unnoticed_since:
+        yield from _from_resumed_digests(evidence, examined)
     if evidence.queues:
         yield from _from_broadcasts(evidence, examined)
         yield from _from_entries(evidence, examined)
@@ -138,6 +140,21 @@ def _from_digests(evidence: LossEvidence, examined: OnExamined) -> _Pages:
         claimed = stores.ledger.summaries([each.id for each in page])[0]
         unclaimed = (descriptions.of_digest(e, stores) for e in page if e.id not in claimed)
         yield _unclaimed(map(Stranded, unclaimed), evidence)
+        examined(len(page))
+
+
+def _from_resumed_digests(evidence: LossEvidence, examined: OnExamined) -> _Pages:
+    """Finds the due digests that a recovery has published without knowing of the restore."""
+    stores = evidence.stores
+    for page in stores.digests.scan():
+        due = [e for e in page if e.resumed_at and e.due <= e.resumed_at and not e.closed_at]
+        entries, found = stores.ledger.records([each.id for each in due]), []
+        for digest in due:
+            entry, record = entries.get(digest.id), descriptions.of_digest(digest, stores)
+            if entry is None or entry.state in (State.SENDING, State.WAITING):
+                record = descriptions.of_entry(entry, record) if entry else record
+                found.append(Stranded(record, entry, may_be_sent=True))
+        yield found
         examined(len(page))
 
 

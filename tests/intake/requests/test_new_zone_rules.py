@@ -5,7 +5,7 @@ from uuid import uuid4
 
 import pytest
 
-from notify import Schedules
+from notify import Schedules, load_settings
 from notify.errors import IdReused
 from notify.intake.accepting import accept, submit
 from notify.intake.request import SendRequest
@@ -21,7 +21,8 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 @pytest.mark.parametrize("offset", ["-8", "-6:30"])
 def test_it_is_a_duplicate_and_keeps_its_instant(site, install_rules, offset):
-    key, _ = create_key(site.directory / "config", name=f"a{uuid4().hex[:8]}", scopes=["send"])
+    name, _ = create_key(site.directory / "config", name=f"a{uuid4().hex[:8]}", scopes=["send"])
+    key = load_settings(environ=site.environ).api_keys[name]
     day, templates = (
         datetime.now(UTC).date() + timedelta(days=30),
         Templates(site.settings.templates),

@@ -269,11 +269,15 @@ def test_open_digests_are_resumed_or_else_completed_by_an_items_repeat(site):
         assert not status(site, who.run)["needs_attention"]
 
 
-def test_after_a_restore_only_a_digest_that_was_not_due_is_resumed(site):
+@pytest.mark.parametrize("flag", ["at once", "in a second run"])
+def test_after_a_restore_only_a_digest_that_was_not_due_is_resumed(site, flag):
     early, late = site.someone(), site.someone()
     _, (due, not_due) = open_digests(site, {early: {}, late: {}})
     make_due(site, due)
-    found = site.losses.lose_and_recover("--redis-restored")
+    if flag == "at once":
+        found = site.losses.lose_and_recover("--redis-restored")
+    else:
+        found = site.losses.lose_and_recover() | site.losses.recover("--redis-restored", "--yes")
     assert (found[due], found[not_due]) == ("end_unknown", "republish_digest")
     make_due(site, not_due)
     site.start_worker()

@@ -29,13 +29,13 @@ def rebuild_notes(
     examined: Callable[[int], None],
 ) -> Iterator[ErasureNote]:
     """Yields a note for each erasure of the period, unless its time is ``known``."""
-    query = select(ERASURES).where(ERASURES.c.at.between(*map(micros, period)))
+    query = select(ERASURES).where(ERASURES.c.at.between(micros(period[0]), micros(period[1])))
     with archive.reading() as connection:
         listed = connection.execute(query.order_by(ERASURES.c.at, ERASURES.c.seq)).all()
     if not (rows := [each for each in listed if each.at not in known]):
         return
     subjects, salts = _erased_since(archive, rows[0].at - _LONGEST_ERASURE), archive.salts()
-    proved = {}
+    proved: dict[str, tuple[str, str]] = {}
     for key in {each.partition(":")[2] for each in subjects}:
         proved |= {proof(key, salt): (key, salt) for salt in salts}
         examined(1)

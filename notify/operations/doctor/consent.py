@@ -85,7 +85,6 @@ def _check_restores(facts: ConsentFacts) -> Iterator[Finding]:
 
 
 def check(facts: ConsentFacts) -> Iterator[Finding]:
-    yield from _check_restores(facts)
     state, lost = facts.state, "Redis has lost people or suppressions"
     if state.is_held and facts.lacking is False:
         yield fine("consent-restored", _COMPLETE)
@@ -102,6 +101,7 @@ def check(facts: ConsentFacts) -> Iterator[Finding]:
         yield note("consent-restored", "no loss was noticed; not compared with the archive")
     else:
         yield fine("consent-restored", _COMPLETE)
+    yield from _check_restores(facts)
     backlog = f"{facts.backlog} changes to people and suppressions wait for the archiver"
     yield (warning if facts.backlog > _MAX_BACKLOG else fine)("consent-backlog", backlog)
     if refused := facts.refused_tenants:

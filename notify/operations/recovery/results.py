@@ -12,6 +12,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import PERSON
 from notify.core.status import CLOSED_STATES, DEAD_STATES
+from notify.core.times import EPOCH
 from notify.ledger import Record
 from notify.ledger.recovery import FinalState
 from notify.operations.recovery.endings import mark_ancestors
@@ -33,13 +34,18 @@ def restore_results(
             if not evidence.knows_all_since(each.id, each.sent_at or each.changed_at)
             and evidence.seconds_left(each) > 0
         ]
-        lacking = [*_lacking(doubtful, evidence)] if doubtful else []
-        if apply:
-            mark_ancestors([each for each in lacking if not each.has_letter], evidence)
-        written = stores.ledger.end_recovered(lacking) if apply else None
-        for record in (each.record for each in lacking):
-            if written is None or record.id in written:
+        while doubtful:
+            lacking = [*_lacking(doubtful, evidence)]
+            written = {each.record.id for each in lacking}
+            if apply:
+                mark_ancestors([each for each in lacking if not each.has_letter], evidence)
+                written = stores.ledger.end_recovered(lacking)
+            for record in (each.record for each in lacking if each.record.id in written):
                 yield Repair(RepairAction.RESTORE_RESULT, record.id, record.state)
+            # A running worker may have changed an entry since it was read.
+            seen = {e.record.id: e.seen for e in lacking if e.record.id not in written}
+            entries = stores.ledger.records(seen) if seen else {}
+            doubtful = [e for e in doubtful if e.id in seen and entries.get(e.id) != seen[e.id]]
         examined(len(page))
 
 
@@ -76,7 +82,9 @@ def _lacking(records: Sequence[NotificationRecord], evidence: LossEvidence) -> I
 def _is_refuted(entry: Record, record: NotificationRecord) -> bool:
     """Whether the ledger has given up on something whose result the archive has."""
     has_result = record.sent_at is not None or record.state in CLOSED_STATES
-    is_guess = entry.is_lost or entry.state == State.UNKNOWN
+    # On a cluster, a worker learns of a hold after its claim, and then gives that back.
+    is_released = entry.state == State.SENDING and entry.lease_until == EPOCH
+    is_guess = is_released or entry.is_lost or entry.state == State.UNKNOWN
     return has_result and is_guess and entry.generation <= record.generation
 
 

@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import chain
 
 from notify.archiver.consent import ConsentKeeper
@@ -38,7 +39,8 @@ def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Ite
         yield from due_schedules(stores)
     if apply and has_lost:
         _end_hold(evidence)
-        advance_counters(stores)
+        with suppress(LedgerUnavailable):  # The archiver tries again.
+            advance_counters(stores)
     yield from restore_erasure_notes(evidence, apply=apply, examined=examined)
     if apply and evidence.queues.times:
         stores.queue_losses.forget(evidence.queues)

@@ -109,6 +109,14 @@ class Losses:
         places = {partitions.home, *(own[0] for own in partitions.by_shard().values())}
         return {each: partitions.on_server(each, dump) for each in places}
 
+    def contents(self):
+        """Like ``snapshot``, for comparisons: a large hash is dumped in no fixed order."""
+        found = {}
+        for place, dumps in self.snapshot().items():
+            client = self.site.ledger.partitions.on_server(place, lambda server: server.client)
+            found |= dumps | {k: client.hgetall(k) for k in dumps if client.type(k) == "hash"}
+        return found
+
     def restore(self, snapshot, *, marked=True):
         """Unless it is ``marked``, the archiver restores the results."""
         self.stop_workers()

@@ -71,9 +71,9 @@ def test_a_queued_request_of_each_kind_is_reported_and_its_repeat_is_sent_once(s
     later = sent(site, Kind.PLAIN)
     assert status(site, families[0].id)["advice"]["command"] == "notify recover"
 
-    before = site.losses.snapshot()
+    before = site.losses.contents()
     assert site.losses.recover() == expected
-    assert site.losses.snapshot() == before
+    assert site.losses.contents() == before
     assert doctor.check(site.settings)[0].severity.name == "CRITICAL"
     assert site.losses.recover("--yes") == expected
     assert "Client" in site.losses.report["notes"][0]

@@ -37,7 +37,7 @@ def sent(site, state="sent", kinds=REQUESTS):
 
 
 def everything(site):
-    keys = site.losses.snapshot()
+    keys = site.losses.contents()
     with site.stores.database.reading() as connection:
         tables = (each for each in METADATA.sorted_tables if each is not ACTIONS)
         rows = {each.name: connection.execute(select(each)).all() for each in tables}
@@ -239,6 +239,8 @@ def test_a_restored_archive_learns_what_was_retried_or_replayed_since(site):
         failed.command("retry", "--yes")
         for each in made:
             site.until_archived(each.id, "sent")
+        for each in (later := sent(site)):
+            each.settle()
         site.losses.snapshot()  # waits for the archiver
         site.archiver.stop()
         note_checkpoint(site.stores.consent_sync, site.stores.database)
@@ -251,3 +253,13 @@ def test_a_restored_archive_learns_what_was_retried_or_replayed_since(site):
     assert failed.letter(failed.id).state == "replayed"
     site.deployment.cli("dead", "replay", failed.id, "--yes")
     assert site.ledger.record(failed.id) is None
+
+    site.losses.restore({})
+    site.losses.recover("--yes")
+    site.start_worker()
+    assert site.shop.call("GET", "notifications").status_code == 200
+    for each in later:
+        each.send()
+        assert each.response["duplicate"] and not each.status(each.id)["needs_attention"]
+    site.losses.drain("person", "email", "webhook")
+    assert [each.arrivals() for each in later] == [1] * len(later)

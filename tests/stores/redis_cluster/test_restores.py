@@ -29,7 +29,7 @@ def is_held(stores):
     return compare_with_archive(stores.ledger, read_meta(stores.database))
 
 
-def test_an_emptied_partition_is_restored_and_the_others_stay_intact(site):
+def test_an_emptied_partition_is_restored_and_the_others_stay_intact(site, monkeypatch):
     stores = site.stores()
     stores.ledger.mark()
     driver, lost = archive_one(site, stores, 3), stores.ledger.partitions.all[3]
@@ -40,6 +40,16 @@ def test_an_emptied_partition_is_restored_and_the_others_stay_intact(site):
     archive_one(site, stores, 4)
     assert is_held(stores) and stores.ledger.consent.waiting
 
+    end_recovered = stores.ledger.end_recovered
+
+    def after_a_claim(endings):
+        """A worker that has not heard of the hold yet takes a claim, and gives it back."""
+        unaware = for_id(site.driver(), driver.notification.id)
+        unaware.ledger.release(driver.notification.id, unaware.claimed())
+        monkeypatch.undo()
+        return end_recovered(endings)
+
+    monkeypatch.setattr(stores.ledger, "end_recovered", after_a_claim)
     restore_redis(stores, lambda _: None)
     assert not (is_held(stores) or stores.ledger.consent.waiting)
     assert driver.claim() == Duplicate()
@@ -58,6 +68,7 @@ def test_neither_an_outage_of_a_shard_nor_a_move_is_a_loss(site, monkeypatch):
     with shard_down(site.cluster, 0):
         advance_counters(stores)
         assert not is_held(stores)
+    stores = site.stores()  # These remember no outage.
     assert not is_held(stores)
     for side in (HOME, CLUSTER):
         prepare_move(stores).move(side)

@@ -37,6 +37,7 @@ from notify.limits import CapWindow, Limits, ProviderAccount, Sample
 from notify.redis_client.connection import SharedRedis
 from notify.schedules.store import Schedules
 from notify.stores.archive_uses import ArchiveUses
+from notify.stores.backups import BackupTime
 from notify.stores.inbox_deletions import InboxDeletions
 from notify.stores.key_uses import KeyUses
 from notify.stores.queue_losses import QueueLossNotes
@@ -83,6 +84,7 @@ def stores(driver, redis_url):
             inbox_deletions=InboxDeletions(redis, prefix=prefix),
             queue_losses=QueueLossNotes(redis, prefix=prefix),
             key_uses=KeyUses(redis, prefix=prefix),
+            last_backup=BackupTime(redis, prefix=prefix),
             archive_uses=ArchiveUses(redis, prefix=prefix),
             sessions=Sessions(redis, prefix=prefix),
             schedules=stack.enter_context(Schedules(settings)),
@@ -122,6 +124,7 @@ def fill_every_family(stores, driver):
     stores.admissions.note_moved(OWNER, 1, waiting=1)
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
     stores.key_uses.write(OWNER)
+    stores.last_backup.note_success()
     stores.archive_uses.note(OWNER, "archive")
     stores.versions.note_file(OWNER, OWNER)
     stores.inbox_deletions.add(OWNER, [OWNER], keep=600)

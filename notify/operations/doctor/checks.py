@@ -359,7 +359,7 @@ ALL_CHECKS: Final = (
         causes=("archive-answers", "archive-writes", "archive-schema", "units"),
     ),
     Check(
-        "redis-restored",
+        "restore-hold",
         "consent-lost",
         "notifications wait, or those that were sent since the snapshot are sent again",
         causes=("archive-answers", "archive-writes", "archive-schema"),

@@ -75,9 +75,9 @@ def _check_restores(facts: ConsentFacts) -> Iterator[Finding]:
     if state.is_held or facts.is_redis_behind:
         cause = "was restored from a backup" if state.is_marked else "is behind the archive"
         effect = "only new urgent notifications are sent" if state.waiting else "nothing waits"
-        yield critical("redis-restored", f"Redis {cause}, and {effect}; {remedy}")
+        yield critical("restore-hold", f"Redis {cause}, and {effect}; {remedy}")
     else:
-        yield fine("redis-restored", "nothing shows that Redis is a restored copy")
+        yield fine("restore-hold", "nothing shows that Redis is a restored copy")
     if facts.is_archive_behind:
         yield critical("archive-restored", f"the archive was restored or replaced; {remedy}")
     else:

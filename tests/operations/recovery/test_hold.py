@@ -127,7 +127,7 @@ def test_a_backup_waits_for_recover_and_everything_says_so(site, server):
     deployment = site.deployment
     site.stop()
     server.restore(snapshot)
-    assert REMEDY in site.finding("redis-restored")
+    assert REMEDY in site.finding("restore-hold")
 
     deployment.send(later, new := sms())
     deployment.until_logged(archiver := deployment.archiver(), REMEDY)
@@ -145,7 +145,7 @@ def test_a_backup_waits_for_recover_and_everything_says_so(site, server):
     archiver.stop()
     assert "The hold on sending has ended" in deployment.cli("recover", "--yes").stdout
     assert REMEDY not in httpx.get(deployment.console_url, timeout=30).text
-    assert REMEDY not in site.finding("redis-restored")
+    assert REMEDY not in site.finding("restore-hold")
     deployment.until_sent(new.id)
     site.until_drained()
     assert [site.copies(each.id) for each in (reminder, later, new)] == [1, 1, 1]

@@ -118,7 +118,7 @@ def test_a_recovered_archive_has_the_results_for_a_loss_of_redis(site, deploymen
     assert sent.id in site.cli(f"find {sent.id}") and "sent" in site.cli(f"status {sent.id}")
 
     site.restore_redis({})
-    assert advised(site) == ["redis-restored"] and is_held_at_a_start(site)
+    assert advised(site) == ["restore-hold"] and is_held_at_a_start(site)
     site.cli("recover --yes")
     assert site.ledger.record(sent.id).state == "sent" and advised(site) == []
 
@@ -217,3 +217,15 @@ def test_only_its_own_recovery_ends_a_hold(site):
     assert watch.check()
     site.cli("recover --yes")
     assert not watch.check()
+
+
+@reuses_queues
+@on_sqlite
+def test_the_advice_for_a_batch_of_a_restored_host_works(site, deployment, tmp_path):
+    (rows := tmp_path / "rows.csv").write_text(f"recipient,body\n{NUMBER},Hi\n{OTHER},Hi\n")
+    site.cli(f"send --channel sms --file {rows} --name news")
+    mark(site)
+    repairs = json.loads(site.run("recover", "--lost-before=now", "--yes", "--json").out)["repairs"]
+    (advice,) = (each["detail"] for each in repairs if each["action"] == "check_batch")
+    listed = site.run(*advice.partition(": notify ")[2].split())
+    assert (len(listed.out.splitlines()), deployment.ready(priority="bulk")) == (3, 2)

@@ -199,6 +199,7 @@ class Sampler:
             for gauge in (metrics.messages, metrics.consumers, metrics.missing, metrics.oldest):
                 gauge.clear()
             metrics.alarms.clear()
+            metrics.recreated.clear()
             return {}
         except LedgerUnavailable as error:
             self._redis_down(error)
@@ -237,4 +238,5 @@ class Sampler:
         self._log_change("Redis", error)
         self._metrics.redis_up.set(0)
         self._metrics.oldest.clear()
+        self._metrics.recreated.clear()
         self._show_shards(())

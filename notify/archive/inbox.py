@@ -28,7 +28,7 @@ from sqlalchemy.dialects import sqlite
 from notify.archive.columns import clean
 from notify.archive.database import Database, among, postgresql_inserts
 from notify.archive.schema import INBOX_ITEMS
-from notify.core.inbox import InboxItem, InboxPage, InboxPart, NewItem
+from notify.core.inbox import INBOX_CHANNEL, InboxItem, InboxPage, InboxPart, NewItem
 from notify.core.memories import DEFAULT_RETENTION, is_later_use
 from notify.core.notification import ID_PATTERN
 from notify.core.times import instant, micros
@@ -61,15 +61,25 @@ class InboxStore(Database):
     """Stores inbox items. ``key`` is always the hash of a person's id. With a ``part``, a method
     sees only those items."""
 
-    def add(self, items: Sequence[NewItem], *, retention: float = DEFAULT_RETENTION) -> int:
+    def __init__(
+        self,
+        source: str | Database,
+        *,
+        retention: Callable[[str], float] = lambda _: DEFAULT_RETENTION,
+    ) -> None:
+        """``retention`` returns for a channel after how many seconds an id counts as new."""
+        super().__init__(source)
+        self._retention = retention
+
+    def add(self, items: Sequence[NewItem]) -> int:
         """Store the items that their inboxes do not have yet, and return their number.
 
-        One that was accepted more than ``retention`` seconds after the stored item with its id was
+        One that was accepted more than the retention after the stored item with its id was
         sent is another notification, and replaces that.
         """
         # In one order, so that two archivers with copies of the same items cannot deadlock.
         items = sorted(items, key=lambda each: (each.person_key, each.item.id))
-        rows = [*map(_to_row, items)]
+        rows, retention = [*map(_to_row, items)], self._retention(INBOX_CHANNEL)
         with self.writing() as connection:
             if self.dialect == "sqlite":
                 insert = sqlite.insert(INBOX_ITEMS).on_conflict_do_nothing()
@@ -163,6 +173,12 @@ class InboxStore(Database):
         with self.reading() as connection:
             query = _KEYS.where(among(connection, _ITEMS.id, ids))
             return [*starmap(ItemKey, connection.execute(query))]
+
+    def sent_times(self, ids: Collection[str]) -> dict[str, datetime]:
+        """Return when the latest item with each of these ids was sent, to whichever inbox."""
+        with self.reading() as connection:
+            query = select(_ITEMS.at, _ITEMS.id).where(among(connection, _ITEMS.id, ids))
+            return {id: instant(at) for at, id in sorted(connection.execute(query))}
 
     def with_prefix(self, prefix: str, *, after: str, limit: int) -> list[ItemKey]:
         """Return the next items whose ids begin with ``prefix``, in the order of their ids."""

@@ -8,7 +8,7 @@ from typing import Any, Final
 from notify.archiver.archiver import Archiver, ArchiverQueue
 from notify.archiver.withdrawals import Withdrawals, are_withdrawn
 from notify.broker.topology import INBOX, archiver_queues
-from notify.core.inbox import INBOX_CHANNEL, NewItem, decode_item
+from notify.core.inbox import NewItem, decode_item
 from notify.errors import LedgerUnavailable, MessageError, StoreUnavailable
 from notify.stores import Stores
 from notify.telemetry.jobs import Job, repeating
@@ -77,8 +77,7 @@ class InboxArchive:
         readable = [*filter(None, items)]
         dropped = self._to_drop(readable)
         kept = [each for index, each in enumerate(readable) if index not in dropped]
-        retention = self._stores.settings.retention(INBOX_CHANNEL)
-        new = self._inbox.add(kept, retention=retention) if kept else 0
+        new = self._inbox.add(kept) if kept else 0
         # An erasure or a deletion first leaves its mark and then deletes the items, so one that
         # missed this batch has left its mark by now. A dropped item may be there from an
         # interrupted attempt.

@@ -16,7 +16,8 @@ from notify.core.family import ancestor_ids, message_id, possible_broadcast, run
 from notify.core.inbox import INBOX_CHANNEL, NewItem
 from notify.stores import Stores
 from notify.stores.cancellations import Candidate, covering_each, items_in
-from notify.stores.inbox_deletions import ANYBODY, deletion_kept
+from notify.stores.deleting_items import note_deletion
+from notify.stores.inbox_deletions import ANYBODY
 
 PAGE: Final = 250
 
@@ -117,8 +118,7 @@ def are_withdrawn(items: Sequence[NewItem], stores: Stores) -> list[bool]:
 def _withdraw_from_runs(runs: Collection[str], stores: Stores, dry_run: bool) -> int:
     ids = {message_id(each, INBOX_CHANNEL): each for each in with_inbox_item(runs, stores)}
     if ids and not dry_run:
-        # The note comes first: the archiver looks for it again after it has stored an item.
-        stores.inbox_deletions.add(ANYBODY, ids, keep=deletion_kept(stores.settings))
+        note_deletion(stores, ANYBODY, ids)
         delete_items([e for e in stores.inbox.with_ids(ids) if e.run == ids[e.id]], stores)
     return len(ids)
 

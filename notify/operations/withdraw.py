@@ -20,6 +20,7 @@ from notify.operations.cancel_family import cancel_broadcast
 from notify.operations.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.deleting_items import note_deletion
 from notify.stores.inbox_deletions import ANYBODY, deletion_kept
 
 _PAGES_IN_REQUEST: Final = 5
@@ -99,7 +100,7 @@ def _withdraw_runs(broadcast: str, stores: Stores, dry_run: bool) -> Withdrawal:
 
 def _withdraw_own(id: str, stores: Stores, dry_run: bool) -> Withdrawal:
     if not dry_run:
-        stores.inbox_deletions.add(ANYBODY, [id], keep=deletion_kept(stores.settings))
+        note_deletion(stores, ANYBODY, [id])
         delete_items(stores.inbox.with_ids([id]), stores)
     return Withdrawal.DELETED
 

@@ -1,17 +1,19 @@
 """Remembers deleted inbox items, so that the archiver drops a copy that is still on its way.
 
-inbox-deleted:HASH    when an item was deleted, or a run or broadcast withdrawn, in microseconds.
-                      An item's hash covers its person and its id
+inbox-deleted:HASH    for a deleted item, or a withdrawn run or broadcast: the last time of
+                      acceptance that this covers, in microseconds. An item's hash is of its person
+                      and its id
 inbox-withdrawals     the ids of the withdrawals that the archiver has yet to finish, by their times
 """
 
 import hashlib
-from collections.abc import Collection, Iterable, Sequence
-from datetime import datetime
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from notify.config import Settings
 from notify.core.clock import site_now
+from notify.core.memories import DEFAULT_RETENTION
 from notify.core.times import instant, micros
 from notify.redis_client.connection import Command, Replication, Script, SharedRedis
 
@@ -47,14 +49,29 @@ class InboxDeletions:
         self._prefix = prefix
         self._unfinished = f"{prefix}:inbox-withdrawals"
 
-    def add(self, person_key: str, ids: Iterable[str], *, keep: float) -> None:
-        """Notes the deletion of these items for ``keep`` seconds."""
-        keys, now = (self._key(person_key, id) for id in ids), micros(site_now())
-        if commands := [Command[Any]("SET", key, now, "EX", int(keep)) for key in keys]:
+    def add(
+        self,
+        person_key: str,
+        ids: Iterable[str],
+        *,
+        keep: float,
+        retention: float = DEFAULT_RETENTION,
+        sent: Mapping[str, datetime] | None = None,
+    ) -> None:
+        """Notes the deletion of these items for ``keep`` seconds.
+
+        An id is new again ``retention`` seconds after its item was ``sent``, by default now.
+        """
+        now, commands = site_now(), []
+        for id in ids:
+            until = max(now, (sent or {}).get(id, now) + timedelta(seconds=retention))
+            key = self._key(person_key, id)
+            commands.append(Command[Any]("SET", key, micros(until), "EX", int(keep)))
+        if commands:
             self._replication.confirm(self._prefix, *commands)
 
     def cover(self, items: Sequence[tuple[str, str, datetime]]) -> list[bool]:
-        """Returns for each person's hash, id and time whether that item was deleted since."""
+        """Returns for each person's hash, id and time of acceptance whether it was deleted."""
         commands = [
             Command[list[str | None]](
                 "MGET", self._key(key, id), self._key(ANYBODY, id), read_only=True

@@ -262,4 +262,4 @@ class Stores:
     def inbox(self) -> "InboxStore":
         from notify.archive.inbox import InboxStore
 
-        return InboxStore(self.database)
+        return InboxStore(self.database, retention=lambda name: self.settings.retention(name))

@@ -13,7 +13,7 @@ from notify.core.recipient_syntax import person_id_problem, person_id_text
 from notify.core.tenant import read_tenant_id
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.stores import Stores
-from notify.stores.inbox_deletions import deletion_kept
+from notify.stores.deleting_items import note_deletion
 
 _MARKED_AT_ONCE: Final = 1000
 
@@ -53,10 +53,7 @@ class PersonInbox:
 
     def delete(self, ids: Iterable[str]) -> int:
         wanted = _possible_ids(ids)
-        # The note comes first: the archiver looks for it again after it has stored an item.
-        self._stores.inbox_deletions.add(
-            self._key, wanted, keep=deletion_kept(self._stores.settings)
-        )
+        note_deletion(self._stores, self._key, wanted)
         return self._announced(self._stores.inbox.delete(self._key, wanted)) if wanted else 0
 
     def mark_all_read(self) -> int:

@@ -164,9 +164,11 @@ def test_an_id_that_is_used_again_gives_a_new_inbox_item(weeks, deleted):
     weeks.client.send(Notification(body="January", **fields))
     weeks.work()
     assert inbox.mark(key, [who.run], weeks.now(), archive=True) == 1
+    weeks.wait(days=20)
     if deleted:
-        assert weeks.site.shop.call("POST", f"people/{who.id}/inbox/delete", {"ids": [who.run]}).ok
-    weeks.wait(days=21)
+        weeks.command("cancel", who.run, "--withdraw", "--yes")
+        assert not inbox.all_items(key)
+    weeks.wait(days=1)
     weeks.client.send(Notification(body="February", **fields))
     weeks.work()
     assert [(e.body, e.read_at, e.archived_at) for e in inbox.all_items(key)] == [

@@ -33,6 +33,10 @@ class CarelessOperator(Operator):
             self._advice.append(f"{command} --yes")
         self._advice += commands_in(output)
 
+    def replay_refused(self) -> None:
+        """There may be none left."""
+        self.attempt("dead replay --reason refused --yes")
+
     def follow_advice(self) -> list[str]:
         """Does what earlier commands and the doctor say. Returns the advice that never ends."""
         for _ in range(_ROUNDS):

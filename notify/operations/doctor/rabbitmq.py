@@ -146,7 +146,11 @@ def check(facts: RabbitFacts) -> Iterator[Finding]:
         yield warning("rabbitmq-version", f"{version} is newer than what Notify was tested with")
     else:
         yield fine("rabbitmq-version", version)
-    different = (critical("rabbitmq-topology", line) for line in facts.differences)
+    different = [critical("rabbitmq-topology", line) for line in facts.differences]
+    existing = {each["name"] for each in facts.queues}
+    if different and any(each.name not in existing for each in facts.topology.queues):
+        remedy = "queues are missing, with their messages; run: notify queues declare"
+        different.append(critical("rabbitmq-topology", remedy))
     as_wanted = f"{len(facts.topology.queues)} queues match the expected topology"
     yield from unless_fine("rabbitmq-topology", different, as_wanted)
     harmless = "no policy drops or refuses messages"

@@ -38,6 +38,8 @@ def may_repeat_steps(letter: DeadLetter, settings: Settings, now: datetime) -> b
     """Whether it is a run that would start anew, and may have made a message before."""
     if letter.kind is not Kind.RUN or not _is_old(letter, settings, now):
         return False
+    if _was_never_queued(letter):  # the ledger had no record then, but may have forgotten one
+        return _is_old(letter, settings, letter.dead_at)
     history = letter.attempts
     if not history or message_ids(history) or joined_a_digest(history):
         return True
@@ -54,8 +56,14 @@ def _is_old(letter: DeadLetter, settings: Settings, now: datetime) -> bool:
         due = due_time(Notification.from_dict(letter.notification))
     except InvalidNotification:
         return False
-    age = now - min(due, letter.first_queued or due)
-    return age.total_seconds() > settings.retention(letter.channel)
+    since = due if _was_never_queued(letter) else min(due, letter.first_queued or due)
+    return (now - since).total_seconds() > settings.retention(letter.channel)
+
+
+def _was_never_queued(letter: DeadLetter) -> bool:
+    """Whether the beat has ended a ``send_at``, whose ``first_queued`` is when it was stored."""
+    is_send_at = letter.labels.get("schedule") == letter.id
+    return is_send_at and not letter.attempts and letter.first_queued == letter.created_at
 
 
 def _last_code(letter: DeadLetter) -> object:

@@ -1,12 +1,17 @@
 """Old runs and digests, ids that are used again, and sites with long retentions."""
 
 from contextlib import contextmanager
+from datetime import timedelta
+from unittest.mock import patch
 
 import pytest
 
 from notify import Notification
+from notify.client import InternalClient
 from notify.core.kinds import Kind
+from notify.core.outcomes import Reason
 from notify.core.person import person_key
+from notify.schedules.ending import end_failed
 from notify.testing.sandbox import Answer
 from tests.workflows.ageing.weeks import weeks_of
 
@@ -125,6 +130,34 @@ def test_age_counts_from_queueing_or_from_a_replay(weeks):
     weeks.replay(queued.run)
     weeks.work()
     assert weeks.arrived[queued.sms] == 1
+
+
+@pytest.mark.parametrize(
+    ("route", "days_late", "days_dead", "sent"),
+    [
+        ("notifications", 1, 0, 1),
+        ("notifications", 1, 21, 1),
+        ("notifications", 21, 0, 0),
+        ("broadcasts", 1, 0, 1),
+        ("broadcasts", 1, 21, 0),
+    ],
+)
+def test_a_missed_send_at_is_as_old_as_its_time(weeks, route, days_late, days_dead, sent):
+    who, schedules = weeks.site.someone(), weeks.notify.schedules
+    id, at = f"shop:{who.run}", weeks.now() + timedelta(days=40)
+    body = {"id": who.run, "template": "email", "variables": {"code": "7"}}
+    run = {"channel": "person", "recipient": who.id}
+    body |= {"people": [who.id]} if route == "broadcasts" else run
+    assert weeks.site.shop.call("POST", route, body | {"send_at": at.isoformat()}).ok
+    weeks.wait(days=40 + days_late)
+    beat = InternalClient(weeks.site.settings, publisher=weeks.queues)
+    with patch("notify.schedules.ending.datetime", weeks):
+        end_failed(schedules, beat, schedules.get(id), Reason.EXPIRED, "it was missed")
+    weeks.wait(days=days_dead)
+    assert weeks.open_letters(id) == ["expired"]
+    weeks.replay(id)
+    weeks.work()
+    assert weeks.arrived[who.email] == sent
 
 
 def test_an_expired_digest_fails_its_items_and_cannot_be_replayed(weeks):

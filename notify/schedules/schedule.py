@@ -239,7 +239,9 @@ class Schedule(Recurrence):
             return built
         if expires_at := self.expires_at(planned):
             return built.evolve(expires_at=expires_at)
-        return built.lasting(built.lifetime, self.due(planned)) if built.lifetime else built
+        if not built.lifetime:
+            return built
+        return built.lasting(built.lifetime, self.due(planned) + timedelta(seconds=self.spread))
 
     def times(self) -> dict[str, Any]:
         """The fields of the recurrence: schedules in which they are equal plan the same

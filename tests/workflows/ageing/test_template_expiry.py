@@ -7,6 +7,7 @@ import pytest
 from notify import Notification
 from notify.core.kinds import Kind
 from notify.errors import ConfigError
+from notify.schedules.audience import Audience
 from notify.schedules.schedule import notification, read_schedule
 from notify.templates import Templates
 from tests.support.workflows.people_site import CONTENT, write_workflow
@@ -99,6 +100,16 @@ def test_an_occurrence_counts_from_when_it_is_due(site, name, values, minutes):
     values = values | content | {"cron": "0 3 * * *", "zone": "UTC"}
     schedule = read_schedule(site.settings, templates, "daily", values)
     assert notification(schedule, LATER, templates).expires_at == LATER + timedelta(minutes=minutes)
+
+
+def test_no_row_expires_during_its_schedules_spread(site, name, tmp_path):
+    path = tmp_path / "rows.csv"
+    path.write_text("recipient,var.code\n+491701234567,7\n")
+    values = {"channel": "sms", "file": str(path), "template": name, "at": LATER, "spread": "1h"}
+    schedule = read_schedule(site.settings, Templates(site.settings.templates), "spread", values)
+    with path.open("rb") as file:
+        (row,) = Audience(site.settings, schedule, LATER, file).rows("spread")
+    assert row.notification.expires_at == LATER + timedelta(hours=1) + LIFETIME
 
 
 def test_the_items_of_a_digest_do_not_expire(weeks):

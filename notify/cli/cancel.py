@@ -178,13 +178,8 @@ def cancel(
     if lift:
         with Schedules(context.settings) as schedules:
             lifted = cancelling.lift(context.stores, schedules, request, dry_run=not yes)
-        facts, lines = {"lifted": asdict(lifted), "done": yes}, [*_lifted_lines(lifted, typed, yes)]
-        if lifted.revoked_before and not revoked:
-            lines.append(
-                f"What was accepted before {utc(lifted.revoked_before)} UTC stays cancelled,"
-                " because a key was revoked then. A replay with --reason cancelled would send that"
-                " too, so review those dead letters, and replay the real ones by their ids."
-            )
+        facts = {"lifted": asdict(lifted), "done": yes}
+        lines = [*_lifted_lines(lifted, typed, yes, None if revoked else lifted.revocation)]
     else:
         with Schedules(context.settings) as schedules:
             report = cancelling.cancel(context.stores, schedules, request, dry_run=not yes)
@@ -252,13 +247,22 @@ def report_lines(report: CancelReport) -> Iterator[str]:
         yield f"What is published after {until} is sent; --for 30m would stop that, too."
 
 
-def _lifted_lines(lifted: Cancellation, typed: str, done: bool) -> Iterator[str]:
+def _lifted_lines(
+    lifted: Cancellation, typed: str, done: bool, leaving: Cancellation | None
+) -> Iterator[str]:
     yield (
         f"{'Lifted' if done else 'Would lift'} the cancellation of {lifted.selector}"
         f" by {lifted.by or 'somebody'}, so that what still waits is sent."
     )
     value = shlex.quote(lifted.value)
     filters = (f"--reason cancelled {shlex.join(each)}" for each in _letter_filters(lifted, typed))
+    if leaving:  # a replay by filter would send what the revoked key has left behind
+        yield (
+            f"What was accepted before {utc(leaving.before)} UTC stays cancelled, because a key was"
+            " revoked then. Review the dead letters, and replay the real ones by their ids:"
+        )
+        yield from (f"  notify dead list {letters}" for letters in filters)
+        return
     for letters in [value] if lifted.kind == ID else filters:
         yield f"To send what is archived already: notify dead replay {letters}"
     if lifted.kind != ID:

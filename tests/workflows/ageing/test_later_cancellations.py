@@ -69,6 +69,8 @@ def test_a_revocation_outlasts_later_cancellations_and_their_lifting(weeks):
     assert after("--keep-scheduled") == ["cancelled", "scheduled"]
     assert after() == ["cancelled", "cancelled"]
     assert after("--keep-scheduled") == ["cancelled", "cancelled"]
+    advice = weeks.command("cancel", "--application", "leak", "--lift")
+    assert "notify dead list" in advice and "notify dead replay" not in advice
     assert after("--lift") == ["cancelled", "scheduled"]
     assert after("--lift", code=2) == ["cancelled", "scheduled"]
     assert after("--lift", "--revoked") == ["scheduled", "scheduled"]

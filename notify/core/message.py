@@ -10,6 +10,7 @@ its headers claim, and even if all share one RabbitMQ user. ``decode_published``
 message, and ``decode`` one of our own.
 """
 
+import math
 import os
 import random
 import re
@@ -43,6 +44,7 @@ PROVIDER: Final = "notify-provider"
 RATE_LIMITED: Final = "notify-rate-limited"
 REFUSALS: Final = "notify-refusals"
 REQUEST_HASH: Final = "notify-request-hash"
+LIFETIME: Final = "notify-lifetime"
 HELD: Final = "notify-held"
 REDELIVERED: Final = "notify-redelivered"
 TEMPLATE_FILES: Final = "notify-template-files"
@@ -215,6 +217,8 @@ def _envelope_headers(envelope: Envelope) -> dict[str, Any]:
     }
     if envelope.notification.request_hash:
         headers[REQUEST_HASH] = envelope.notification.request_hash
+    if lifetime := envelope.notification.lifetime:
+        headers[LIFETIME] = math.ceil(lifetime.total_seconds())
     if trace := envelope.trace or envelope.notification.trace:
         headers[TRACE] = trace
     if envelope.alone:
@@ -275,6 +279,8 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
         value = value.for_request(request_hash)
     if trace:
         value.with_trace(trace)
+    if value.expires_at and (lifetime := header_count(headers, LIFETIME)):
+        value.with_lifetime(timedelta(seconds=lifetime))
     return Envelope(
         notification=value,
         attempt=_counter(headers, ATTEMPT),
@@ -327,7 +333,8 @@ def publishers_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
     return {
         name: value
         for name, value in headers.items()
-        if name in (ID, REQUEST_HASH, TEMPLATE_FILES) or not str(name).startswith(_HEADER_PREFIX)
+        if name in (ID, REQUEST_HASH, LIFETIME, TEMPLATE_FILES)
+        or not str(name).startswith(_HEADER_PREFIX)
     }
 
 

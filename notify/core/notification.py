@@ -368,8 +368,12 @@ class Notification:
         """Returns a copy that expires so long after it is due."""
         changed = copy(self)
         object.__setattr__(changed, "expires_at", due.astimezone(UTC) + lifetime)
-        object.__setattr__(changed, "_lifetime", lifetime)
-        return changed
+        return changed.with_lifetime(lifetime)
+
+    def with_lifetime(self, lifetime: timedelta) -> Self:
+        """Sets ``lifetime`` on a newly built notification, and returns the notification."""
+        object.__setattr__(self, "_lifetime", lifetime)
+        return self
 
     def expired(self, now: datetime) -> bool:
         return self.expires_at is not None and now >= self.expires_at
@@ -378,7 +382,7 @@ class Notification:
         """Returns a copy with some fields changed, validated like a new notification."""
         changed = replace(self, **changes)
         if self._lifetime and "expires_at" not in changes:
-            object.__setattr__(changed, "_lifetime", self._lifetime)
+            changed.with_lifetime(self._lifetime)
         if self._trace:
             changed.with_trace(self._trace)
         if self._template_files and changed.template_version == self.template_version:
@@ -388,11 +392,15 @@ class Notification:
         return changed
 
     def backdated(self, at: datetime) -> Self:
-        """Returns a copy that was created, and whose audience is fixed, no later than then."""
+        """Returns a copy that was created, and whose audience is fixed, no later than then.
+
+        Its template's expiry counts from then too.
+        """
         via = self.via and replace(self.origin, due=min(self.origin.due, at)).to_dict()
-        return self.evolve(created_at=min(self.created_at, at), via=via).for_request(
-            self._request_hash
-        )
+        changed = self.evolve(created_at=min(self.created_at, at), via=via)
+        if self._lifetime and not self.expired(at + self._lifetime):
+            changed = changed.lasting(self._lifetime, at)
+        return changed.for_request(self._request_hash)
 
     def redirected(self, recipient: str) -> Self:
         """Returns a copy for a recipient that the caller has checked. Cheaper than ``evolve``."""

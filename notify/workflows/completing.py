@@ -95,8 +95,11 @@ class Completion:
             # A parent that was restored from the archive takes any request for its repeat.
             person = InternalLabels(record.details.get("labels")).person
             if record.awaits_content and person in (None, person_key(run.recipient)):
+                first = min(e.progress.first_queued or e.changed_at for e in (parent, record))
                 try:
-                    yield Copy(self._message(repeat, parent, record.id, ids), record)
+                    yield Copy(
+                        self._message(repeat.backdated(first), parent, record.id, ids), record
+                    )
                 except (ConfigError, InvalidNotification) as error:
                     problem = str(error).partition("\n")[0]
                     log.warning("still lost", extra=event(id=record.id, problem=problem))

@@ -1,11 +1,12 @@
 """A repeat sends the lost descendants of its family, and ``recover`` resumes open digests."""
 
 import json
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import pytest
 
-from notify import Topics
+from notify import Notification, Topics
 from notify.core.family import run_id
 from notify.core.kinds import Kind
 from notify.core.person import person_key
@@ -15,7 +16,7 @@ from tests.operations.recovery.losing_site import running_site, site
 from tests.support.waiting import eventually
 from tests.support.workflows.digests import listed, send_item, until_all_listed, write_digest
 from tests.support.workflows.kind_rows import ROWS
-from tests.support.workflows.people_site import Someone, sms_then_email
+from tests.support.workflows.people_site import CONTENT, Someone, sms_then_email
 from tests.support.workflows.waiting_places import make_due
 
 __all__ = ["running_site", "site"]
@@ -192,6 +193,43 @@ def test_a_step_is_completed_while_its_run_waits_and_not_after_the_fallback(site
     site.until_archived(f"shop:{waits.run}:sms", "sent")
     site.until_archived(f"shop:{fell_back.run}:sms", "skipped")
     assert [received(site, who) for who in workflows] == [(1, 0), (0, 1)]
+
+
+def test_a_repeat_does_not_renew_its_templates_expiry(site):
+    plain, run, member, raw, own = people = [site.someone() for _ in range(5)]
+    files = {"template.toml": f'expires_after = "1h"\n{CONTENT["template.toml"]}'}
+    name, code = site.workflow('steps = [{ send = ["email"] }]', files=files), {"code": "7"}
+    chosen = datetime.now(UTC) + timedelta(days=1)
+
+    def send():
+        body = {"id": plain.run, "channel": "email", "recipient": plain.email, "template": name}
+        assert site.shop.call("POST", "notifications", body | {"variables": code}).ok
+        site.client.send_to(run.id, name, code, id=run.run)
+        site.client.send_to(own.id, name, code, id=own.run, expires_at=chosen)
+        site.client.broadcast(name, code, id=member.run, people=[member.id])
+        site.client.send(
+            Notification(id=raw.run, channel="person", recipient=raw.id, template=name, data=code)
+        )
+
+    site.deployment.worker("person")
+    send()
+    runs = run.run, run_id(member.run, person_key(member.id)), raw.run, own.run
+    for id in runs:
+        site.until_archived(id, "routed")
+    latest = datetime.now(UTC) + timedelta(hours=1)
+    assert len(lose(site, EMAIL, len(people))) == len(people)
+    send()
+    site.deployment.until_depth(EMAIL, len(people))
+    # Their dead letters show when they would have expired.
+    command(site, "cancel", "--template", name, "--yes")
+    site.deployment.worker("email")
+    ids = f"shop:{plain.run}", *(f"{id}:email" for id in runs)
+    for id in ids:
+        eventually(partial(site.stores.dead_letters.get, id), f"the dead letter of {id}")
+    letters = [site.stores.dead_letters.get(id)[0].letter for id in ids]
+    *defaults, kept = (Notification.from_dict(each.notification).expires_at for each in letters)
+    assert [each <= latest for each in defaults] == [True] * 4
+    assert kept == chosen
 
 
 def test_a_descendant_that_may_have_been_sent_becomes_a_dead_letter(site):

@@ -45,6 +45,7 @@ from notify.archive import migrations
 from notify.archive.migrations import additions, downgrades
 from notify.archive.schema import METADATA
 from notify.archive.sqlalchemy_internals import write_hints
+from notify.archive.sqlite_replacement import follow_replacement
 from notify.archive.subscriptions import Subscriptions
 from notify.compat.archive.tables import kept_tables
 from notify.core import lifetimes
@@ -429,6 +430,7 @@ def _sqlite_engine(url: URL) -> Engine:
     write_hints(engine)
     if path:
         path.parent.mkdir(parents=True, exist_ok=True)
+        follow_replacement(engine, path)
         event.listen(engine, "do_connect", lambda *_: _keep_private(path))
     event.listen(engine, "connect", _configure_sqlite)
     event.listen(engine, "begin", _begin_on_sqlite)

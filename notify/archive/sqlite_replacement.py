@@ -1,0 +1,42 @@
+"""Keeps a running process from using an SQLite file that was deleted, moved away or replaced.
+
+SQLite would go on writing to it without an error, and nobody else would see those rows. Closing
+such a connection is safe: SQLite then leaves the write-ahead log at that path alone.
+"""
+
+import errno
+from pathlib import Path
+
+from sqlalchemy import Engine, event
+from sqlalchemy.exc import DisconnectionError
+from sqlalchemy.pool import ConnectionPoolEntry
+
+
+def follow_replacement(engine: Engine, path: Path) -> None:
+    """Makes each transaction use the file that is at ``path``, and fail while that is gone."""
+    path, was_opened = path.absolute(), False
+
+    def inode() -> int | None:
+        try:
+            return path.stat().st_ino
+        except FileNotFoundError:
+            return None
+
+    @event.listens_for(engine, "do_connect")
+    def refuse_to_create(*_: object) -> None:
+        # The write-ahead log of a new file would damage the backup that is about to be put there.
+        if was_opened and inode() is None:
+            raise FileNotFoundError(errno.ENOENT, "its file was deleted or moved")
+
+    @event.listens_for(engine, "checkout")
+    def compare(_driver: object, entry: ConnectionPoolEntry, _proxy: object) -> None:
+        nonlocal was_opened
+        found = inode()
+        was_opened = was_opened or found is not None
+        if entry.info.setdefault("inode", found) != found:
+            raise DisconnectionError
+
+    @event.listens_for(engine, "engine_disposed")
+    def forget(_: Engine) -> None:
+        nonlocal was_opened
+        was_opened = False

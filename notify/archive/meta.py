@@ -8,7 +8,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 
 from notify.archive.database import Database
 from notify.archive.schema import META
-from notify.core.archive_meta import EARLIER_ARCHIVE, IDENTITY, LAST_CONSENT
+from notify.core.archive_meta import CHECKPOINT, EARLIER_ARCHIVE, IDENTITY, LAST_CONSENT
 
 
 def meta_rows(connection: Connection) -> dict[str, int]:
@@ -37,6 +37,8 @@ def identify(connection: Connection) -> dict[str, int]:
     """Returns the rows, and adds an identity if there is none. It needs the lock on consent."""
     rows = meta_rows(connection)
     if IDENTITY not in rows:
-        rows[IDENTITY] = EARLIER_ARCHIVE if rows[LAST_CONSENT] else 2 + secrets.randbits(52)
+        # Only an earlier release writes either of these before there is an identity.
+        is_earlier = rows[LAST_CONSENT] or rows.get(CHECKPOINT)
+        rows[IDENTITY] = EARLIER_ARCHIVE if is_earlier else 2 + secrets.randbits(52)
         connection.execute(insert(META).values(name=IDENTITY, value=rows[IDENTITY]))
     return rows

@@ -12,6 +12,8 @@ EARLIER_ARCHIVE: Final = 1
 LAST_CONSENT: Final = "consent"
 LAST_RECORD: Final = "changes"
 """The numbers of the last change to consent, and to a record."""
+CHECKPOINT: Final = "changes_checkpoint"
+"""See ``archive.records.counter``."""
 COUNTER: Final = "redis_counter"
 """A value that Redis has made durable, see ``ledger.counters``."""
 COUNTED: Final = "redis_counted"

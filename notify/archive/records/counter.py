@@ -13,14 +13,15 @@ from typing import Final
 
 from sqlalchemy import Connection, func, select, update
 
+from notify.archive.consent import last_change
 from notify.archive.database import Database, update_rows
-from notify.archive.meta import raise_meta
+from notify.archive.meta import identify, raise_meta, read_meta
 from notify.archive.records.rows import CHANGES
 from notify.archive.records.writing import lock_records
 from notify.archive.schema import META, NOTIFICATIONS
+from notify.core.archive_meta import CHECKPOINT, IDENTITY
 from notify.core.times import micros
 
-_CHECKPOINT: Final = "changes_checkpoint"
 _PAGE: Final = 1000
 # No archive uses numbers this fast, so the clock gives one above all that a lost archive has used.
 _NUMBERS_PER_SECOND: Final = 10_000_000
@@ -28,7 +29,7 @@ _COUNTER: Final = select(META.c.value).where(CHANGES)
 
 
 def read_checkpoint(connection: Connection) -> int:
-    return connection.scalar(select(META.c.value).where(META.c.name == _CHECKPOINT)) or 0
+    return connection.scalar(select(META.c.value).where(META.c.name == CHECKPOINT)) or 0
 
 
 def move_checkpoint(archive: Database, known: int) -> int:
@@ -38,7 +39,7 @@ def move_checkpoint(archive: Database, known: int) -> int:
     if checkpoint < known:
         return known
     if checkpoint < counter:
-        raise_meta(archive, {_CHECKPOINT: counter})
+        _raise_checkpoint(archive, counter)
     return counter
 
 
@@ -67,4 +68,12 @@ def advance_counter(archive: Database, known: int, since: datetime | None) -> It
             break
         after = rows[-1].change
         yield len(rows)
-    raise_meta(archive, {_CHECKPOINT: counter})
+    _raise_checkpoint(archive, counter)
+
+
+def _raise_checkpoint(archive: Database, number: int) -> None:
+    if IDENTITY not in read_meta(archive):  # Afterwards it would pass for an earlier release's.
+        with archive.writing() as connection:
+            last_change(connection, lock=True)
+            identify(connection)
+    raise_meta(archive, {CHECKPOINT: number})

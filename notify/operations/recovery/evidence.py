@@ -13,7 +13,7 @@ from notify.broker.management import Management
 from notify.broker.queues import consumers
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config.channels import SendSettings
-from notify.core.archive_meta import RECOVERED_BROKER
+from notify.core.archive_meta import IDENTITY, RECOVERED_BROKER
 from notify.core.record import NotificationRecord, State
 from notify.core.status import CLOSED_STATES
 from notify.core.times import instant
@@ -158,7 +158,10 @@ def keep(evidence: LossEvidence) -> LossEvidence:
         created = min(map(min, evidence.identities.values()))
         raise_meta(stores.database, {RECOVERED_BROKER: created})
     archived = read_meta(stores.database)
-    if is_another := is_another_archive(stores.consent_sync.read(limit=1).archive, archived):
+    noted = stores.consent_sync.read(limit=1).archive
+    is_another = is_another_archive(noted, archived)
+    # Also an empty one, which would count as another archive once this recovery has filled it.
+    if noted not in (None, archived.get(IDENTITY)):
         adopt_archive(stores.consent_sync, stores.database)
     if evidence.restored:
         compare_with_archive(ledger, archived)

@@ -5,10 +5,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.archive.meta import read_meta
+from notify.archive.meta import raise_meta, read_meta
+from notify.archiver.consent import note_checkpoint
 from notify.archiver.mover import move_waiting
 from notify.archiver.restores import advance_counters
-from notify.core.archive_meta import COUNTER
+from notify.core.archive_meta import CHECKPOINT, COUNTER, EARLIER_ARCHIVE, IDENTITY, LAST_RECORD
 from notify.directory.snapshots import snapshot_mark
 from notify.errors import LedgerUnavailable
 from notify.operations.doctor import consent as doctor
@@ -229,3 +230,34 @@ def test_the_advice_for_a_batch_of_a_restored_host_works(site, deployment, tmp_p
     (advice,) = (each["detail"] for each in repairs if each["action"] == "check_batch")
     listed = site.run(*advice.partition(": notify ")[2].split())
     assert (len(listed.out.splitlines()), deployment.ready(priority="bulk")) == (3, 2)
+
+
+@reuses_queues
+@on_sqlite
+def test_a_batch_is_not_published_from_its_start_during_a_hold(site, deployment, tmp_path):
+    (tmp_path / "rows.csv").write_text(f"channel,recipient,body\nsms,{NUMBER},Hello\n")
+    site.cli(f"send --file {tmp_path}/rows.csv --name rows")
+    site.cli("batch resume rows --from-start")
+    mark(site)
+    refused = site.run("batch", "resume", "rows", "--from-start")
+    assert refused.code == 2 and "older than a loss of Redis" in refused.err
+
+
+@reuses_queues
+@pytest.mark.parametrize("earlier_release", [False, True])
+def test_one_recovery_is_enough_for_an_archive_without_people(site, earlier_release):
+    if earlier_release:
+        raise_meta(site.database, {LAST_RECORD: 3, CHECKPOINT: 3})
+    dump = site.dump()
+    raise_meta(site.database, {LAST_RECORD: 5})
+    note_checkpoint(site.consent_sync, site.database)
+    site.archive()
+    identity = read_meta(site.database)[IDENTITY]
+    assert (identity == EARLIER_ARCHIVE) == earlier_release
+
+    site.restore_archive(dump)
+    site.cli("recover --yes")
+    site.archive()
+    assert not is_held_at_a_start(site) and advised(site) == []
+    # A backup is refused if this has changed.
+    assert (read_meta(site.database)[IDENTITY] == identity) == earlier_release

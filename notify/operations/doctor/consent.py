@@ -79,7 +79,8 @@ def _check_restores(facts: ConsentFacts) -> Iterator[Finding]:
     else:
         yield fine("restore-hold", "nothing shows that Redis is a restored copy")
     if facts.is_archive_behind:
-        yield critical("archive-restored", f"the archive was restored or replaced; {remedy}")
+        cause = "the archive was restored or replaced (if it is empty, restore its backup first)"
+        yield critical("archive-restored", f"{cause}; {remedy}")
     else:
         yield fine("archive-restored", "nothing shows that the archive is a restored copy")
 

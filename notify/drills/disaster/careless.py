@@ -86,6 +86,8 @@ class CarelessRound(Round):
         waiting = self._new_cases(RETRIED, Phase.AFTER)
         self._application.hold(waiting)
         self._let_wait(waiting)
+        # As before the first loss. A send that a kill interrupts would rightly end as unknown.
+        self._processes.suspend(*WORKERS)
         lost_at = self._suffer(incident, earlier + waiting)
         self._operator.replay_refused()
         new = self._new_cases([WaitsIn.QUEUE, *RETRIED], Phase.RECOVERED)

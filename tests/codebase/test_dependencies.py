@@ -47,7 +47,7 @@ DOCUMENTED = {
     "redbeat": "",
     "redis": "backoff connection exceptions retry",
     "smtplib": "",
-    "sqlalchemy": "dialects exc ext.compiler sql.compiler sql.functions types",
+    "sqlalchemy": "dialects exc ext.compiler pool sql.compiler sql.functions types",
     "uvicorn": "",
 }
 # Names that are internal although they have no underscore.

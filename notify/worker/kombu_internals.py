@@ -41,6 +41,13 @@ class PrefetchQueue(Queue):
     prefetch: int
     on_missing: Callable[[str], bool]
 
+    def as_dict(self, recurse: bool = False) -> dict[str, Any]:
+        """Copies take every attribute. ``celery inspect`` asks with ``recurse``, and needs JSON."""
+        values = super().as_dict(recurse)
+        if recurse:
+            del values["on_missing"]
+        return values
+
     def declare(self, nowait: bool = False, channel: Any = None) -> Any:
         # RabbitMQ closes the channel on which it is asked for a missing queue.
         with (channel or self.channel).connection.channel() as asking:

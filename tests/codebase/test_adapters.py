@@ -59,7 +59,7 @@ OVERRIDES = {
     kombu_internals.ControlMailbox: "get_queue",
     kombu_internals.GuardedChannel: "Message",
     kombu_internals.GuardedMessage: "decode",
-    kombu_internals.PrefetchQueue: "attrs consume declare",
+    kombu_internals.PrefetchQueue: "as_dict attrs consume declare",
     kombu_internals.VerifiedConnection: "get_transport_cls",
     pika_internals.JoiningConnection: "_adapter_emit_data",
     redis_internals.MajoritySentinels: "discover_master",

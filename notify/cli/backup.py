@@ -1,5 +1,6 @@
 """The command line of ``ops/backup``. Unlike ``notify``, it stays root on an installed host."""
 
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,8 @@ _DIRECTORY = click.Path(path_type=Path, file_okay=False)
 def _print_mark(context: click.Context, _option: click.Parameter, wanted: bool) -> None:
     if wanted:
         with errors_as_exit_codes():
-            click.echo(encoded_mark(load_settings()), nl=False)
+            # These are bytes for a file, whose carriage returns ``echo`` would escape.
+            sys.stdout.buffer.write(encoded_mark(load_settings()))
         context.exit()
 
 

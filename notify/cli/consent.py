@@ -7,6 +7,7 @@ from notify.cli.context import Context, by_option, echo, pass_context
 from notify.directory.watch import HOLD_REMEDY
 from notify.errors import StoreUnavailable, UsageError
 from notify.operations.directory import consent as operations
+from notify.operations.recovery.steps import restore_redis
 
 
 @click.group()
@@ -28,6 +29,8 @@ def restore(context: Context) -> None:
     not urgent wait while it runs. It is safe to repeat.
     """
     operations.restore(context.stores)
+    if context.stores.ledger.consent.state().is_held:
+        restore_redis(context.stores, lambda _: None)
     echo("Redis has all people, preferences and suppressions of the archive")
     if context.stores.ledger.consent.state().is_held:
         echo(f"it still lacks results and schedules; run: {HOLD_REMEDY}")

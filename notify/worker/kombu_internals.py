@@ -43,7 +43,7 @@ class PrefetchQueue(Queue):
 
     def as_dict(self, recurse: bool = False) -> dict[str, Any]:
         """Copies take every attribute. ``celery inspect`` asks with ``recurse``, and needs JSON."""
-        values = super().as_dict(recurse)
+        values: dict[str, Any] = super().as_dict(recurse)
         if recurse:
             del values["on_missing"]
         return values

@@ -12,6 +12,11 @@ import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, assert_never
 
+from notify.core.history import (
+    Cause,
+    HistoryEvent,
+    read_event,
+)
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.outcomes import Reason
@@ -19,8 +24,12 @@ from notify.core.runs import EVENT, HistoryKind
 
 EMPTIED_TEXT: Final = "each item of the digest was cancelled, or the person has left its topic"
 ALL_READ_TEXT: Final = "the person has read each remaining item of the digest in the inbox"
-READ_ITEMS_TEXT: Final = "leaves out the items that the person has read in the inbox"
-_LEFT_OUT: Final = "continues without the items that were cancelled, or whose topic was left"
+_LEFT_OUT: Final[Mapping[str, str]] = {
+    Cause.ITEMS_READ: "leaves out the items that the person has read in the inbox",
+    Cause.ITEMS_UNWANTED: (
+        "continues without the items that were cancelled, or whose topic was left"
+    ),
+}
 
 
 def ancestor_ids(id: str, labels: Mapping[str, str] | None) -> list[str]:
@@ -96,17 +105,20 @@ def emptied_text(reason: Reason) -> str:
     return ALL_READ_TEXT if reason is Reason.ALREADY_READ else EMPTIED_TEXT
 
 
-def left_out_notes(items: Mapping[str, Reason]) -> list[tuple[HistoryKind, str, str]]:
+def left_out_notes(items: Mapping[str, Reason]) -> list[HistoryEvent]:
     """The events with which a digest's history says that it goes on without these items."""
     read = {id for id, reason in items.items() if reason is Reason.ALREADY_READ}
-    groups = (_LEFT_OUT, items.keys() - read), (READ_ITEMS_TEXT, read)
-    return [(HistoryKind.NOTE, text, ",".join(sorted(ids))) for text, ids in groups if ids]
+    groups = (Cause.ITEMS_UNWANTED, items.keys() - read), (Cause.ITEMS_READ, read)
+    return [
+        HistoryEvent(HistoryKind.NOTE, _LEFT_OUT[cause], ",".join(sorted(ids)), cause)
+        for cause, ids in groups
+        if ids
+    ]
 
 
-def left_out_items(kind: str, detail: str, code: str) -> list[str]:
+def left_out_items(event: HistoryEvent) -> list[str]:
     """The items that are in none of the messages after this event of a digest's history."""
-    names_items = kind == HistoryKind.NOTE and detail in (_LEFT_OUT, READ_ITEMS_TEXT)
-    return code.split(",") if names_items else []
+    return event.ids if event.cause in _LEFT_OUT else []
 
 
 def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
@@ -119,15 +131,13 @@ def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
 def joined_digest(item_id: str, history: Iterable[Mapping[str, Any]]) -> str | None:
     """The digest that a run has joined, or was taken out of. It may have been split since."""
     kinds = HistoryKind.DIGEST, HistoryKind.WITHDRAWN
-    named = [code for kind, _, code in map(_texts, history) if kind in kinds]
+    named = [str(each.get("code") or "") for each in history if each.get("reason") in kinds]
     return next((each for each in reversed(named) if each not in ("", item_id)), None)
 
 
-def named_part(entry: Mapping[str, Any], digest_id: str) -> str | None:
-    """The id of the part that an entry of this digest's history has split off, if any."""
-    kind, detail, _ = _texts(entry)
-    last_word = detail.rpartition(" ")[2]
-    return last_word if kind == HistoryKind.NOTE and last_word.startswith(f"{digest_id}-") else None
+def splits(digest_id: str, history: Iterable[Mapping[str, Any]]) -> list[HistoryEvent]:
+    """The events in which a digest has split off a part."""
+    return [each for each in map(read_event, history) if each.part.startswith(f"{digest_id}-")]
 
 
 def split_from(digest_id: str) -> list[str]:
@@ -138,19 +148,18 @@ def split_from(digest_id: str) -> list[str]:
 
 def moved_to(item_id: str, digest_id: str, history: Iterable[Mapping[str, Any]]) -> str | None:
     """The part into which a digest has moved this item. Earlier releases did not note that."""
-    naming = (each for each in history if item_id in _texts(each)[2].split(","))
-    return next(filter(None, (named_part(each, digest_id) for each in naming)), None)
+    return next((each.part for each in splits(digest_id, history) if item_id in each.ids), None)
 
 
-def departed_items(digest_id: str, history: Iterable[Mapping[str, Any]]) -> set[str]:
+def departed_items(history: Iterable[Mapping[str, Any]]) -> set[str]:
     """The items that a digest has left out, or has moved into a part."""
-    notes = (e for e in history if named_part(e, digest_id) or left_out_items(*_texts(e)))
-    return {id for each in notes for id in _texts(each)[2].split(",") if id}
+    events = map(read_event, history)
+    return {id for each in events for id in (each.ids if each.part else left_out_items(each))}
 
 
 def left_out_at(item_id: str, history: Sequence[Mapping[str, Any]]) -> int | None:
     """The position of the event in a digest's history that has left this item out."""
-    found = (n for n, each in enumerate(history) if item_id in left_out_items(*_texts(each)))
+    found = (n for n, each in enumerate(history) if item_id in left_out_items(read_event(each)))
     return next(found, None)
 
 
@@ -158,8 +167,3 @@ def messages_without(item_id: str, history: Sequence[Mapping[str, Any]]) -> list
     """The ids of the messages that a digest has rendered after it left this item out."""
     carrying = message_ids(history[: left_out_at(item_id, history)])
     return [id for id in message_ids(history) if id not in carrying]
-
-
-def _texts(entry: Mapping[str, Any]) -> tuple[str, str, str]:
-    kind, detail, code = (str(entry.get(name) or "") for name in ("reason", "detail", "code"))
-    return kind, detail, code

@@ -17,8 +17,6 @@ PERSONS_ZONE: Final = "person"
 FIRST_ZONE: Final = timezone(timedelta(hours=14))
 ALL_ZONES: Final = timedelta(hours=26)
 """How long a local time takes from the first zone to the last."""
-PLANNED_TEXT: Final = "planned for"
-"""How the event begins with which the router holds such a run."""
 
 _LOCAL_TIME: Final = re.compile(r"[12][0-9]{3}-[0-9]{2}-[0-9]{2}[T ][0-9:.]{5,15}")
 

@@ -25,6 +25,14 @@ PENDING_STATES: Final = (State.SCHEDULED, State.QUEUED, State.WAITING)
 """The states in which a cancellation still stops a notification."""
 INTENDED_REASONS: Final = (Reason.CANCELLED, Reason.SUPPRESSED, Reason.ENDPOINT_DISABLED)
 """Dead letters with these reasons were held back on purpose, and need nobody's attention."""
+DELIBERATE_REASONS: Final = frozenset(
+    {
+        *(Reason.CANCELLED, Reason.ERASED, Reason.OPTED_OUT, Reason.LEFT_TOPIC),
+        *(Reason.ALREADY_READ, Reason.TENANT_DELETED, Reason.NOT_ON_ALLOWLIST),
+        *(Reason.NO_ENDPOINT, Reason.ENDPOINT_DELETED),
+    }
+)
+"""The reasons that say that a notification was not wanted, or no longer."""
 
 # The provider never responded, or the worker died during the send.
 _UNANSWERED_REASONS: Final = frozenset({Reason.UNKNOWN_OUTCOME, Reason.POISON})

@@ -20,6 +20,9 @@ from typing import Any, Final, NamedTuple, assert_never
 
 from notify.core.conditions import Conditions
 from notify.core.family import message_channel, parent_id
+from notify.core.history import (
+    Cause,
+)
 from notify.core.labels import (
     InternalLabels,
 )
@@ -165,6 +168,7 @@ class Pipeline(BasePipeline):
             reason=HistoryKind.HELD,
             detail=hold.detail,
             code=code,
+            event_fields={"cause": Cause.QUIET_HOURS},
         )
         until = min(hold.until, message.expires_at or hold.until)
         return self._wait(claimed, (until - now).total_seconds(), () if is_noted else [event])

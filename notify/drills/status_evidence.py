@@ -50,7 +50,7 @@ def compare_statuses(
 def observe_family(parent: Story, members: Collection[ObservedStatus]) -> ObservedFamily:
     """It needs attention only if both the field and the advice of ``notify status`` say so."""
     facts = status_facts(parent, (), ())
-    advises = facts["advice"] and not facts["advice"]["text"].startswith("nothing")
+    advises = facts["advice"] and facts["advice"]["calls_for_action"]
     return ObservedFamily(
         id=parent.id,
         needs_attention=bool(facts["needs_attention"] and advises),

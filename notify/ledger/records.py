@@ -66,11 +66,14 @@ class HistoryEntry:
     ms: int = 0
     answer: str = ""
     """The start of what the provider said, escaped and redacted."""
+    event_fields: Mapping[str, Any] = field(default_factory=dict)
+    """An event's ``HistoryEvent.stored_fields``, which are stored beside the other keys."""
 
     def to_json(self) -> str:
         values = {name: getattr(self, name) for name in _ATTEMPT_FIELDS}
         if not self.answer:
             del values["answer"]
+        values.update(values.pop("event_fields"))
         return _encode(values)
 
 

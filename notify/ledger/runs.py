@@ -15,15 +15,18 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from functools import partial
+from itertools import zip_longest
 from typing import Any, Final, Self
 
+from notify.core.history import (
+    HistoryEvent,
+    read_event,
+)
 from notify.core.stored_values import from_known_fields
 from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.tombstones import TOMBSTONE_FUNCTIONS
 from notify.redis_client.connection import Command, Script, SharedRedis
 
-ALWAYS: Final = -1
-"""The number of the step that has the messages outside the workflow's steps."""
 _ALWAYS: Final = "always"
 _READ: Final = "read"
 _RECEIPT: Final = "r:"
@@ -88,7 +91,17 @@ class FixedStep:
     language: str | None = None
     zone: str | None = None
     events: Sequence[Sequence[str]] = ()
-    """What led to this step, for the run's history."""
+    """The kind, detail and code of each event that led to this step."""
+    event_fields: Sequence[Mapping[str, Any]] = ()
+    """The other fields of those events. Earlier releases expect exactly three in ``events``."""
+
+    @property
+    def history(self) -> list[HistoryEvent]:
+        """The events that led to this step."""
+        return [
+            read_event({"reason": kind, "detail": detail, "code": code, **(more or {})})
+            for (kind, detail, code), more in zip_longest(self.events, self.event_fields)
+        ]
 
     def to_json(self) -> str:
         return _encode({name: getattr(self, name) for name in _STEP_FIELDS})

@@ -12,6 +12,7 @@ from datetime import timedelta
 
 from notify.core.broadcasts import FanOutProgress
 from notify.core.family import message_channel, message_id, message_ids, run_id
+from notify.core.history import ALWAYS
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
@@ -20,7 +21,7 @@ from notify.core.person import person_key
 from notify.core.record import State
 from notify.errors import ConfigError, InvalidNotification
 from notify.ledger import Record
-from notify.ledger.runs import ALWAYS, FixedStep
+from notify.ledger.runs import FixedStep
 from notify.loop import in_thread
 from notify.recipients import hash_recipient
 from notify.stores import Stores

@@ -26,6 +26,10 @@ from typing import Any, Final
 
 from notify.config import cron
 from notify.core.family import emptied_text, left_out_items, left_out_notes
+from notify.core.history import (
+    Cause,
+    HistoryEvent,
+)
 from notify.core.kinds import Kind
 from notify.core.labels import (
     InternalLabels,
@@ -176,7 +180,8 @@ class Digests:
         if evaluation.state.read:  # perhaps before it joined
             self._store.mark_read([item.id])
         due = _local_time(digest, evaluation.zone)
-        evaluation.note(HistoryKind.DIGEST, f"joined a digest that is due at {due}", digest.id)
+        detail = f"joined a digest that is due at {due}"
+        evaluation.note(HistoryEvent(HistoryKind.DIGEST, detail, digest.id))
         if waiting := _until_settled(membership.joined_at, digest, evaluation.now):
             return waiting
         self._publish_once(digest, item)
@@ -199,10 +204,12 @@ class Digests:
         if digest is not None and digest.closed_at is None:
             if now < digest.due:
                 detail = f"collecting items until {_local_time(digest, zone)}"
-                evaluation.note(HistoryKind.HELD, detail, digest.due.isoformat())
+                evaluation.note(
+                    HistoryEvent(HistoryKind.HELD, detail, digest.due.isoformat(), Cause.COLLECTING)
+                )
                 return Waiting(digest.due)
             if period := quiet_period(evaluation.quiet, zone, now):
-                evaluation.note(*held(period[1], zone, now))
+                evaluation.note(held(period[1], zone, now))
                 return Waiting(period[1])
             digest = self._store.close(run.id, retention=retention)
         if digest is None or digest.closed_at is None:
@@ -215,7 +222,10 @@ class Digests:
             self._publish_once(part, evaluation.run)
             moved = ",".join(sorted({id for page in self._store.members(part.id) for id in page}))
             detail = "some items need another version of the template, and have their own digest"
-            evaluation.note(HistoryKind.NOTE, f"{detail}: {part.id}", moved)
+            detail += f": {part.id}"
+            evaluation.note(
+                HistoryEvent(HistoryKind.NOTE, detail, moved, Cause.SPLIT, part=part.id)
+            )
         envelope = evaluation.envelope
         replayed_at = envelope.first_queued if envelope.generation > 1 else None
         unwanted = unwanted_items(digest, evaluation.person, self._stores, replayed_at=replayed_at)
@@ -232,7 +242,7 @@ class Digests:
             return Skipped(Reason.CANCELLED, "all its items were cancelled")
         left_out = _leave_out(evaluation, digest, unwanted)
         if evaluation.emptied and not has_begun:
-            evaluation.note_all(left_out_notes(unwanted))
+            evaluation.note(*left_out_notes(unwanted))
             return Skipped(evaluation.emptied, emptied_text(evaluation.emptied))
         items = self._store.contents(digest.id, without=left_out)
         if not items:
@@ -242,7 +252,8 @@ class Digests:
             self._store.split(digest, others)
             return Waiting(evaluation.now + SETTLED)
         plural = "" if digest.count == 1 else "s"
-        evaluation.note(HistoryKind.NOTE, f"closed with {digest.count} item{plural}")
+        detail = f"closed with {digest.count} item{plural}"
+        evaluation.note(HistoryEvent(HistoryKind.NOTE, detail, cause=Cause.CLOSED))
         evaluation.show(items, digest.count - len(left_out))
         return None
 
@@ -267,8 +278,8 @@ def _leave_out(evaluation: Evaluation, digest: Digest, unwanted: Mapping[str, Re
     If none remains, it takes no further step. It may still have to publish its current one, so it
     keeps its items for that; the workers of those messages drop them.
     """
-    events = (event for step in evaluation.state.steps for event in step.events)
-    earlier = {id for event in events for id in left_out_items(*event)}
+    events = (event for step in evaluation.state.steps for event in step.history)
+    earlier = {id for event in events for id in left_out_items(event)}
     new = set(unwanted) - earlier
     if len(earlier | new) >= digest.count:
         evaluation.emptied = main_reason(unwanted)

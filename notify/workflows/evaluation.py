@@ -1,12 +1,16 @@
 """``Evaluation``: what one look at a run has read, and what it adds to the run's history."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, tzinfo
 from typing import Any
 
 from notify.config.categories import Category
 from notify.config.zonenames import zone
+from notify.core.history import (
+    HistoryEvent,
+    read_event,
+)
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
@@ -53,6 +57,11 @@ class Evaluation:
     )
     invalid: dict[tuple[str, str], str] = field(default_factory=dict, repr=False)
     """Why the message for a channel and recipient cannot be built."""
+    _noted: set[tuple[str, ...]] = field(init=False, repr=False)
+
+    def __post_init__(self) -> None:
+        own = (each for each in self.history if each.get("generation") == self.envelope.generation)
+        self._noted = {read_event(each).identity for each in own}
 
     @property
     def run(self) -> Notification:
@@ -78,29 +87,25 @@ class Evaluation:
         self.variables = items[-1].variables
         self.digest = DigestContent(items=[each.variables for each in items], count=count)
 
-    def note(self, kind: str, detail: str, code: str = "") -> None:
-        """Adds an event to the history, unless this generation of the run has it already."""
-        if not self.has_noted(kind, detail, code):
-            event = HistoryEntry(
-                generation=self.envelope.generation,
-                attempt=self.envelope.attempt,
-                at=self.now.isoformat(timespec="milliseconds"),
-                provider=ROUTER,
-                outcome=EVENT,
-                reason=kind,
-                detail=detail,
-                code=code,
-            )
-            self.events.append(event)
-
-    def note_all(self, events: Iterable[Sequence[str]]) -> None:
+    def note(self, *events: HistoryEvent) -> None:
+        """Adds events to the history, except those that this generation of the run has already."""
         for event in events:
-            self.note(*event)
+            if not self.has_noted(event):
+                self._noted.add(event.identity)
+                self.events.append(self._entry(event))
 
-    def has_noted(self, kind: str, detail: str, code: str = "") -> bool:
-        wanted = kind, detail, code
-        return any((each.reason, each.detail, each.code) == wanted for each in self.events) or any(
-            (each.get("reason"), each.get("detail"), each.get("code")) == wanted
-            for each in self.history
-            if each.get("generation") == self.envelope.generation
+    def has_noted(self, event: HistoryEvent) -> bool:
+        return event.identity in self._noted
+
+    def _entry(self, event: HistoryEvent) -> HistoryEntry:
+        return HistoryEntry(
+            generation=self.envelope.generation,
+            attempt=self.envelope.attempt,
+            at=self.now.isoformat(timespec="milliseconds"),
+            provider=ROUTER,
+            outcome=EVENT,
+            reason=event.kind,
+            detail=event.detail,
+            code=event.code,
+            event_fields=event.stored_fields,
         )

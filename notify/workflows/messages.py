@@ -10,6 +10,7 @@ from notify.config.zonenames import zone
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.conditions import Conditions
 from notify.core.family import child_request_hash
+from notify.core.history import ALWAYS
 from notify.core.labels import (
     APPLICATION_LABEL,
     CATEGORY_LABEL,
@@ -26,7 +27,7 @@ from notify.core.runs import PASSED_TO_MESSAGES
 from notify.core.tenant import SENDER_FIELDS
 from notify.errors import InvalidNotification
 from notify.intake import prepare
-from notify.ledger.runs import ALWAYS, FixedStep
+from notify.ledger.runs import FixedStep
 from notify.templates import RenderedContent, Template
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.fitting import largest_fitting, shortened

@@ -3,11 +3,14 @@
 from collections.abc import Mapping
 
 from notify.config.categories import Category, effective_choice, unknown_category_text
+from notify.core.history import (
+    Cause,
+)
 from notify.core.person import Person
 from notify.core.preferences import opted_out_text
 from notify.core.tenant import Tenant
 from notify.directory.suppressions import Suppression
-from notify.workflows.routing import Obstacle, Reach
+from notify.workflows.routing import Reach
 
 
 def reach_on(
@@ -31,8 +34,8 @@ def reach_on(
     choice = effective_choice(category, name, channel, person, tenant, optional=optional)
     if not choice.enabled:
         if category is None and choice.at is None:
-            return Reach((), Obstacle.INVALID, unknown_category_text(name))
-        obstacle = Obstacle.OPTED_OUT if recipients else Obstacle.SWITCHED_OFF
+            return Reach((), Cause.INVALID, unknown_category_text(name))
+        obstacle = Cause.OPTED_OUT if recipients else Cause.SWITCHED_OFF
         return Reach((), obstacle, opted_out_text(name, choice.at, choice.tenant))
     usable, blocked = [], Reach()
     required = category is not None and category.required and not optional
@@ -40,11 +43,12 @@ def reach_on(
         suppression = suppressions.get((channel, recipient))
         if suppression and suppression.stops(urgent=urgent, required=required):
             if suppression.protected or suppression.scope != "all":
-                blocked = Reach((), Obstacle.OPTED_OUT, f"opted out of {channel}")
+                cause = Cause.BLOCKED if required else Cause.OPTED_OUT
+                blocked = Reach((), cause, f"opted out of {channel}")
             else:
-                blocked = Reach((), Obstacle.SUPPRESSED, "the address is suppressed")
+                blocked = Reach((), Cause.SUPPRESSED, "the address is suppressed")
         elif problem := invalid.get((channel, recipient)):
-            blocked = Reach((), Obstacle.INVALID, problem)
+            blocked = Reach((), Cause.INVALID, problem)
         else:
             usable.append(recipient)
     return Reach(usable) if usable else blocked

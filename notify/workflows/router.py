@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from itertools import starmap
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from notify.broker.topology import direct_to_queue
@@ -23,8 +22,13 @@ from notify.core.family import (
     message_id,
     message_ids,
 )
+from notify.core.history import (
+    ALWAYS,
+    Cause,
+    HistoryEvent,
+)
 from notify.core.kinds import Kind
-from notify.core.local_time import PLANNED_TEXT, instant_in
+from notify.core.local_time import instant_in
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import FLOOD, PermanentFailure, Reason, Routed, Waiting
@@ -37,7 +41,7 @@ from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
 from notify.ledger import HistoryEntry
-from notify.ledger.runs import ALWAYS, FixedStep, RunState
+from notify.ledger.runs import FixedStep, RunState
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import Command
 from notify.stores import Stores
@@ -49,7 +53,6 @@ from notify.workflows.reach import reach_on
 from notify.workflows.rendering import Renderer
 from notify.workflows.routing import (
     CLOCK_TOLERANCE,
-    HistoryNote,
     Reach,
     Send,
     Situation,
@@ -300,9 +303,10 @@ class Router:
         channels, built = untried(evaluation.workflow.always, evaluation.state), None
         while channels and not evaluation.state.always:
             reach = self._reach(evaluation)
-            step = _new_step(evaluation, ALWAYS, channels, reach, passed_over(channels, reach))
+            passed = [*passed_over(ALWAYS, channels, reach)]
+            step = _new_step(evaluation, ALWAYS, channels, reach, passed)
             if not step.messages or evaluation.run.expired(evaluation.now):
-                evaluation.note_all(step.events)
+                evaluation.note(*step.history)
                 return
             if built := self._try_to_build(evaluation, step):
                 self._fix(evaluation, always=step)
@@ -317,9 +321,10 @@ class Router:
             self._read_suppressions(evaluation)
         (states, flooded), reach = self._resume(evaluation), self._reach(evaluation)
         if evaluation.emptied:
-            evaluation.note(
-                HistoryKind.NOTE, f"no further step: {emptied_text(evaluation.emptied)}"
-            )
+            is_read = evaluation.emptied is Reason.ALREADY_READ
+            cause = Cause.ALL_READ if is_read else Cause.ALL_UNWANTED
+            detail = f"no further step: {emptied_text(evaluation.emptied)}"
+            evaluation.note(HistoryEvent(HistoryKind.NOTE, detail, cause=cause))
             return Routed()
         while True:
             action, events = route(
@@ -336,10 +341,10 @@ class Router:
                 )
             )
             if not isinstance(action, Send):
-                evaluation.note_all(events)
+                evaluation.note(*events)
                 return action
             if evaluation.left_out:
-                events = [*events, *starmap(HistoryNote, left_out_notes(evaluation.left_out))]
+                events = [*events, *left_out_notes(evaluation.left_out)]
             planned = evaluation.workflow.steps[action.number]
             channels = untried(planned.send, evaluation.state)
             step = _new_step(evaluation, action.number, channels, reach, events)
@@ -423,11 +428,12 @@ class Router:
     ) -> None:
         """Publishes a fixed step's messages, unless the history has them."""
         events = [
-            HistoryNote(HistoryKind.MESSAGE, each[0], id) for id, each in step.messages.items()
+            HistoryEvent(HistoryKind.MESSAGE, channel, id, step=step.number, channel=channel)
+            for id, (channel, _) in step.messages.items()
         ]
         if not events:  # the step only waits
-            evaluation.note_all(step.events)
-        if all(evaluation.has_noted(*each) for each in events):
+            evaluation.note(*step.history)
+        if all(map(evaluation.has_noted, events)):
             return
         messages = built or self._build(evaluation, step)
         if evaluation.envelope.generation > 1:
@@ -441,8 +447,8 @@ class Router:
         self._publish(messages, evaluation.envelope.moved)
         language = f", in {step.language}" if step.language else ""
         started = f"workflow {evaluation.template.name}{language}"
-        evaluation.note(HistoryKind.STARTED, started, step.language or "")
-        evaluation.note_all([*step.events, *events])
+        evaluation.note(HistoryEvent(HistoryKind.STARTED, started, step.language or ""))
+        evaluation.note(*step.history, *events)
 
     def _publish(self, notifications: Iterable[Notification], moved: bool = False) -> None:
         """Returns when RabbitMQ has confirmed all of them."""
@@ -474,7 +480,9 @@ def _until_local_time(evaluation: Evaluation) -> Waiting | None:
     if due <= evaluation.now:
         return None
     shown = f"{due.astimezone(evaluation.zone):%Y-%m-%d %H:%M} {evaluation.zone}"
-    evaluation.note(HistoryKind.HELD, f"{PLANNED_TEXT} {shown}", due.isoformat())
+    evaluation.note(
+        HistoryEvent(HistoryKind.HELD, f"planned for {shown}", due.isoformat(), Cause.LOCAL_TIME)
+    )
     return Waiting(min(due, run.expires_at or due))
 
 
@@ -483,7 +491,7 @@ def _new_step(
     number: int,
     channels: Sequence[str],
     reach: Mapping[str, Reach],
-    events: Iterable[HistoryNote],
+    events: Sequence[HistoryEvent],
 ) -> FixedStep:
     """A step for the usable recipients on these channels. Its lists compare equal after JSON."""
     messages = {
@@ -500,7 +508,8 @@ def _new_step(
         started_at=evaluation.now.timestamp(),
         language=evaluation.person.language,
         zone=evaluation.person.zone,
-        events=[list(each) for each in events],
+        events=[[each.kind, each.detail, each.code] for each in events],
+        event_fields=[each.stored_fields for each in events],
     )
 
 

@@ -4,9 +4,12 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
-from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from notify.core.history import (
+    Cause,
+    HistoryEvent,
+)
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
 from notify.core.quiet_hours import held_text, quiet_period
@@ -20,35 +23,21 @@ CLOCK_TOLERANCE: Final = 2.0
 """Seconds by which the clock of a message's worker may be behind that of the router."""
 _FAILED: Final = (State.FAILED, State.CANCELLED, State.SKIPPED)
 _PENDING: Final = (State.QUEUED, State.WAITING)
-
-
-class Obstacle(Enum):
-    """Why a channel cannot be used."""
-
-    NO_ADDRESS = auto()
-    OPTED_OUT = auto()
-    """The person has an address, but has switched the category off or has unsubscribed."""
-    SWITCHED_OFF = auto()
-    """The person has no address, and has switched the category off too."""
-    SUPPRESSED = auto()
-    INVALID = auto()
-    """The message cannot be built, for example because it is too long."""
+_CAPPED: Final = HistoryEvent(HistoryKind.NOTE, "no fallback: it was capped", cause=Cause.CAPPED)
+_EXPIRED: Final = HistoryEvent(HistoryKind.NOTE, "expired before next step", cause=Cause.EXPIRED)
+_TIMEOUTS: Final = {
+    "sent": Cause.NOT_SENT,
+    "delivered": Cause.NOT_DELIVERED,
+    "read": Cause.NOT_READ,
+}
 
 
 class Reach(NamedTuple):
     """The usable recipients on one channel, or the obstacle and its explanation."""
 
     recipients: Sequence[str] = ()
-    obstacle: Obstacle = Obstacle.NO_ADDRESS
+    obstacle: Cause = Cause.NO_ADDRESS
     why: str = "no address"
-
-
-class HistoryNote(NamedTuple):
-    """An entry for the run's history."""
-
-    kind: str
-    detail: str
-    code: str = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -81,7 +70,7 @@ class Send:
 
 class Decision(NamedTuple):
     action: Send | Waiting | Routed | PermanentFailure
-    events: Sequence[HistoryNote] = ()
+    events: Sequence[HistoryEvent] = ()
 
 
 def route(situation: Situation) -> Decision:
@@ -94,9 +83,10 @@ def route(situation: Situation) -> Decision:
     ids = ",".join(step.messages or _inbox_ids(situation.state))
     states = [_message_state(situation, id) for id in step.messages]
     if _has_reached(step.until, states, situation.state):
-        return Decision(Routed(), [HistoryNote(HistoryKind.REACHED, step.until, ids)])
+        reached = HistoryEvent(HistoryKind.REACHED, step.until, ids, Cause(step.until), step.number)
+        return Decision(Routed(), [reached])
     if situation.flooded:  # a fallback would only move the flood to another channel
-        return Decision(Routed(), [HistoryNote(HistoryKind.NOTE, "no fallback: it was capped")])
+        return Decision(Routed(), [_CAPPED])
 
     now = situation.now.timestamp()
     pending = any(each in _PENDING for each in states)
@@ -105,28 +95,33 @@ def route(situation: Situation) -> Decision:
     # The person may still read the inbox item, whatever has become of the other messages.
     failed = step.until != "read" and all(each in (*_FAILED, State.UNDELIVERED) for each in states)
     if failed:
-        why = "undelivered" if State.UNDELIVERED in states else "failed"
+        cause = Cause.UNDELIVERED if State.UNDELIVERED in states else Cause.FAILED
+        why = str(cause)
     elif now < end:
         return Decision(Waiting(datetime.fromtimestamp(end, UTC), watching))
     elif State.SENDING in states:
         return Decision(Waiting(situation.now))
     else:
+        cause = _TIMEOUTS[step.until]
         why = f"not {step.until} within {duration_text(round(step.ends_at - step.started_at))}"
 
-    decision = _next_step(situation, [HistoryNote(HistoryKind.FALLBACK, why, ids)])
+    fallback = HistoryEvent(HistoryKind.FALLBACK, why, ids, cause, step.number)
+    decision = _next_step(situation, [fallback])
     if isinstance(decision.action, Send) and pending and not step.expires:
         # A later step has become usable only now. It must not overtake this step's messages.
         return Decision(Waiting(situation.now + timedelta(minutes=1), watching))
     return decision
 
 
-def passed_over(channels: Iterable[str], reach: Mapping[str, Reach]) -> Iterator[HistoryNote]:
+def passed_over(
+    step: int, channels: Iterable[str], reach: Mapping[str, Reach]
+) -> Iterator[HistoryEvent]:
     """Yields an event for each of the channels that cannot be used."""
     for channel in channels:
-        if not reach[channel].recipients:
-            yield HistoryNote(
-                HistoryKind.PASSED, f"{channel} skipped: {reach[channel].why}", channel
-            )
+        recipients, cause, why = reach[channel]
+        if not recipients:
+            detail = f"{channel} skipped: {why}"
+            yield HistoryEvent(HistoryKind.PASSED, detail, channel, cause, step, channel, why=why)
 
 
 def untried(channels: Iterable[str], state: RunState) -> list[str]:
@@ -135,14 +130,16 @@ def untried(channels: Iterable[str], state: RunState) -> list[str]:
     A workflow may have been edited since, so the numbers of earlier steps mean nothing.
     """
     tried = {channel for channel, _ in state.messages.values()}
-    events = (event for step in state.steps for event in step.events)
-    tried.update(code for kind, _, code in events if kind == HistoryKind.PASSED)
+    events = (event for step in state.steps for event in step.history)
+    tried.update(each.channel for each in events if each.kind == HistoryKind.PASSED)
     return [each for each in channels if each not in tried]
 
 
-def held(until: datetime, zone: tzinfo, now: datetime) -> HistoryNote:
+def held(until: datetime, zone: tzinfo, now: datetime) -> HistoryEvent:
     """The event of a run that waits for the end of quiet hours."""
-    return HistoryNote(HistoryKind.HELD, held_text(until, zone, now), until.isoformat())
+    return HistoryEvent(
+        HistoryKind.HELD, held_text(until, zone, now), until.isoformat(), Cause.QUIET_HOURS
+    )
 
 
 def _message_state(situation: Situation, id: str) -> State:
@@ -158,7 +155,7 @@ def _has_reached(until: str, states: Sequence[State], run: RunState) -> bool:
     return State.DELIVERED in states or (until == "sent" and State.SENT in states)
 
 
-def _next_step(situation: Situation, events: list[HistoryNote]) -> Decision:
+def _next_step(situation: Situation, events: list[HistoryEvent]) -> Decision:
     """Chooses the first step that has a usable channel which the run has not tried.
 
     A step that waits for the inbox item to be read is taken even without one, and then only waits.
@@ -170,16 +167,15 @@ def _next_step(situation: Situation, events: list[HistoryNote]) -> Decision:
     for number, step in enumerate(steps[: usable[0] + 1 if usable else None]):
         channels = left[number]
         if channels and step.until == "read" and situation.state.read:
-            return Decision(Routed(), [*events, HistoryNote(HistoryKind.REACHED, "read")])
-        events += passed_over(channels, reach)
+            read = HistoryEvent(HistoryKind.REACHED, "read", cause=Cause.READ, step=number)
+            return Decision(Routed(), [*events, read])
+        events += passed_over(number, channels, reach)
         is_passed = bool(channels and usable) and number < usable[0]
         if is_passed and step.until == "read" and _inbox_ids(situation.state) and not is_expired:
             return Decision(Send(number=number, expires=True), events)
     if is_expired:
         if _is_accounted_for(situation):
-            return Decision(
-                Routed(), [*events, HistoryNote(HistoryKind.NOTE, "expired before next step")]
-            )
+            return Decision(Routed(), [*events, _EXPIRED])
         expired = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
         return Decision(expired, events)
     if not usable:
@@ -217,11 +213,12 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
     blocked = {c: situation.reach[c] for c in channels if not situation.reach[c].recipients}
     obstacles = {each.obstacle: each.why for each in reversed(blocked.values())}
     detail = "; ".join(f"{channel}: {each.why}" for channel, each in blocked.items())
-    if Obstacle.INVALID in obstacles:
+    if Cause.INVALID in obstacles:
         return PermanentFailure(Reason.INVALID, detail)
-    if Obstacle.OPTED_OUT in obstacles or obstacles.keys() == {Obstacle.SWITCHED_OFF}:
-        why = obstacles.get(Obstacle.OPTED_OUT) or obstacles[Obstacle.SWITCHED_OFF]
+    opt_out = obstacles.get(Cause.OPTED_OUT) or obstacles.get(Cause.BLOCKED)
+    if opt_out or obstacles.keys() == {Cause.SWITCHED_OFF}:
+        why = opt_out or obstacles[Cause.SWITCHED_OFF]
         return Routed() if situation.state.always else Skipped(Reason.OPTED_OUT, why)
-    if Obstacle.SUPPRESSED in obstacles and situation.state.current is None:
+    if Cause.SUPPRESSED in obstacles and situation.state.current is None:
         return PermanentFailure(Reason.SUPPRESSED, detail)
     return PermanentFailure(Reason.UNREACHABLE, detail or "no step is left")

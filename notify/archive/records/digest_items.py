@@ -108,7 +108,7 @@ def link_written(connection: Connection, records: Iterable[NotificationRecord]) 
     for record in records:
         if record.kind is Kind.RUN and joined_digest(record.id, record.attempts):
             ids.add(record.id)
-        elif record.kind is Kind.DIGEST and (items := departed_items(record.id, record.attempts)):
+        elif record.kind is Kind.DIGEST and (items := departed_items(record.attempts)):
             if current_turn(connection):  # the items are in other partitions
                 raise NeedsAllPartitions
             ids.update(map(clean, items))

@@ -14,7 +14,13 @@ from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
 from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.runs import joined_a_digest
-from notify.core.status import CLOSED_STATES, DEAD_STATES, FAILED_STATES, SENT_STATES
+from notify.core.status import (
+    CLOSED_STATES,
+    DEAD_STATES,
+    DELIBERATE_REASONS,
+    FAILED_STATES,
+    SENT_STATES,
+)
 from notify.operations.lookup.causes import explain_for
 from notify.operations.lookup.run_outcome import failures, unbuilt, unconfirmed, wanted_failures
 from notify.operations.lookup.story import Descendant, Story
@@ -55,10 +61,7 @@ class Advice:
     text: str
     command: str = ""
     runbook: str = ""
-
-    @property
-    def calls_for_action(self) -> bool:
-        return not self.text.startswith("nothing")
+    calls_for_action: bool = True
 
     def lines(self) -> Iterator[str]:
         yield f"What to do: {self.text}"
@@ -66,6 +69,10 @@ class Advice:
             yield f"Command: {self.command}"
         if self.runbook:
             yield f"More: notify runbook {self.runbook}"
+
+
+def _no_action(text: str, command: str = "", runbook: str = "") -> Advice:
+    return Advice(text, command, runbook, calls_for_action=False)
 
 
 def advise(story: Story, now: datetime) -> Advice:
@@ -145,7 +152,7 @@ def _advise_given_up(run: Story) -> Advice | None:
         last = "some of it has failed"
     else:
         return None
-    return Advice(f"nothing: {last}, but somebody has asked to cancel the {run.kind}")
+    return _no_action(f"nothing: {last}, but somebody has asked to cancel the {run.kind}")
 
 
 def _advise_gaps(run: Story) -> Advice | None:
@@ -176,26 +183,26 @@ def _advise_own(story: Story, now: datetime) -> Advice:
     if story.id_is_taken:
         return Advice(_ID_TAKEN, runbook=explain(Reason.CONFLICT).runbook)
     if story.cancellation and (story.membership or story.is_lost):
-        return Advice(_SEND_ANEW)
+        return _no_action(_SEND_ANEW)
     if story.cancellation:
-        return Advice("nothing. If that was a mistake, replay it once it is a dead letter")
+        return _no_action("nothing. If that was a mistake, replay it once it is a dead letter")
     if story.scheduled and not story.ledger and story.scheduled["state"] != "scheduled":
         text = "ask an operator to look at its schedule"
         return Advice(text, f"notify schedule show {story.id}", "schedules")
 
     runbook = explain(record.reason).runbook if record and record.reason else ""
     if story.letter_is_erased:
-        return Advice(_CLOSED[ERASED])
+        return _no_action(_CLOSED[ERASED])
     if story.awaits_letter:
         text = "it can be replayed once it is a dead letter. If none appears, tell an operator"
         return Advice(text, runbook="archiver-late")
     if state is State.CANCELLED:
-        return Advice(_SEND_ANEW)
+        return _no_action(_SEND_ANEW)
     if state is State.SKIPPED and story.has_failed:
         text = "if the person still needs it, the application must send it again with a new id"
         return Advice(f"{text}. Notify does not redirect a message", runbook=runbook)
     if state is State.ROUTED and story.wait:
-        return Advice("nothing: Notify sends it automatically")
+        return _no_action("nothing: Notify sends it automatically")
     if story.reason == Reason.LOST or (story.has_failed and _lacks_its_letter(story)):
         return _advise_recovered(story)
     if state is State.FAILED and record and lacks_its_items(record):
@@ -208,17 +215,17 @@ def _advise_own(story: Story, now: datetime) -> Advice:
     if story.in_sandbox:
         return _advise_sandbox(story)
     if state in CLOSED_STATES or (state in SENT_STATES and story.details.channel == "webhook"):
-        return Advice("nothing")
+        return _no_action("nothing")
     if state in SENT_STATES:
         missing = "nothing, unless it is missing: then ask the provider, and quote its id"
-        return Advice(f"{missing}. {_NO_CONTENT}")
+        return _no_action(f"{missing}. {_NO_CONTENT}")
     return _advise_pending(story, now)
 
 
 def _advise_sandbox(story: Story) -> Advice:
     real = "up --real-webhooks" if story.details.channel == "webhook" else "providers add"
     text = "nothing: it went to the sandbox, so nothing left this machine"
-    return Advice(f'{text}. For real messages, use "notify {real}"')
+    return _no_action(f'{text}. For real messages, use "notify {real}"')
 
 
 def _advise_setup(story: Story) -> Advice | None:
@@ -292,13 +299,15 @@ def _advise_pending(story: Story, now: datetime) -> Advice:
         late = "its retry" if reason is WaitReason.RETRY else "it"
         return Advice(f"{late} is late: check what holds up the queues", "notify queues")
     if due and story.kind in PARENT_KINDS:
-        return Advice(f"nothing: the {story.kind} continues automatically")
+        return _no_action(f"nothing: the {story.kind} continues automatically")
     if reason is WaitReason.QUIET_HOURS:
-        return Advice("nothing: Notify sends it when the quiet hours end, unless it has expired")
+        return _no_action(
+            "nothing: Notify sends it when the quiet hours end, unless it has expired"
+        )
     if due:
         text = "nothing: Notify retries it automatically. An operator can end the wait"
-        return Advice(text, "notify retry")
-    return Advice("nothing: Notify sends it automatically")
+        return _no_action(text, "notify retry")
+    return _no_action("nothing: Notify sends it automatically")
 
 
 def explain_letter(letter: DeadLetter) -> Explanation:
@@ -326,6 +335,7 @@ def advise_letter(
     letter = row.letter
     explained = explain_letter(letter)
     _, text, runbook = explained
+    is_needed = letter.reason not in DELIBERATE_REASONS
     replay = (
         f"notify dead replay {letter.id}{' --unknown' if may_have_arrived or repeats_steps else ''}"
     )
@@ -348,25 +358,25 @@ def advise_letter(
         replay += " --new-recipient ADDRESS"
 
     if cancelled and letter.reason != Reason.CANCELLED and row.state in (OPEN, DISMISSED):
-        return Advice("nothing: it was cancelled, and is no longer wanted", runbook=runbook)
+        return _no_action("nothing: it was cancelled, and is no longer wanted", runbook=runbook)
     if row.state == DISMISSED and obstacle:
-        return Advice("nothing: an operator has dismissed it", runbook=runbook)
+        return _no_action("nothing: an operator has dismissed it", runbook=runbook)
     if row.state in _CLOSED:
-        return Advice(_CLOSED[row.state], replay if row.state == DISMISSED else "", runbook)
+        return _no_action(_CLOSED[row.state], replay if row.state == DISMISSED else "", runbook)
     if row.state == REPLAYED:
-        return Advice("nothing: it was sent again", f"notify status {letter.id}", runbook)
+        return _no_action("nothing: it was sent again", f"notify status {letter.id}", runbook)
     if state in (State.SENT, State.DELIVERED):
         text = "nothing: another copy of it was sent, so this dead letter can be dismissed"
-        return Advice(text, f"notify dead dismiss {row.seq}", runbook)
+        return _no_action(text, f"notify dead dismiss {row.seq}", runbook)
     if obstacle:
         text = f"{obstacle}, so it cannot be sent again; dismiss this dead letter"
         return Advice(text, f"notify dead dismiss {row.seq}", runbook)
     if may_have_arrived and letter.reason not in (Reason.CANCELLED, Reason.POISON):
         _, text, runbook = explain_for(letter.kind, Reason.UNKNOWN_OUTCOME)
     elif state is State.UNDELIVERED:
-        text = "a receipt says that it did not arrive, so it is safe to replay it"
+        text, is_needed = "a receipt says that it did not arrive, so it is safe to replay it", True
     elif unsuppressed:
         text = "the suppression has been removed since, so it can be replayed"
     if repeats_steps and replay:
         text += ". It is older than send.retention, so a replay also repeats what it has sent"
-    return Advice(text, replay, runbook)
+    return Advice(text, replay, runbook, is_needed)

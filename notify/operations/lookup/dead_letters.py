@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
-from itertools import pairwise
 from typing import Any, Final
 
 from notify.archive import ArchivedLetter
@@ -28,6 +27,9 @@ from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.endpoints import is_probe
 from notify.core.exact_json import parse_json, readable_json
 from notify.core.family import parent_id
+from notify.core.history import (
+    Cause,
+)
 from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
 from notify.core.placeholders import read_address
@@ -227,9 +229,9 @@ def explain_attempts(
 ) -> list[dict[str, Any]]:
     """Applies ``explain_attempt`` to each entry of a history, and says where a hold has expired."""
     explained = [explain_attempt(each, channel, settings, kind) for each in history]
-    for before, each in pairwise(explained):
+    for before, each in zip(history, explained[1:], strict=False):
         if is_quiet_hold(before) and each["reason"] == Reason.EXPIRED:
-            each["means"] = EXPIRED_IN_QUIET_HOURS
+            each.update(means=EXPIRED_IN_QUIET_HOURS, cause=Cause.QUIET_HOURS)
     return explained
 
 

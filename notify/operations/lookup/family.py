@@ -11,16 +11,18 @@ from notify.archive.records.descendants import descendant_ids
 from notify.archive.records.digest_items import items_of
 from notify.core.broadcasts import BroadcastOrigin
 from notify.core.family import (
-    EMPTIED_TEXT,
-    READ_ITEMS_TEXT,
     joined_digest,
     left_out_at,
     message_channel,
     message_ids,
     moved_to,
-    named_part,
     parent_id,
     split_from,
+    splits,
+)
+from notify.core.history import (
+    Cause,
+    read_event,
 )
 from notify.core.kinds import Kind
 from notify.core.labels import BROADCAST_LABEL, DIGEST_LABEL
@@ -161,7 +163,7 @@ def _parts_with(item_id: str, digest_id: str, read: Reader) -> Iterator[str]:
     parts = [moved_to(item_id, digest_id, history)]
     if not any(parts):
         yield digest_id
-        parts = [named_part(each, digest_id) for each in history if not each.get("code")]
+        parts = [each.part for each in splits(digest_id, history) if not each.ids]
     for part in dict.fromkeys(filter(None, parts)):
         yield from _parts_with(item_id, part, read)
 
@@ -180,14 +182,14 @@ def _why_unwanted(item: Story, stores: Stores) -> str:
     if item.late_cancellation:
         return "it was cancelled"
     if any(
-        each.lacks_item and each.history[-1].get("detail") == READ_ITEMS_TEXT
+        each.lacks_item and read_event(each.history[-1]).cause == Cause.ITEMS_READ
         for each in item.digests
     ):
         return "the person has read it in the inbox"
     if _has_left_its_topics(item, stores):
         return "the person has left its topic"
-    notes = (str(entry.get("detail")) for each in item.digests for entry in each.history)
-    if any(each.lacks_item for each in item.digests) or any(EMPTIED_TEXT in each for each in notes):
+    causes = (read_event(entry).cause for each in item.digests for entry in each.history)
+    if any(each.lacks_item for each in item.digests) or Cause.ALL_UNWANTED in causes:
         return "it was cancelled, or the person has left its topic"
     return ""
 
@@ -214,7 +216,7 @@ def digest_items(digest: Story, read: Reader, stores: Stores) -> list[RunEvent]:
     for source in sources:  # The archive learns of a split only when that digest ends.
         others = items_of(stores.database, source, _MAX_ITEMS)
         runs += (each for each in others if each.state is not State.CANCELLED)
-    was_split = sources or any(named_part(each, digest.id) for each in digest.history)
+    was_split = sources or splits(digest.id, digest.history)
     events = []
     for run in sorted(runs, key=lambda each: each.created_at):
         text = ITEM

@@ -69,7 +69,7 @@ def _is_represented(run: NotificationRecord, listed: Mapping[str, NotificationRe
 
 def _continues(successor: NotificationRecord, run_id: str) -> bool:
     if successor.kind is Kind.DIGEST:
-        return run_id not in departed_items(successor.id, successor.attempts)
+        return run_id not in departed_items(successor.attempts)
     return parent_id(successor.id, successor.labels) == run_id
 
 

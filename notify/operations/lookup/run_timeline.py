@@ -3,11 +3,15 @@
 ``status.look_up`` puts it into the run's ``Story``, from which every front end shows it.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Any
 
-from notify.core.family import named_part
+from notify.core.history import (
+    STEP_ENDINGS,
+    Cause,
+    HistoryEvent,
+    read_history,
+)
 from notify.core.record import State
 from notify.core.runs import HistoryKind
 from notify.core.status import DEAD_STATES, SENT_STATES
@@ -15,8 +19,6 @@ from notify.core.times import read_time
 from notify.operations.lookup.story import RunEvent, Story
 from notify.stores import Stores
 from notify.templates.formats import find_locale
-
-_Entry = Mapping[str, Any]
 
 
 def run_timeline(run: Story, stores: Stores) -> list[RunEvent]:
@@ -60,49 +62,47 @@ def _with_status(event: RunEvent, story: Story) -> RunEvent:
 
 
 def _events(run: Story, stores: Stores) -> Iterator[RunEvent]:
-    messages = {each.id: each for each in run.messages}
-    for entry in run.history:
-        kind, text, code = (str(entry.get(name) or "") for name in ("reason", "detail", "code"))
+    messages, history = {each.id: each for each in run.messages}, read_history(run.history)
+    for entry, stored in zip(run.history, history, strict=True):
+        kind, code = stored.kind, stored.code
         event = RunEvent(
             at=read_time(entry.get("at")),
             kind=kind,
-            text=text,
+            text=stored.detail,
             generation=entry.get("generation", run.generation),
+            channel=stored.channel or None,
+            step=stored.step,
+            cause=stored.cause or None,
+            why=stored.why,
         )
-        if kind == HistoryKind.MESSAGE:
-            message = messages[str(entry.get("code"))]
-            said = _describe_message(message, text, run, stores)
-            yield _with_status(replace(event, text=said, channel=text), message)
+        if kind == HistoryKind.MESSAGE and (message := messages.get(code)):
+            endings = [each for each in history if each.kind in STEP_ENDINGS and code in each.ids]
+            text = _describe_message(message, endings, run, stores)
+            cause = endings[-1].cause if endings else None
+            yield _with_status(replace(event, text=text, cause=cause), message)
         elif kind in (HistoryKind.DIGEST, HistoryKind.WITHDRAWN) and code and code != run.id:
             yield replace(event, id=code)
         elif kind == HistoryKind.STARTED and code and (locale := find_locale(code)):
-            yield replace(event, text=f"{text.removesuffix(code)}{locale.english_name or code}")
+            name = locale.english_name or code
+            template = run.details.template
+            yield replace(event, text=f"workflow {template}, in {name}") if template else event
         elif kind == HistoryKind.HELD:
             yield replace(event, until=read_time(code))
-        elif kind == HistoryKind.PASSED:
-            yield replace(event, channel=code or None)
-        elif kind not in (HistoryKind.FALLBACK, HistoryKind.REACHED):  # told with their messages
-            yield replace(event, id=named_part(entry, run.id))
+        elif kind not in STEP_ENDINGS:  # told with their messages
+            yield replace(event, id=stored.part or None)
 
 
-def _describe_message(message: Story, channel: str, run: Story, stores: Stores) -> str:
-    """Returns a text such as "sent; not read within 10m"."""
+def _describe_message(
+    message: Story, endings: Sequence[HistoryEvent], run: Story, stores: Stores
+) -> str:
+    """Returns a text such as "sent; not read within 10m". ``endings`` are those of its step."""
     parts = [message.outcome]
-    if channel == "inbox" and message.state in SENT_STATES and run.record:
+    if message.details.channel == "inbox" and message.state in SENT_STATES and run.record:
         item = stores.inbox.get(run.record.recipient_key, message.id)
         parts = ["read" if item and item.read_at else "not read"]
-    for verdict in _about(message.id, run.history):
-        said, late = str(verdict.get("detail")), verdict.get("reason") == HistoryKind.FALLBACK
-        if late and message.state is State.DELIVERED and said.startswith("not delivered"):
-            parts.append(f"{said}, so the workflow had already moved on")
-        elif said.startswith("not ") if late else said == "read":
-            parts.append(said)
+    for ending in endings:
+        if ending.cause == Cause.NOT_DELIVERED and message.state is State.DELIVERED:
+            parts.append(f"{ending.detail}, so the workflow had already moved on")
+        elif ending.cause in (Cause.NOT_SENT, Cause.NOT_DELIVERED, Cause.NOT_READ, Cause.READ):
+            parts.append(ending.detail)
     return "; ".join(dict.fromkeys(parts))
-
-
-def _about(message_id: str, history: Sequence[_Entry]) -> Iterator[_Entry]:
-    """Yields the entries that say how the message's step ended."""
-    for entry in history:
-        ends_step = entry.get("reason") in (HistoryKind.FALLBACK, HistoryKind.REACHED)
-        if ends_step and message_id in str(entry.get("code")).split(","):
-            yield entry

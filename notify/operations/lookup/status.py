@@ -10,6 +10,9 @@ from notify.archive import ArchivedLetter
 from notify.config import Settings
 from notify.config.destinations import sandbox_names
 from notify.core.conditions import without_conditions
+from notify.core.history import (
+    Cause,
+)
 from notify.core.kinds import PARENT_KINDS, Kind, kind_from_labels
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
@@ -29,7 +32,6 @@ from notify.ledger.digests import Membership
 from notify.ledger.holds import ThrottleHold
 from notify.operations.cancel import schedule_selectors
 from notify.operations.lookup.dead_letters import (
-    EXPIRED_IN_QUIET_HOURS,
     explain_attempts,
     letter_history,
 )
@@ -324,7 +326,7 @@ def _headline(story: Story, settings: Settings, now: datetime) -> str:
     if state is State.SENDING and ledger and ledger.lease_until and ledger.lease_until < now:
         return "its worker stopped before it recorded an outcome; the next one takes over"
     if state is State.SKIPPED and (attempt := story.last_attempt):
-        held = f"; {attempt['means']}" if attempt["means"] == EXPIRED_IN_QUIET_HOURS else ""
+        held = f"; {attempt['means']}" if attempt.get("cause") == Cause.QUIET_HOURS else ""
         return f"skipped: {attempt['detail']}{held}"
     if state in DEAD_STATES and story.letters:
         return f"{_HEADLINES[state]}; it is in the dead-letter archive"

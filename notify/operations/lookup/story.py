@@ -75,6 +75,12 @@ class RunEvent:
     """Why the message or digest was not sent, or did not arrive."""
     dead_letter: int | None = None
     """The number of its dead letter."""
+    step: int | None = None
+    """The index of the workflow's step, or -1 for ``always``."""
+    cause: str | None = None
+    """A ``Cause``. A message has the one with which its step ended."""
+    why: str = ""
+    """The obstacle of a channel that was passed over, in words."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

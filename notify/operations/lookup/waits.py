@@ -7,8 +7,11 @@ from enum import StrEnum
 from typing import Any, Final
 
 from notify.core.channels import channel_title
+from notify.core.history import (
+    Cause,
+    read_event,
+)
 from notify.core.kinds import WORKFLOW_KINDS
-from notify.core.local_time import PLANNED_TEXT
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import EVENT, PERSON, HistoryKind
 from notify.core.times import read_time, utc
@@ -17,9 +20,6 @@ from notify.ledger import Record
 from notify.ledger.runs import FixedStep
 from notify.stores import Stores
 
-# Holds for a digest's due time and for a local time have the same kind as one for quiet hours.
-_COLLECTING: Final = "collecting items"
-
 
 class WaitReason(StrEnum):
     RETRY = "retry"
@@ -27,6 +27,12 @@ class WaitReason(StrEnum):
     DIGEST = "digest"
     STEP = "step"
     SEND_AT = "send_at"
+
+
+_HOLDS: Final[Mapping[str, WaitReason]] = {
+    Cause.COLLECTING: WaitReason.DIGEST,
+    Cause.LOCAL_TIME: WaitReason.SEND_AT,
+}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -71,9 +77,7 @@ def describe_wait(
     if last.get("outcome") != EVENT and (last or not is_run):
         return Wait(reason=WaitReason.RETRY, text="waiting for a retry", until=due)
     if last.get("reason") == HistoryKind.HELD:
-        reason = WaitReason.QUIET_HOURS if is_quiet_hold(last) else WaitReason.DIGEST
-        if str(last.get("detail")).startswith(PLANNED_TEXT):
-            reason = WaitReason.SEND_AT
+        reason = _HOLDS.get(read_event(last).cause, WaitReason.QUIET_HOURS)
         until = read_time(last.get("code"))
         if until and until > now:
             return Wait(reason=reason, text=str(last.get("detail")), until=until)
@@ -92,8 +96,7 @@ def describe_wait(
 
 def is_quiet_hold(entry: Mapping[str, Any]) -> bool:
     """Whether an entry of a history says that quiet hours have held the notification."""
-    is_hold = (entry.get("outcome"), entry.get("reason")) == (EVENT, HistoryKind.HELD)
-    return is_hold and not str(entry.get("detail")).startswith((_COLLECTING, PLANNED_TEXT))
+    return entry.get("outcome") == EVENT and read_event(entry).cause == Cause.QUIET_HOURS
 
 
 def channel_name(channel: str) -> str:

@@ -21,6 +21,7 @@ from notify.core.record import NotificationRecord, State
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 OF_NEWS = {"notify.broadcast": "news"}
 DIGEST = {"notify.digest": "true"}
+SPLIT = "some items need another version of the template, and have their own digest"
 
 
 @pytest.fixture
@@ -58,8 +59,8 @@ def record(
 def test_an_item_follows_splits_in_any_order_and_goes_with_its_record(records: RecordStore) -> None:
     written = [
         record("moved", OF_NEWS, ("digest", "", "d")),
-        record("d", DIGEST, ("note", "their own digest: d-1", "moved,other")),
-        record("d-1", DIGEST, ("note", "their own digest: d-1-1", "moved")),
+        record("d", DIGEST, ("note", f"{SPLIT}: d-1", "moved,other")),
+        record("d-1", DIGEST, ("note", f"{SPLIT}: d-1-1", "moved")),
     ]
     for order in permutations(written):
         for each in (*order, record("stays", {}, ("digest", "", "d"))):
@@ -89,7 +90,7 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
     of_digest, failed = DIGEST | {"notify.run": "d"}, State.FAILED
     history = (
         ("message", "sms", "d:sms"),
-        *left_out_notes({"a": "cancelled"}),
+        left_out_notes({"a": "cancelled"})[0][:3],
         ("message", "email", "d:email"),
     )
     records.add(

@@ -6,6 +6,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from notify.core.history import (
+    Cause,
+)
 from notify.core.outcomes import (
     DEFAULT_RETRY_DELAYS,
     PermanentFailure,
@@ -17,7 +20,7 @@ from notify.core.outcomes import (
 from notify.core.record import State
 from notify.ledger.runs import FixedStep, RunState
 from notify.templates.workflow import Workflow
-from notify.workflows.routing import Obstacle, Reach, Send, Situation, route
+from notify.workflows.routing import Reach, Send, Situation, route
 
 START = datetime(2027, 3, 1, 12, tzinfo=UTC)
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -32,10 +35,10 @@ WORKFLOW = Workflow(
     ],
 )
 NONE = Reach()
-OFF = Reach((), Obstacle.OPTED_OUT, "opted out of orders")
-OFF_AND_NONE = Reach((), Obstacle.SWITCHED_OFF, "opted out of orders")
-DEAD = Reach((), Obstacle.SUPPRESSED, "the address is suppressed")
-TOO_LONG = Reach((), Obstacle.INVALID, "body: is too long")
+OFF = Reach((), Cause.OPTED_OUT, "opted out of orders")
+OFF_AND_NONE = Reach((), Cause.SWITCHED_OFF, "opted out of orders")
+DEAD = Reach((), Cause.SUPPRESSED, "the address is suppressed")
+TOO_LONG = Reach((), Cause.INVALID, "body: is too long")
 NOBODY = dict.fromkeys(("push", "sms", "webhook", "email"), NONE)
 LAST = {"webhook": NONE, "email": NONE}
 PUSH, SMS, HOOK, EMAIL = range(4)

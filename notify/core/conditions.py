@@ -5,8 +5,10 @@ processes of earlier releases. A message of an earlier release has none, and is 
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Final, Self
+from datetime import UTC, datetime
+from typing import Any, Final, Self
 
 from notify.core.labels import (
     CONDITIONS_LABEL,
@@ -33,11 +35,18 @@ class Conditions:
     """Whether the category counts as optional, whatever ``categories.toml`` says."""
     of_tenant: tuple[str, ...] = ()
     """The fields that an email takes from its tenant at each attempt, such as ``sender``."""
+    with_step: bool | None = None
+    """Whether the message expires with its step, because a later step takes its place. None if
+    its run does not watch it, or an earlier release has made it."""
+    run_expiry: int | None = None
+    """The run's own ``expires_at`` in epoch seconds, if the message expires with its step."""
 
     def to_label(self) -> str:
         """Such as "stored=sms|waits|quiet=22:00-07:00". Spans that do not fit are left out."""
         values = {"stored": ",".join(self.stored), "zone": self.zone, "quiet": ";".join(self.quiet)}
         values["of_tenant"] = ",".join(self.of_tenant)
+        values["with_step"] = "" if self.with_step is None else str(int(self.with_step))
+        values["run_expiry"] = str(self.run_expiry or "")
         flags = [name for name in ("waits", "own_quiet", "optional") if getattr(self, name)]
         text = "|".join([*flags, *(f"{name}={value}" for name, value in values.items() if value)])
         if len(text) > _MAX_LABEL_VALUE and self.quiet:
@@ -50,7 +59,10 @@ class Conditions:
         internal = InternalLabels(labels)
         text = "" if internal.person is None else internal.conditions or ""
         found = {name: value for name, _, value in (p.partition("=") for p in text.split("|"))}
+        expiry = found.get("run_expiry", "")
         return cls(
+            with_step={"0": False, "1": True}.get(found.get("with_step", "")),
+            run_expiry=int(expiry) if expiry.isdecimal() else None,
             stored=tuple(filter(None, found.get("stored", "").split(","))),
             waits="waits" in found,
             quiet=tuple(filter(None, found.get("quiet", "").split(";"))),
@@ -59,6 +71,24 @@ class Conditions:
             optional="optional" in found,
             of_tenant=tuple(filter(None, found.get("of_tenant", "").split(","))),
         )
+
+
+def ends_with_step(labels: Mapping[str, str]) -> bool:
+    """Whether a message expires with its step. Earlier releases say only that it is watched."""
+    stated = Conditions.of(labels).with_step
+    return InternalLabels(labels).until is not None if stated is None else stated
+
+
+def without_fallback(labels: Mapping[str, str]) -> dict[str, Any]:
+    """The fields to change in a message whose place no later step takes after all."""
+    conditions = Conditions.of(labels)
+    if conditions.with_step:
+        own = replace(conditions, with_step=False, run_expiry=None).to_label()
+        with suppress(ValueError, OverflowError, OSError):  # any publisher can write the label
+            seconds = conditions.run_expiry
+            expires_at = datetime.fromtimestamp(seconds, UTC) if seconds else None
+            return {"expires_at": expires_at, "labels": {**labels, CONDITIONS_LABEL: own}}
+    return {}
 
 
 def for_any_recipient(labels: Mapping[str, str]) -> Mapping[str, str]:

@@ -8,6 +8,7 @@ import random
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar, assert_never
@@ -43,12 +44,13 @@ from notify.delivery.reservation import Reservation
 from notify.delivery.verdict import (
     EXPIRED,
     FLOODED,
-    NOT_ON_ALLOWLIST,
     PROCEED,
     ClaimFacts,
     Verdict,
     judge,
+    ruled_out,
 )
+from notify.directory.endpoints import EndpointTarget
 from notify.directory.suppressions import Suppression, SuppressionList
 from notify.errors import (
     InvalidNotification,
@@ -196,8 +198,13 @@ class BasePipeline(ABC):
             self.ledger.check_partition(envelope.notification.id)
             reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
             if isinstance(reserved, Postponed):
+                if not reserved.is_known:  # the throttle has let it pass
+                    self.settle_throttle(envelope, attempted=False)
                 return self.postpone(self._with_current_sender(envelope), reserved)
             claimed = self._claim(envelope, reserved, reads, redelivered)
+        except Requeue:
+            self.settle_throttle(envelope, attempted=False)
+            raise
         except ShardUnavailable as error:
             # The delay grows with the outage, so that a backlog does not keep the workers busy.
             wait = Postponed(min(error.seconds / 2, self.outage_delay), "shard unavailable")
@@ -207,7 +214,19 @@ class BasePipeline(ABC):
             raise PauseQueue(str(error)) from error
         if isinstance(claimed, ClaimedMessage):
             return claimed
+        if not isinstance(claimed, Busy):  # the other worker settles the count that both share
+            self.settle_throttle(envelope, attempted=isinstance(claimed, Unpublished))
         return self._without_sending(envelope, claimed)
+
+    def settle_throttle(self, envelope: Envelope, *, attempted: bool) -> None:
+        """Makes the recipient's provisional count final, or takes it back. Never raises."""
+        if commands := self.providers.settle_commands(envelope.notification, attempted=attempted):
+            with suppress(LedgerUnavailable):
+                self.stores.redis.execute(*commands)
+
+    def is_allowed(self, notification: Notification, endpoint: EndpointTarget | None) -> bool:
+        """Whether the site's allowlist, if there is one, has the notification's real address."""
+        return not self.allowlist or may_reach(notification, self.allowlist, self.settings)
 
     def verdict_on(self, claimed: ClaimedMessage) -> Verdict:
         """Judges the message, and gives its reservation back unless it may be sent."""
@@ -278,10 +297,8 @@ class BasePipeline(ABC):
         notification = envelope.notification
         if cancellation := self.ledger.known_cancellation(envelope):
             return PermanentFailure(Reason.CANCELLED, str(cancellation))
-        if notification.expired(self.now()):
-            return EXPIRED
-        if self.allowlist and not may_reach(notification, self.allowlist, self.settings):
-            return NOT_ON_ALLOWLIST
+        if failure := ruled_out(notification, self.now(), self.is_allowed(notification, None)):
+            return failure
         if excess := self._throttle(envelope):
             return excess
         with self.metrics.turn_seconds.labels(*envelope.queue).time():
@@ -315,11 +332,13 @@ class BasePipeline(ABC):
 
     def _throttle(self, envelope: Envelope) -> PermanentFailure | Postponed | None:
         archives = self.settings.throttle.excess == "archive"
-        if archives and envelope.attempt > 1:  # it was counted, perhaps in an earlier window
+        if archives and _was_attempted(envelope):  # it was counted, perhaps in an earlier window
             return None
-        if not (wait := self.providers.throttled(envelope.notification)):
+        if (wait := self.providers.throttled(envelope.notification)) == 0:
             return None
-        if archives and envelope.generation == 1 and self._may_be_capped(envelope):
+        if wait is None:  # those before it may still be cancelled or skipped
+            wait = self.retry_delays[0]
+        elif archives and envelope.generation == 1 and self._may_be_capped(envelope):
             return FLOODED
         seconds = max(wait, delay_for(wait, self.retry_delays))
         self.ledger.holds.note(envelope, self.now(), seconds)
@@ -393,6 +412,7 @@ class BasePipeline(ABC):
         if not isinstance(claim, Claimed):
             self.release(reservation)
             return claim
+        endpoint = reads.endpoint.reply if reads.endpoint else None
         facts = ClaimFacts(
             envelope=_as_claimed(envelope, claim),
             now=self.now(),
@@ -407,7 +427,8 @@ class BasePipeline(ABC):
             tenant=reads.tenant.reply if reads.tenant else None,
             category=self.stores.categories.get(reads.category) if reads.category else None,
             subscriptions=reads.subscriptions.reply if reads.subscriptions else None,
-            endpoint=reads.endpoint.reply if reads.endpoint else None,
+            endpoint=endpoint,
+            allowed=self.is_allowed(notification, endpoint),
             history=reads.history.reply if reads.history else (),
         )
         if reads.digest and facts.person:
@@ -543,6 +564,13 @@ class BasePipeline(ABC):
             **fields,
         )
         log.info(name, extra=extra)
+
+
+def _was_attempted(envelope: Envelope) -> bool:
+    """False for a new message, and for one that has only been held, as for quiet hours."""
+    if envelope.held and not (envelope.refusals or envelope.provider):
+        return envelope.attempt - envelope.uncounted_attempts > 1
+    return envelope.attempt > 1
 
 
 def _as_claimed(envelope: Envelope, claim: Claimed | Unpublished) -> Envelope:

@@ -27,7 +27,7 @@ from notify.delivery.outbox import next_attempt
 from notify.delivery.pipeline import Attempt, Pipeline
 from notify.delivery.reads import ClaimReads
 from notify.delivery.reservation import Reservation
-from notify.delivery.verdict import NOT_ON_ALLOWLIST
+from notify.directory.endpoints import EndpointTarget
 from notify.directory.suppressions import Suppression
 from notify.errors import ConfigError, LedgerUnavailable, Unavailable
 from notify.ledger import Claimed, NextStep
@@ -60,6 +60,12 @@ class DeliveryPipeline(Pipeline):
     def _reads(self, notification: Notification) -> ClaimReads:
         return ClaimReads(endpoint=self.stores.endpoints.target_command(*_ids(notification)))
 
+    def is_allowed(self, notification: Notification, endpoint: EndpointTarget | None) -> bool:
+        if self.allowlist and endpoint:
+            with suppress(ConfigError):  # ``_bind`` ends the delivery with this error
+                return self.allowlist.allows(self.name, self._open(endpoint.endpoint.sealed).url)
+        return True
+
     def _bind(self, claimed: ClaimedMessage) -> Reservation | PermanentFailure:
         """Gives the reservation the endpoint's URL and secrets, if they can be decrypted."""
         target, reservation = claimed.facts.endpoint, claimed.reservation
@@ -70,9 +76,6 @@ class DeliveryPipeline(Pipeline):
             self.release(reservation)
             return PermanentFailure(Reason.INVALID, str(error))
         self._remember(claimed.envelope.notification.recipient, credentials)
-        if self.allowlist and not self.allowlist.allows(self.name, credentials.url):
-            self.release(reservation)
-            return NOT_ON_ALLOWLIST
         provider = self._sender.bind(target.endpoint.profile, credentials)
         return replace(reservation, name=provider.name, provider=provider)
 

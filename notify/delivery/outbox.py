@@ -14,8 +14,10 @@ from typing import Any, Final
 from notify.broker import Publisher
 from notify.broker.topology import DEAD, delay_queue, direct_to_queue, work_queue
 from notify.core import deadletter
+from notify.core.conditions import without_fallback
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
+from notify.core.outcomes import FLOOD
 from notify.errors import PublishError, Unavailable
 from notify.ledger import Ledger, NextStep
 from notify.telemetry.logs import event
@@ -72,6 +74,10 @@ class Outbox:
         else:
             if attempts is None:
                 attempts = self._until_durable(lambda: self._ledger.attempts(id))
+            if attempts and attempts[-1].get("code") == FLOOD:  # it must stay fit for a replay
+                capped = envelope.notification
+                capped = capped.evolve(**without_fallback(capped.labels))
+                envelope = envelope.evolve(notification=capped)
             self.dead_letter(envelope, step.reason, step.detail, attempts)
         self._until_durable(
             lambda: self._ledger.mark_published(id, envelope.generation, envelope.attempt)

@@ -18,7 +18,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Final, NamedTuple, assert_never
 
-from notify.core.conditions import Conditions
+from notify.core.conditions import Conditions, ends_with_step
 from notify.core.family import message_channel, parent_id
 from notify.core.history import (
     Cause,
@@ -178,6 +178,8 @@ class Pipeline(BasePipeline):
         retries."""
         envelope = claimed.envelope
         delay = delay_within(seconds, self.retry_delays) if seconds else 0
+        if delay:
+            self.settle_throttle(envelope, attempted=False)
         step = NextStep(
             do="delay",
             seconds=delay,
@@ -320,7 +322,8 @@ class Pipeline(BasePipeline):
             entry = history_entry(claim, attempt)
             write = partial(ledger.record_next_step, attempt=entry, step=step)
         history = ledger.attempts_command(id) if step and step.do == "dead" else None
-        commands = (*attempt.commands, history) if history else attempt.commands
+        settle = self.providers.settle_commands(notification, attempted=bool(attempt.provider))
+        commands = (*attempt.commands, *settle, *([history] if history else ()))
         if not self.until_durable(
             lambda: write(id, claim, retention=retention, envelope=envelope, commands=commands)
         ):
@@ -383,8 +386,7 @@ def _expires_with_its_step(envelope: Envelope, attempt: Attempt, step: NextStep)
 
     The run's next step takes its place, so it needs no dead letter.
     """
-    until = InternalLabels(envelope.notification.labels).until
-    watched = step.reason == Reason.EXPIRED and until is not None
+    watched = step.reason == Reason.EXPIRED and ends_with_step(envelope.notification.labels)
     watched &= attempt.outcome.code not in MEMORIES
     return watched and not envelope.provider and not isinstance(attempt.outcome, UnknownOutcome)
 

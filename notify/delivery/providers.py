@@ -179,24 +179,37 @@ class Providers:
         """Returns whether the provider is a gateway, and not each recipient's own server."""
         return name not in self._to_recipient
 
-    def throttled(self, notification: Notification) -> float:
-        """Counts the notification for its recipient and returns 0, or the seconds to wait.
+    def throttled(self, notification: Notification) -> float | None:
+        """Counts the notification provisionally and returns 0, or the seconds to wait.
 
+        None means that its recipient has room only if another notification is not attempted.
         A broadcast, or a suppressed recipient, is not throttled. Raises ``LedgerUnavailable``.
         """
-        settings = self._throttle
-        is_set = settings.per_recipient or settings.same_content
-        if not is_set or notification.kind is Kind.BROADCAST:
+        if not (counted := self._counted_as(notification)):
             return 0.0
         return self._limits.throttle(
-            notification.channel,
-            canonical(notification.channel, notification.recipient),
-            notification.content_hash,
-            notification.id,
-            settings,
+            *counted,
+            self._throttle,
             urgent=notification.priority == "urgent",
             unless=self._suppression_key(notification),
+            provisional=True,
         )
+
+    def settle_commands(
+        self, notification: Notification, *, attempted: bool
+    ) -> Sequence[Command[Any]]:
+        """Returns the commands that make the count of ``throttled`` final, or take it back."""
+        if not (counted := self._counted_as(notification)):
+            return ()
+        urgent, settle = notification.priority == "urgent", self._limits.settle_throttle_command
+        return [settle(*counted, self._throttle, urgent=urgent, attempted=attempted)]
+
+    def _counted_as(self, notification: Notification) -> tuple[str, str, str, str] | None:
+        is_set = self._throttle.per_recipient or self._throttle.same_content
+        if not is_set or notification.kind is Kind.BROADCAST:
+            return None
+        recipient = canonical(notification.channel, notification.recipient)
+        return notification.channel, recipient, notification.content_hash, notification.id
 
     def reserve(
         self,

@@ -82,6 +82,7 @@ class RunPipeline(EvaluatingPipeline):
         outcome: RunOutcome
         events: Sequence[HistoryEntry]
         verdict = self._judge(facts)
+        self.settle_throttle(envelope, attempted=not isinstance(verdict, PermanentFailure))
         if verdict is PROCEED:
             if envelope.kind is Kind.BROADCAST and claim.generation > 1 == claim.attempt:
                 self.complete(_from_the_start(envelope))

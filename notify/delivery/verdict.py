@@ -16,6 +16,7 @@ from notify.core.family import emptied_text
 from notify.core.kinds import Kind
 from notify.core.memories import MEMORIES, Memory, Retentions, outlived
 from notify.core.message import Envelope
+from notify.core.notification import Notification
 from notify.core.outcomes import FLOOD, CannotSend, PermanentFailure, Reason, Skipped
 from notify.core.person import Person
 from notify.core.preferences import ERASED_TEXT
@@ -53,6 +54,8 @@ class ClaimFacts:
     recipient: RecipientStatus
     unreserved: PermanentFailure | None = None
     """Why no provider was reserved."""
+    allowed: bool = True
+    """False if the site has an allowlist, and the address is not on it."""
     cancelled: str = ""
     """The text of a cancellation that covers it."""
     restoring: bool = False
@@ -99,6 +102,13 @@ def judge(facts: ClaimFacts) -> Verdict:
     if verdict is AWAIT_RESTORE or isinstance(verdict, PermanentFailure):
         return verdict
     return _too_old(facts) or verdict
+
+
+def ruled_out(notification: Notification, now: datetime, allowed: bool) -> PermanentFailure | None:
+    """The checks that need no claim. A notification that fails them waits for no provider."""
+    if notification.expired(now):
+        return EXPIRED
+    return None if allowed else NOT_ON_ALLOWLIST
 
 
 def _too_old(facts: ClaimFacts) -> PermanentFailure | None:
@@ -177,14 +187,12 @@ def _judge_run(facts: ClaimFacts) -> Verdict:
 
 
 def _judge_event(facts: ClaimFacts) -> Verdict:
-    event = facts.envelope.notification
-    if failure := _stopped(facts):
+    failure = _stopped(facts)
+    if failure and failure is not EXPIRED:  # a deleted tenant's event needs no dead letter
         return failure
     if facts.restoring:
         return AWAIT_RESTORE
-    if failure := _lost_tenant(facts):
-        return failure
-    return EXPIRED if event.expired(facts.now) else PROCEED
+    return _lost_tenant(facts) or failure or PROCEED
 
 
 def _judge_delivery(facts: ClaimFacts) -> Verdict:
@@ -208,9 +216,11 @@ def _erased(facts: ClaimFacts) -> Skipped | None:
 
 
 def _stopped(facts: ClaimFacts) -> PermanentFailure | None:
-    """A cancellation, what has kept it from a provider, or a suppression."""
+    """A cancellation, expiry, the allowlist, the lack of a provider, or a suppression."""
     if facts.cancelled:
         return PermanentFailure(Reason.CANCELLED, facts.cancelled)
+    if failure := ruled_out(facts.envelope.notification, facts.now, facts.allowed):
+        return failure
     suppression = facts.recipient.suppression
     return facts.unreserved or (suppression.failure if suppression else None)
 

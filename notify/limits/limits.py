@@ -216,27 +216,58 @@ class Limits:
         *,
         urgent: bool = False,
         unless: str | None = None,
-    ) -> float:
+        provisional: bool = False,
+    ) -> float | None:
         """Counts a notification for its recipient and returns 0, or the seconds to wait.
 
         If any window is full, nothing is counted. An ``id`` is counted only once, so retries and
         duplicates take no more room. ``urgent`` notifications are counted apart from the others, so
         that they never wait behind them.
+
+        A ``provisional`` count lasts until ``settle_throttle_command``. The result is None if a
+        window is full only because of such counts.
         """
-        keys: list[str] = []
-        values: list[Any] = [id]
+        if not (keys := self._throttle_keys(channel, recipient, content_hash, settings, urgent)):
+            return 0.0
+        values: list[Any] = [id, int(provisional)]
+        for windows in filter(None, (settings.per_recipient, settings.same_content)):
+            values.append(len(windows))
+            values += [n for w in windows for n in (w.messages, _micros(w.per))]
+        if unless is not None:
+            keys.append(unless)
+        wait = float(self._run(scripts.THROTTLE, keys, *values))
+        return None if wait < 0 else wait / 1e6
+
+    def settle_throttle_command(
+        self,
+        channel: str,
+        recipient: str,
+        content_hash: str,
+        id: str,
+        settings: ThrottleSettings,
+        *,
+        urgent: bool,
+        attempted: bool,
+    ) -> Command[Any]:
+        """Returns the command that makes a provisional count final, or takes the count back."""
+        keys = self._throttle_keys(channel, recipient, content_hash, settings, urgent)
+        return scripts.SETTLE_THROTTLE.command(keys, (id, int(attempted)), optional=True)
+
+    def _throttle_keys(
+        self,
+        channel: str,
+        recipient: str,
+        content_hash: str,
+        settings: ThrottleSettings,
+        urgent: bool,
+    ) -> list[str]:
+        keys, suffix = [], ":urgent" if urgent else ""
         windows = {(): settings.per_recipient, (content_hash,): settings.same_content}
         for content, wanted in windows.items():
             if wanted:
-                key = f"{self._prefix}:t:{_hash(channel, recipient, *content)}"
-                keys.append(f"{key}:urgent" if urgent else key)
-                values.append(len(wanted))
-                values += [n for w in wanted for n in (w.messages, _micros(w.per))]
-        if not keys:
-            return 0.0
-        if unless is not None:
-            keys.append(unless)
-        return float(self._run(scripts.THROTTLE, keys, *values)) / 1e6
+                key = f"{self._prefix}:t:{_hash(channel, recipient, *content)}{suffix}"
+                keys += [key, f"{key}:provisional"]
+        return keys
 
     def count_in(
         self, windows: Sequence[CapWindow], id: str, *, unless: str

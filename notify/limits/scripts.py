@@ -635,16 +635,22 @@ for _, key in ipairs(KEYS) do redis.call('HDEL', key, 'lease') end
 
 
 # Throttles. One sorted set holds what a recipient was sent, and one each content that it was sent:
-# the ids of the notifications, by the time when they were counted.
+# the ids of the notifications, by the time when they were counted. Each set has a second one with
+# its provisional ids, which are taken out again unless their notifications are attempted.
 
-# KEYS: one or two sets, suppression
-# ARGV: now, id, then for each set the number of its windows, and each window's limit and length
+# Returns the time to wait, or -1 if only provisional ids take up the room.
+# KEYS: one or two pairs of sets, suppression
+# ARGV: now, id, whether it is provisional, then for each pair the number of its windows, and each
+# window's limit and length
 THROTTLE: Final = Script(
     _PRELUDE
     + """
-local id, at = ARGV[2], 3
-local wait, longest = 0, {}
-for k, key in ipairs(KEYS) do
+local id, is_provisional, at = ARGV[2], ARGV[3] == '1', 4
+local wait, undecided, longest = 0, false, {}
+-- No worker holds a message for longer, so an older provisional id counts as attempted.
+local SETTLED_WITHIN = HOUR / 2
+for k = 1, #KEYS, 2 do
+  local key, provisional = KEYS[k], KEYS[k + 1]
   if not ARGV[at] then
     if redis.call('EXISTS', key) == 1 then return 0 end
     break
@@ -652,13 +658,16 @@ for k, key in ipairs(KEYS) do
   local windows, span = tonumber(ARGV[at]), 0
   for w = 1, windows do span = math.max(span, tonumber(ARGV[at + 2 * w])) end
   redis.call('ZREMRANGEBYSCORE', key, '-inf', exact(now - span))
+  redis.call('ZREMRANGEBYSCORE', provisional, '-inf', exact(now - math.min(span, SETTLED_WITHIN)))
   if not redis.call('ZSCORE', key, id) then
     longest[k] = span
     for w = 1, windows do
       local most, per = tonumber(ARGV[at + 2 * w - 1]), tonumber(ARGV[at + 2 * w])
       local since = '(' .. exact(now - per)
       local excess = redis.call('ZCOUNT', key, since, '+inf') - most
-      if excess >= 0 then
+      if excess >= 0 and excess < redis.call('ZCOUNT', provisional, since, '+inf') then
+        undecided = true
+      elseif excess >= 0 then
         -- There is room when the youngest of those that are too many has left the window.
         local last = redis.call('ZRANGEBYSCORE', key, since, '+inf', 'WITHSCORES',
           'LIMIT', excess, 1)
@@ -669,13 +678,26 @@ for k, key in ipairs(KEYS) do
   at = at + 1 + 2 * windows
 end
 if wait > 0 then return math.ceil(wait) end
+if undecided then return -1 end
 for k, span in pairs(longest) do
-  redis.call('ZADD', KEYS[k], exact(now), id)
-  redis.call('PEXPIRE', KEYS[k], string.format('%.0f', math.ceil(span / 1000)))
+  for set = k, is_provisional and k + 1 or k do
+    redis.call('ZADD', KEYS[set], exact(now), id)
+    redis.call('PEXPIRE', KEYS[set], string.format('%.0f', math.ceil(span / 1000)))
+  end
 end
 return 0
 """
 )
+
+# Makes a provisional count final, or takes it back. KEYS: one or two pairs of sets
+SETTLE_THROTTLE: Final = Script("""
+local id, attempted = ARGV[1], ARGV[2] == '1'
+for k = 1, #KEYS, 2 do
+  if redis.call('ZREM', KEYS[k + 1], id) == 1 and not attempted then
+    redis.call('ZREM', KEYS[k], id)
+  end
+end
+""")
 
 # KEYS: a sorted set of ids for each window, then the suppression. ARGV: the id, then each window's
 # cap and length. Returns the number of the first full window or 0, then the numbers of the windows

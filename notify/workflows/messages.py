@@ -163,6 +163,8 @@ class MessageBuilder:
             stored=tuple(channels) if is_stored else (),
             optional=evaluation.is_demoted,
             of_tenant=self._of_tenant(channel),
+            with_step=step.expires if step.until else None,
+            run_expiry=int(run.expires_at.timestamp()) if step.expires and run.expires_at else None,
         )
         if step.number == ALWAYS or run.is_urgent:
             return conditions

@@ -1,6 +1,7 @@
 """What a provider says after it has taken a message: receipts for texts, bounces for mails."""
 
 import json
+import sys
 import time
 from base64 import b64decode
 from collections.abc import Mapping
@@ -72,13 +73,18 @@ class ReceiptSender:
         self._stopping = stopping
         self.posted: list[PostedReceipt] = []
         self.replies_url = ""
+        self._latest_urls: dict[str, str] = {}
 
     def reply(self, sender: str, text: str) -> None:
-        """Post a reply to ``replies_url``. Raises ``InvalidInput`` unless it is taken."""
-        if not self.replies_url.startswith("http://"):
+        """Post a reply through the provider of the number's latest SMS, or to ``replies_url``.
+
+        Raises ``InvalidInput`` unless it is taken.
+        """
+        url = self._latest_urls.get(sender, self.replies_url)
+        if not url.startswith("http://"):
             raise InvalidInput("no URL for replies is set; notify up sets it for its SMS provider")
         body = {"type": "reply", "id": uuid4().hex, "from": sender, "text": text}
-        if (status := _post_json(self.replies_url, body)) != 200:
+        if (status := _post_json(url, body)) != 200:
             raise InvalidInput(f"the reply was not taken: {status or 'no response'}")
 
     def send(self, kind: str, url: str, text: Received, provider_id: str) -> None:
@@ -88,6 +94,7 @@ class ReceiptSender:
         """
         if not url.startswith("http://"):
             return
+        self._latest_urls[text.recipient] = sys.intern(url.partition("?")[0])
         tried = Event()
 
         def post_all() -> None:

@@ -76,7 +76,10 @@ class Sandbox:
         return [each for each in self._gateway.receipts.posted if id in (None, each.id)]
 
     def post_replies_to(self, url: str) -> None:
-        """Set where ``reply`` posts: the URL that ``notify providers receipts`` prints."""
+        """Set where ``reply`` posts for a number that has had no SMS with a receipt URL.
+
+        ``notify providers receipts`` prints the URL.
+        """
         self._gateway.receipts.replies_url = url
 
     def reply(self, sender: str, text: str) -> None:

@@ -196,3 +196,17 @@ def test_urgent_notifications_have_a_count_of_their_own(driver: LimitsDriver) ->
         0,
         10,
     ]
+
+
+@pytest.mark.parametrize(("attempted", "wait"), [(True, 10), (False, 0)])
+def test_a_provisional_count_decides_nothing_until_it_is_settled(
+    driver: LimitsDriver, attempted: bool, wait: int
+) -> None:
+    limits, counted = driver.limits, ("sms", ADA, "a", "a", HOURLY)
+    assert limits.throttle(*counted, provisional=True) == 0
+    assert [throttle(driver, id) for id in "bc"] == [0, None]
+    for each in (attempted, False):
+        limits._redis.execute(
+            limits.settle_throttle_command(*counted, urgent=False, attempted=each)
+        )
+    assert throttle(driver, "c") == wait

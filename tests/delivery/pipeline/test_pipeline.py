@@ -150,6 +150,7 @@ class Dependencies:
             reserve_another=self.reserve_another,
             problem=lambda notification: None,
             throttled=lambda notification: 0.0,
+            settle_commands=lambda notification, attempted: (),
             finish=self.finish,
             release=lambda reserved: self.calls.append(("given back", reserved.name)),
         )

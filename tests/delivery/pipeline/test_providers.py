@@ -72,7 +72,7 @@ class Scripted:
     ) -> list[Command[Any]]:
         return [Command("release", account.provider, unused, optional)]
 
-    def throttle(self, *_: Any, urgent: bool, unless: str | None) -> float:
+    def throttle(self, *_: Any, **__: Any) -> float:
         return 7.0
 
     def check(self) -> None:
@@ -522,7 +522,7 @@ def test_a_throttle_counts_by_recipient_not_by_spelling(
     bench = Bench(LIMITED, LIMITED, per_recipient=[{"messages": 1, "per": "1h"}])
     asked: list[str] = []
 
-    def throttle(channel: str, recipient: str, *_: Any, urgent: bool, unless: str | None) -> float:
+    def throttle(channel: str, recipient: str, *_: Any, **__: Any) -> float:
         asked.append(recipient)
         return 0.0
 

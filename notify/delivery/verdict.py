@@ -222,7 +222,12 @@ def _stopped(facts: ClaimFacts) -> PermanentFailure | None:
     if failure := ruled_out(facts.envelope.notification, facts.now, facts.allowed):
         return failure
     suppression = facts.recipient.suppression
-    return facts.unreserved or (suppression.failure if suppression else None)
+    if suppression is None or (facts.unreserved and facts.unreserved.reason != Reason.SUPPRESSED):
+        return facts.unreserved
+    failure, is_optional = suppression.failure, facts.category and not facts.category.required
+    if is_optional and (suppression.protected or suppression.scope != "all"):
+        failure.code = Reason.OPTED_OUT.value  # its run was not wanted, rather than missed
+    return failure
 
 
 def _emptied(facts: ClaimFacts) -> Skipped | None:

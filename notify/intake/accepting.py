@@ -86,6 +86,8 @@ class Submission:
     zone: str | None = None
     use: IdUse = IdUse.NEW
     error: NotifyError | None = None
+    current: State | None = None
+    """The state of the notification that it repeats, once the caller has looked that up."""
 
     @property
     def id(self) -> str:
@@ -96,20 +98,28 @@ class Submission:
         return self.use != IdUse.NEW
 
     @property
+    def was_stored(self) -> bool:
+        """Whether it repeats a request that was accepted."""
+        return self.use not in (IdUse.NEW, IdUse.PENDING, IdUse.CONFLICT)
+
+    @property
     def is_overdue(self) -> bool:
         """Whether all that is wrong with it is that its ``send_at`` has passed."""
         error = self.error
         return isinstance(error, InvalidNotification) and str(error) == f"send_at: {_IN_THE_PAST}"
 
     def state(self) -> State:
-        """Returns the state in which it was accepted, or raises its error with its id."""
+        """Returns the state for the response, or raises its error with its id."""
         if self.use in _INCOMPLETE and self.error is not None:  # its descendants are still lost
             raise self.error.with_id(self.id)
         # What was accepted before stays accepted, even if its repeat could not be published.
         if self.use in _ENDED:
-            return _ENDED[self.use]
+            return self.current or _ENDED[self.use]
         if self.error is not None and self.use not in (IdUse.ACCEPTED, IdUse.CLAIMED):
             raise self.error.with_id(self.id)
+        is_reopened = self.use is IdUse.LOST and self.current is not State.CANCELLED
+        if self.current and not is_reopened:
+            return self.current
         send_at = self.admission.send_at
         return State.SCHEDULED if send_at and send_at > self.admission.at else State.QUEUED
 

@@ -26,6 +26,7 @@ from notify.ledger import Record
 from notify.operations.lookup.status import merged_attempts
 from notify.recipients import hash_recipient
 from notify.stores import Stores
+from notify.stores.cancellations import not_cancelled
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -71,7 +72,12 @@ def list_deliveries(
     # The archive learns only of a first retry, and of the end.
     live = stores.ledger.records([each.id for each in records if each.state not in SENT_STATES])
     generations = _generations(records, live, stores)
-    found = [(e.created_at, _delivery(generations[e.id], live.get(e.id))) for e in records]
+    waiting = [each for each in records if each.state is State.WAITING]
+    cancelled = {e.id for e in waiting} - {e.id for e in not_cancelled(waiting, stores)}
+    found = [
+        (e.created_at, _delivery(generations[e.id], live.get(e.id), cancelled=e.id in cancelled))
+        for e in records
+    ]
     archived = stores.records.get_many([each.id or "" for each in conflicts]) if conflicts else {}
     found += (
         (letter.dead_at, _conflict(letter))
@@ -128,10 +134,13 @@ def _generations(
     return found
 
 
-def _delivery(generations: Sequence[NotificationRecord], ledger: Record | None) -> Delivery:
+def _delivery(
+    generations: Sequence[NotificationRecord], ledger: Record | None, *, cancelled: bool
+) -> Delivery:
     record = generations[-1]
     progress = ledger.progress if ledger else None
-    state = derive_state(StatusEvidence(ledger=progress, record=record)) or record.state
+    evidence = StatusEvidence(ledger=progress, record=record, cancelled=cancelled)
+    state = derive_state(evidence) or record.state
     attempts = [e for e in merged_attempts(ledger, generations) if e.get("outcome") != EVENT]
     made = [each for each in attempts if each.get("provider")]
     code, reason = made[-1].get("code") if made else None, record.reason

@@ -24,6 +24,7 @@ from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import WebMetrics
 from notify.templates.directory import FollowedTemplates
 from notify.web.inbox_streams import InboxStreams
+from notify.web.repeats import Repeats
 
 log = logging.getLogger(__name__)
 
@@ -49,6 +50,7 @@ class Services:
     schedules: Schedules
     """Has a Redis client of its own, which can write back a damaged entry's invalid UTF-8."""
     key_uses: KeyUses
+    repeats: Repeats
     inbox_streams: InboxStreams
     archive_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(_ARCHIVE_SLOTS)
@@ -98,6 +100,7 @@ def open_services(settings: Settings) -> Iterator[Services]:
             fairness=Fairness(stores),
             templates=templates,
             schedules=schedules,
+            repeats=stack.enter_context(closing(Repeats(stores, schedules))),
             key_uses=KeyUses(stores.redis, prefix=settings.redis.prefix),
             inbox_streams=stack.enter_context(closing(InboxStreams(stores.inbox_changes, metrics))),
         )

@@ -128,6 +128,7 @@ class Router:
     ) -> None:
         self.settings = settings
         self._stores = stores
+        self._allowlist = settings.allowlist.in_force
         self._runs = stores.ledger.runs
         self._ledger = stores.ledger
         self._suppressions = stores.suppressions
@@ -335,6 +336,7 @@ class Router:
                     now=evaluation.now,
                     messages=states,
                     flooded=flooded,
+                    unlisted=self._is_unlisted(evaluation),
                     quiet=evaluation.quiet,
                     zone=evaluation.zone,
                     expires_at=evaluation.run.expires_at,
@@ -378,8 +380,14 @@ class Router:
             step_end = (step.ends_at or 0) + CLOCK_TOLERANCE
             may_return = record.is_lost and evaluation.now.timestamp() < step_end
             states[id] = State.WAITING if abandoned or may_return or state is None else state
-        capped = (each for each in own.values() if each.progress.reason == Reason.CAPPED)
-        return states, any(e.get("code") == FLOOD for each in capped for e in each.attempts[-1:])
+        # Also after its replay, which no longer expires with the step.
+        return states, any(e.get("code") == FLOOD for each in own.values() for e in each.attempts)
+
+    def _is_unlisted(self, evaluation: Evaluation) -> bool:
+        allowlist, step, key = self._allowlist, evaluation.state.current, evaluation.person.key
+        if allowlist is None or step is None:
+            return False
+        return not any(allowlist.allows(channel, to, key) for channel, to in step.messages.values())
 
     def _reach(self, evaluation: Evaluation) -> dict[str, Reach]:
         name = evaluation.workflow.category

@@ -55,6 +55,8 @@ class Situation:
     messages: Mapping[str, State] = field(default_factory=dict)
     flooded: bool = False
     """Whether its recipient's throttle has capped one of those messages."""
+    unlisted: bool = False
+    """Whether the site's allowlist has none of the current step's recipients."""
     quiet: tuple[str, ...] = ()
     zone: tzinfo = UTC
     expires_at: datetime | None = None
@@ -219,6 +221,9 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
     if opt_out or obstacles.keys() == {Cause.SWITCHED_OFF}:
         why = opt_out or obstacles[Cause.SWITCHED_OFF]
         return Routed() if situation.state.always else Skipped(Reason.OPTED_OUT, why)
+    if situation.unlisted:
+        skipped = Skipped(Reason.NOT_ON_ALLOWLIST, "its recipient is not on the allowlist")
+        return Routed() if situation.state.always else skipped
     if Cause.SUPPRESSED in obstacles and situation.state.current is None:
         return PermanentFailure(Reason.SUPPRESSED, detail)
     return PermanentFailure(Reason.UNREACHABLE, detail or "no step is left")

@@ -24,6 +24,7 @@ from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, without_holds
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
+from notify.operations.lookup.cancelled_rows import with_cancellations
 from notify.operations.lookup.directory_matches import DirectoryMatches, match_directory
 from notify.operations.lookup.listing import scheduled_for
 from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
@@ -105,6 +106,9 @@ def search(
         page = RecordPage()  # The id only looks like a phone number.
     records = [*(record for record in prefixed if record not in page.records), *page.records]
     listed = {record.id for record in (*latest, *records)}
+    if not without_redis:
+        pairs = zip(records, with_cancellations(records, schedules), strict=True)
+        records = [now for stored, now in pairs if now is stored or state in (None, now.state)]
     return Found(
         page=replace(page, records=records),
         ids=ids,

@@ -10,15 +10,18 @@ from functools import partial
 from typing import Final
 
 from notify.archive import RecordFilter, RecordStore
+from notify.archive.records.search import RecordPage
 from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
 from notify.errors import InvalidInput
+from notify.operations.lookup.cancelled_rows import with_cancellations
 from notify.schedules.recipient_index import recipient_key
 from notify.schedules.store import Entry, Schedules
 from notify.schedules.upcoming import list_upcoming
 
 UNLISTED_STATES: Final = (State.QUEUED, State.SENDING)
 _IN_SCHEDULES: Final = "s"
+_MAX_READS: Final = 5
 _FIRST_RECORDS: Final = "r"
 
 
@@ -43,7 +46,7 @@ class ListedPage:
 def list_notifications(
     wanted: RecordFilter, records: RecordStore, schedules: Schedules
 ) -> ListedPage:
-    """Returns one page. With scheduled notifications, it may be short although more follow.
+    """Returns one page. With a filter by state, it may be short although more follow.
 
     Raises ``InvalidInput``, ``StoreUnavailable`` and, for scheduled ones, ``LedgerUnavailable``.
     """
@@ -60,10 +63,30 @@ def list_notifications(
             cursor = None
         cursor = None if cursor == _FIRST_RECORDS else cursor
         wanted = replace(wanted, state=others, cursor=cursor, limit=wanted.limit - len(scheduled))
-    page = records.find(wanted)
+    page = _current_records(wanted, records, schedules)
     return ListedPage(
         scheduled=scheduled, records=page.records, next=page.next, searched_to=page.searched_to
     )
+
+
+def _current_records(
+    wanted: RecordFilter, records: RecordStore, schedules: Schedules
+) -> RecordPage:
+    """A waiting record counts as cancelled if it is. ``changed_after`` follows stored changes."""
+    if wanted.changed_after is not None:
+        return records.find(wanted)
+    states, stored = wanted.states, wanted
+    if State.CANCELLED in states and State.WAITING not in states:
+        stored = replace(wanted, state=[*states, State.WAITING])
+    kept: list[NotificationRecord] = []
+    for _ in range(_MAX_READS):
+        page = records.find(stored)
+        current = with_cancellations(page.records, schedules)
+        kept += (each for each in current if not states or each.state in states)
+        if not states or not page.next or page.searched_to or len(kept) >= wanted.limit:
+            break
+        stored = replace(stored, cursor=page.next, limit=wanted.limit - len(kept))
+    return replace(page, records=kept)
 
 
 def scheduled_for(key: str, schedules: Schedules, limit: int) -> list[Entry]:
@@ -101,9 +124,14 @@ def _scheduled(wanted: RecordFilter, schedules: Schedules) -> Page[Upcoming, str
         limit=wanted.limit,
         cursor=wanted.cursor and wanted.cursor.removeprefix(_IN_SCHEDULES),
     )
-    return Page(
-        [_upcoming(each, schedules) for each in entries], following and _IN_SCHEDULES + following
-    )
+    upcoming = [_upcoming(each, schedules) for each in entries]
+    current = with_cancellations([each.record for each in upcoming], schedules)
+    shown = [
+        replace(each, record=record)
+        for each, record in zip(upcoming, current, strict=True)
+        if record.state in wanted.states
+    ]
+    return Page(shown, following and _IN_SCHEDULES + following)
 
 
 def _matches(wanted: RecordFilter, entry: Entry) -> bool:

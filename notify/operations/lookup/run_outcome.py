@@ -65,7 +65,8 @@ def was_stopped(parent: Story) -> bool:
     Cancelling a label, a template or a schedule says nothing about those that it had completed.
     """
     cancellation = parent.late_cancellation
-    if parent.state is not State.ROUTED or cancellation is None:
+    was_missed = parent.state is State.SKIPPED and parent.messages  # by disabled endpoints
+    if cancellation is None or not (parent.state is State.ROUTED or was_missed):
         return False
     states = parent.descendants.by_state.keys()
     if cancellation.kind == ID or (
@@ -80,7 +81,11 @@ def was_stopped(parent: Story) -> bool:
 def fan_out_remarks(parent: Story) -> Iterator[str]:
     """What the state of a broadcast or an event does not say."""
     found = parent.descendants
-    if was_stopped(parent):
+    if was_stopped(parent) and parent.state is State.SKIPPED:
+        yield "cancelled, so it will not be resent"
+        if found.by_state.keys().isdisjoint(SENT_STATES):
+            return
+    elif was_stopped(parent):
         yield f"cancelled after {_PUBLISHED[parent.kind]}"
     if found.digests and (was_stopped(parent) or parent.state is State.CANCELLED):
         yield (

@@ -1,6 +1,6 @@
 """Looks up what happened to one notification, for ``notify status``, the API and the console."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import fields, replace
 from datetime import UTC, datetime
 from functools import cache, partial
@@ -121,6 +121,48 @@ def look_up_scheduled(
     return [story_of(each) for each in entries if each.name in statuses]
 
 
+def look_up_states(
+    ids: Collection[str],
+    archived: Callable[[Collection[str]], Iterable[NotificationRecord]],
+    ledger: Ledger,
+    schedules: Schedules,
+) -> dict[str, State | None]:
+    """Returns only the states that ``look_up`` gives, or None for ids that Redis does not know.
+
+    ``archived`` reads the latest records of those that a worker has claimed.
+    """
+    entries = {each.name: each for each in schedules.read([*ids])}
+    scheduled = schedules.statuses([*entries.values()])
+    notes, claimed = ledger.admissions(ids), ledger.records(ids)
+    records = {each.id: each for each in archived([*claimed])} if claimed else {}
+
+    def state_of(id: str) -> State | None:
+        live, note = claimed.get(id), notes.get(id)
+        record, entry = records.get(id) if live else None, entries[id] if id in scheduled else None
+        evidence = StatusEvidence(
+            scheduled=scheduled[id]["state"] if entry else None,
+            accepted=note is not None,
+            ledger=live.progress if live else None,
+            record=record,
+        )
+        details = _details(record, live, note, entry, None)
+        accepted = partial(_accepted_as, id, details, live, entry, note, None)
+        key = next((each.recipient_key for each in (record, note) if each), "")
+        evidence, *_ = _with_cancellation(
+            id,
+            evidence,
+            ledger,
+            record=live,
+            entry=entry,
+            accepted=accepted,
+            details=details,
+            key=key,
+        )
+        return derive_state(evidence)
+
+    return {id: state_of(id) for id in ids}
+
+
 def _first_covering(found: Iterable[Cancellation], accepted: AcceptedAs) -> Cancellation | None:
     return next((each for each in found if each.covers_accepted(accepted)), None)
 
@@ -179,20 +221,19 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
         letter=row.ending if row else None,
         receipts=receipts,
     )
-    is_run = ledger and (ledger.state == State.ROUTED or ledger.queue.startswith(f"{PERSON}."))
-    membership = stores.digests.membership(id) if is_run else None
     details = _details(record, ledger, note or hold, entry, row)
-    cancellation = None
-    if membership and derive_state(evidence) in (State.ROUTED, *PENDING_STATES):
-        cancellation = _item_cancellation(id, membership, stores)
-        evidence = replace(evidence, cancelled=cancellation is not None, in_digest=True)
-    elif derive_state(evidence) in (None, *PENDING_STATES) or (ledger and ledger.is_lost):
-        accepted = _accepted_as(id, details, ledger, entry, admission, hold)
-        key = next((e.recipient_key for e in (record, note, hold, *records[-1:]) if e), "")
-        cancellation = _pending_cancellation(
-            id, stores.ledger, ledger, entry, accepted, details, key
-        )
-        evidence = replace(evidence, cancelled=cancellation is not None)
+    accepted = partial(_accepted_as, id, details, ledger, entry, admission, hold)
+    key = next((e.recipient_key for e in (record, note, hold, *records[-1:]) if e), "")
+    evidence, cancellation, membership = _with_cancellation(
+        id,
+        evidence,
+        stores.ledger,
+        record=ledger,
+        entry=entry,
+        accepted=accepted,
+        details=details,
+        key=key,
+    )
     state = derive_state(evidence)
 
     earlier = [each for each in records if each.generation != generation]
@@ -228,6 +269,29 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
         sandboxes=sandbox_names(stores.settings.channels.get(details.channel or "")),
     )
     return replace(story, headline=_headline(story, stores.settings, datetime.now(UTC)))
+
+
+def _with_cancellation(
+    id: str,
+    evidence: StatusEvidence,
+    ledger: Ledger,
+    *,
+    record: Record | None,
+    entry: Entry | None,
+    accepted: Callable[[], AcceptedAs | None],
+    details: Details,
+    key: str,
+) -> tuple[StatusEvidence, Cancellation | None, Membership | None]:
+    """Adds to the evidence whether a cancellation will stop the notification."""
+    is_run = record and (record.state == State.ROUTED or record.queue.startswith(f"{PERSON}."))
+    membership = ledger.digests.membership(id) if is_run else None
+    state, cancellation = derive_state(evidence), None
+    if membership and state in (State.ROUTED, *PENDING_STATES):
+        cancellation = _item_cancellation(id, membership, ledger)
+        evidence = replace(evidence, in_digest=True)
+    elif state in (None, *PENDING_STATES) or (record and record.is_lost):
+        cancellation = _pending_cancellation(id, ledger, record, entry, accepted(), details, key)
+    return replace(evidence, cancelled=cancellation is not None), cancellation, membership
 
 
 def _current_generation(
@@ -359,17 +423,17 @@ def _late_cancellation(parent: Story, stores: Stores) -> Cancellation | None:
     return _first_covering((each for each in stored if tag(each.selector) in tags), accepted)
 
 
-def _item_cancellation(id: str, membership: Membership, stores: Stores) -> Cancellation | None:
+def _item_cancellation(id: str, membership: Membership, ledger: Ledger) -> Cancellation | None:
     """Finds a cancellation that keeps an item out of its digest. A closed digest may be sent."""
     digest = membership.digest
     if digest.closed_at and not membership.withdrawn:
         return None
-    member = stores.digests.member(digest.id, id)
+    member = ledger.digests.member(digest.id, id)
     accepted = (
         AcceptedAs.of_item(id, member) if member else AcceptedAs.queued(id, {}, digest.opened_at)
     )
     own = selectors(id, digest.workflow, accepted.labels, digest.person)
-    return _first_covering(stores.ledger.cancellations(*own).values(), accepted)
+    return _first_covering(ledger.cancellations(*own).values(), accepted)
 
 
 def _accepted_as(

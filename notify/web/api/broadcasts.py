@@ -6,10 +6,12 @@ from typing import Annotated, Final
 from fastapi import APIRouter, Request, Response
 
 from notify.config.api_keys import ApiKey
+from notify.core.record import State
 from notify.errors import NotFound
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.intake.permissions import id_from_text
+from notify.ledger.admissions import IdUse
 from notify.operations.broadcasts import broadcast_status
 from notify.operations.cancel_family import cancel_broadcast
 from notify.operations.withdraw import withdraw_broadcast
@@ -60,7 +62,12 @@ def send_broadcast(
         submission = submit_request(services, key, wanted, acceptance.trace)
         acceptance.id = submission.id
         response.headers.update(report_rate(request, accept_all(services, key, [submission])))
+        # A broadcast's status says "cancelled" even after its last page, and "sending" before it.
+        if not key.test and submission.use is not IdUse.CANCELLED:
+            services.repeats.look_up([submission])
         accepted = single_answer(submission)
+        if accepted.state is State.WAITING:
+            accepted.state = State.SENDING
     response.status_code = 200 if accepted.duplicate else 202
     response.headers["Location"] = f"{path_prefix(request)}{router.prefix}/{accepted.id}"
     return accepted

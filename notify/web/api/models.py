@@ -232,8 +232,8 @@ class AcceptedNotification(_Answer):
 
     id: str = Field(examples=["shop:order-7"])
     state: State
-    """`queued` or `scheduled`. A duplicate gets the same state, or `cancelled`. After a store was
-    lost, it gets `routed`, `failed` or `unknown` if repeating it does not send what is missing."""
+    """`queued` or `scheduled`. A duplicate gets the notification's current state, such as
+    `delivered` or `cancelled`."""
     duplicate: bool
     """Whether it was accepted before. It is delivered once."""
 

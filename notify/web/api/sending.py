@@ -123,6 +123,8 @@ async def accept_with_others(
             allowance = await groups.join(kind, submission, partial(accept_all, services, key))
         acceptance.id = submission.id
         headers = report_rate(request, allowance)
+        if submission.was_stored and not key.test:  # outside its group, which must not wait
+            await run_in_threadpool(services.repeats.look_up, [submission])
         accepted = single_answer(submission)
     return Response(
         accepted.model_dump_json(),
@@ -195,6 +197,8 @@ def send_batch(
     submissions = [each for each in items if isinstance(each, Submission)]
     response.headers.update(report_rate(request, allowance))
 
+    if not key.test:
+        services.repeats.look_up(submissions)
     answer = batch_answer(items)
     too_fast = next((e.error for e in submissions if isinstance(e.error, RateExceeded)), None)
     if too_fast and allowance and not (allowance.granted or answer.accepted):

@@ -75,8 +75,9 @@ def list_notifications(
     """Lists the application's notifications that have had an outcome, newest first.
 
     `state=waiting` lists those that wait for a retry, a step, a digest or the end of quiet hours.
-    `state=scheduled` lists those with a `send_at`, soonest first and before any others; such a page
-    can be short or empty although `next` is set. Queued notifications cannot be listed.
+    `state=scheduled` lists those with a `send_at`, soonest first and before any others. With a
+    `state`, a page can be short or empty although `next` is set. Queued notifications cannot be
+    listed.
 
     With `changed_after` no change is ever missed, so polling can replace callbacks.
     """

@@ -9,6 +9,7 @@ from notify.config.allowlist import Allowlist, AllowlistSettings
 from notify.core.kinds import Kind
 from notify.core.person import person_key
 from tests.support.workflows.kind_rows import ROWS, kinds_site
+from tests.support.workflows.people_site import sms_then_email
 
 ENTRIES = [
     *("@Example.com", "qa@example.org", "+49 170 1234567", "https://hooks.example.com"),
@@ -63,6 +64,10 @@ def test_every_kind_is_judged_by_its_real_address(tmp_path, servers):
         for each in others.values():
             assert not site.sandbox.received(each.recipient)
             assert site.until_archived(each.leaf, "skipped").reason == "not_on_allowlist"
+
+        who = site.someone("sms")
+        site.send(who, site.workflow(sms_then_email()))
+        assert site.until_archived(who.run, "skipped").reason == "not_on_allowlist"
 
         email = {"channel": "email", "recipient": "qa@example.org", "subject": "A", "body": "B"}
         email |= {"cc": ["bo@example.org"], "bcc": ["real@example.net"]}

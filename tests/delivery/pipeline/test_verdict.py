@@ -135,3 +135,15 @@ def test_an_erased_address_can_belong_to_another_person(verdict):
 def test_the_router_says_whether_a_watched_message_ends_with_its_step(stated, ends):
     label = Conditions(with_step=stated).to_label()
     assert ends_with_step({PERSON_LABEL: "p", UNTIL_LABEL: "sent", CONDITIONS_LABEL: label}) is ends
+
+
+@pytest.mark.parametrize(
+    ("opted_out_at", "required", "code"),
+    [(NOW, False, "opted_out"), (NOW, True, ""), (None, False, "")],
+)
+def test_a_suppression_says_whether_the_message_was_unwanted(opted_out_at, required, code):
+    found = replace(SUPPRESSION, reason="bounced", opted_out_at=opted_out_at)
+    category = Category(title="News", required=required)
+    for unreserved in (None, found.failure):
+        facts = replace(facts_with(), recipient=RecipientStatus(found), category=category)
+        assert judge(replace(facts, unreserved=unreserved)).code == code

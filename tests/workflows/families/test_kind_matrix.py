@@ -6,6 +6,7 @@ operation races with the worker.
 """
 
 from collections import Counter
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -67,6 +68,21 @@ def until_sent_once(family):
     assert not family.status(family.id)["needs_attention"]
 
 
+def assert_one_state(family):
+    """The repeat of its request, the statuses and the lists agree."""
+    for state in ("", "waiting", "cancelled"):
+        query = f"label={family.label}" + (state and f"&state={state}")
+        rows = family.call("GET", f"notifications?{query}")["notifications"]
+        listed = {each["id"]: each["state"] for each in rows}
+        if not state:
+            statuses = {id: family.status(id)["state"] for id in listed}
+        assert listed == {id: each for id, each in statuses.items() if state in ("", each)}
+    if family.is_request:
+        assert family.leaf in statuses
+        family.send()
+        assert family.response == {"id": family.id, "state": statuses[family.id], "duplicate": True}
+
+
 def failed_and_cancelled(families, state="failed"):
     """A family whose leaf has failed an attempt, and others that have been cancelled since."""
     failed, by_label, by_id = made = families(state, state, state)
@@ -94,6 +110,7 @@ def test_status(kind, families):
             assert named == ([(family.leaf, "failed", True)] if failed and is_parent else [])
         assert printed["advice"]["text"].startswith("nothing") != failed
         assert family.arrivals() == (0 if failed else 1)
+        assert_one_state(family)
 
 
 @for_each_kind(heartbeat="it has no record")
@@ -124,9 +141,49 @@ def test_cancel_by_id(families):
 def test_cancel_by_label(kind, families):
     family, other = families("waiting", "waiting")
     family.cancel_by_label()
+    assert_one_state(family)
+    assert_one_state(other)
     stopped = "skipped" if kind is Kind.DIGEST else "cancelled"  # only its item was cancelled
     assert [each["state"] for each in retry(family, other)] == [stopped, "sent"]
     assert (family.arrivals(), other.arrivals()) == (0, 1)
+
+
+@pytest.mark.parametrize("kind", [Kind.PLAIN, Kind.RUN, Kind.BROADCAST])
+def test_a_repeat_with_a_later_time_is_not_called_scheduled(families):
+    (family,) = families("sent")
+    family.fields["send_at"] = (datetime.now(UTC) + timedelta(days=1)).isoformat()
+    assert_one_state(family)
+
+
+def test_a_run_that_waits_for_its_local_time_follows_a_cancellation_and_its_lifting(site):
+    run = ROWS[Kind.RUN](site, "sent")
+    later = datetime.now(UTC) + timedelta(hours=4)
+    run.fields = {"send_at": f"{later:%Y-%m-%dT%H:%M}", "zone": "person"}
+    run.send()
+    site.until_archived(run.id, "waiting")
+
+    def states():
+        run.send()
+        (listed,) = run.call("GET", f"notifications?label={run.label}")["notifications"]
+        (found,) = run.command("find", run.label)["notifications"]
+        return {each["state"] for each in (run.response, run.status(run.id), listed, found)}
+
+    run.cancel_by_label()
+    assert states() == {"cancelled"}
+    run.command("cancel", "--label", f"shop:{run.label}", "--lift", "--yes")
+    assert states() == {"waiting"}
+    run.cancel_by_id()
+
+
+def test_a_missed_event_says_that_it_was_cancelled(site):
+    family = ROWS[Kind.EVENT](site, "failed")
+    family.send()
+    family.settle()
+    family.fields["id"] = id = f"{family.id}-missed"
+    family.send()
+    site.until_archived(id, "skipped")
+    family.call("DELETE", f"notifications/{id}")
+    assert family.status(id)["explanation"].endswith("cancelled, so it will not be resent")
 
 
 def assert_stopped(waiting, failed):

@@ -7,7 +7,7 @@ receipt changes in Redis is marked as due in the same transaction, and the archi
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, fields, replace
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
@@ -21,7 +21,13 @@ from notify.archive.schema import DEAD_LETTERS, RECEIPTS
 from notify.core.outcomes import Reason
 from notify.core.receipts import OPTIONAL_FIELDS, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
-from notify.core.settlement import awaiting_run, generation_of, settle, whom_to_suppress
+from notify.core.settlement import (
+    awaiting_run,
+    generation_of,
+    is_complaint,
+    settle,
+    whom_to_suppress,
+)
 from notify.core.times import instant, micros
 
 _IDENTITY: Final = ("channel", "provider", "id", "generation", "provider_id", "state", "code")
@@ -38,6 +44,8 @@ _UNMATCHED: Final = select(RECEIPTS).where(RECEIPTS.c.unmatched)
 _ANY_UNMATCHED: Final = _UNMATCHED.limit(1)
 # Records by id and generation.
 _Known = Mapping[str, Mapping[int, NotificationRecord]]
+# Called with the record to which a complaint is attached.
+_OnComplaint = Callable[[NotificationRecord], None]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -88,13 +96,16 @@ def _identity(receipt: DeliveryReceipt) -> str:
 
 
 def insert_receipts(
-    connection: Connection, new: Mapping[str, DeliveryReceipt], known: _Known
+    connection: Connection,
+    new: Mapping[str, DeliveryReceipt],
+    known: _Known,
+    on_complaint: _OnComplaint,
 ) -> list[NotificationRecord]:
     """Insert the result of ``new_receipts``, each attached to its record if that is ``known``.
 
     Returns the records that the receipts change, which the caller must save.
     """
-    changed, matches = _settle_all(connection, new, known)
+    changed, matches = _settle_all(connection, new, known, on_complaint)
     rows = []
     for identity, receipt in new.items():
         match = matches.get(identity)
@@ -107,7 +118,9 @@ def insert_receipts(
     return changed
 
 
-def match_receipts(connection: Connection, known: _Known) -> list[NotificationRecord]:
+def match_receipts(
+    connection: Connection, known: _Known, on_complaint: _OnComplaint
+) -> list[NotificationRecord]:
     """Attach the stored, unmatched receipts of these notifications.
 
     Returns the records that the receipts change, which the caller must save.
@@ -124,7 +137,7 @@ def match_receipts(connection: Connection, known: _Known) -> list[NotificationRe
         if values
         for row in connection.execute(unmatched.where(among(connection, keys, values)))
     }
-    changed, matches = _settle_all(connection, waiting, known)
+    changed, matches = _settle_all(connection, waiting, known, on_complaint)
     if matches:
         attach = update(RECEIPTS).where(columns.identity == bindparam("key"))
         rows = [{"key": identity, **match._asdict()} for identity, match in matches.items()]
@@ -149,7 +162,10 @@ def _ids_by_provider(known: _Known) -> dict[tuple[str, str | None, str], str]:
 
 
 def _settle_all(
-    connection: Connection, unmatched: Mapping[str, DeliveryReceipt], known: _Known
+    connection: Connection,
+    unmatched: Mapping[str, DeliveryReceipt],
+    known: _Known,
+    on_complaint: _OnComplaint,
 ) -> tuple[list[NotificationRecord], dict[str, _Match]]:
     """Return the records that these receipts change, and the match of each receipt that has one.
 
@@ -182,6 +198,8 @@ def _settle_all(
         for identity, receipt in receipts.items():
             due = closes or awaited or whom_to_suppress(receipt, after) is not None
             matches[identity] = _Match(id, generation, due)
+            if is_complaint(receipt):
+                on_complaint(after)
     return changed, matches
 
 

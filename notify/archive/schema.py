@@ -248,6 +248,19 @@ PROVIDER_ERRORS: Final = Table(
     Column("count", BigInteger, nullable=False),
     sqlite_with_rowid=False,
 )
+# ``at`` is when the messages were sent, also for a receipt that came later.
+DELIVERY_SUMS: Final = Table(
+    "delivery_sums",
+    METADATA,
+    Column("at", BigInteger, primary_key=True),
+    Column("channel", Text, primary_key=True),
+    Column("provider", Text, primary_key=True),
+    Column("template", Text, primary_key=True),
+    Column("sent", BigInteger, nullable=False),
+    Column("delivered", BigInteger, nullable=False),
+    Column("undelivered", BigInteger, nullable=False),
+    Column("complaints", BigInteger, nullable=False),
+)
 
 
 def _receipts_index(flag: str, *names: str) -> Index:

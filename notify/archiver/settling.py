@@ -15,7 +15,7 @@ from notify.core.callbacks import OptOutReason
 from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
 from notify.core.record import State
 from notify.core.replies import REPLY_TYPE, Reply, decode_reply
-from notify.core.settlement import awaiting_run, is_of_recipient, whom_to_suppress
+from notify.core.settlement import awaiting_run, is_complaint, is_of_recipient, whom_to_suppress
 from notify.directory.suppressions import SuppressionList
 from notify.errors import MessageError, ShardUnavailable
 from notify.ledger import Ledger
@@ -76,6 +76,8 @@ class ReceiptArchive:
         for each in receipts:
             provider = clean(each.provider, 32)
             self._metrics.receipts.labels(channel_label(each.channel), provider, each.state).inc()
+            if is_complaint(each):
+                self._metrics.complaints.labels(channel_label(each.channel), provider).inc()
             if each.state is ReceiptState.UNLISTED:
                 fields = recurring(provider=provider, status=clean(each.code, 64))
                 log.warning("receipt has an unknown status", extra=fields)
@@ -147,4 +149,4 @@ class ReceiptArchive:
 def _opt_out_reason(receipt: DeliveryReceipt) -> OptOutReason:
     if receipt.unsubscribe:
         return "unsubscribe"
-    return "stop" if receipt.channel == "sms" else "complaint"
+    return "complaint" if is_complaint(receipt) else "stop"

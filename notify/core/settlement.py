@@ -159,6 +159,12 @@ def whom_to_suppress(
     )
 
 
+def is_complaint(receipt: DeliveryReceipt) -> bool:
+    """Whether a receipt reports spam. An unsubscribe and an SMS's STOP are no complaints."""
+    opted_out = receipt.state is ReceiptState.OPTED_OUT
+    return opted_out and not receipt.unsubscribe and receipt.channel != "sms"
+
+
 def contradicts(receipt: DeliveryReceipt, state: State) -> bool:
     """Whether a receipt says the opposite of the state of its generation."""
     if receipt.state is ReceiptState.UNDELIVERED:

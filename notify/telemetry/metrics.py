@@ -311,6 +311,12 @@ class ArchiverMetrics(ProcessMetrics):
             "provider",
             "state",
         )
+        self.complaints = self._counter(
+            "notify_complaints",
+            "Receipts that report a spam complaint, including duplicates",
+            "channel",
+            "provider",
+        )
         self.receipts_unused = self._counter(
             "notify_receipts_unused",
             "Receipts that were repeated, unreadable, or stray (no record after 5 minutes)",

@@ -43,6 +43,12 @@ def rate(name: str, by: str, where: str = "") -> str:
     return f"sum by ({by}) (rate({name}{{{where}}}[$__rate_interval]))".replace("{}", "")
 
 
+def share_of_sent(name: str, where: str = "") -> str:
+    hourly = 'sum by (provider) (increase({}{{channel="$channel"{}}}[1h]))'.format
+    sent = hourly("notify_attempts_total", ',outcome="sent"')
+    return f"{hourly(name, where)} / ({sent} > 0)"
+
+
 LAST_HEARTBEAT = "notify_heartbeat_last_success_timestamp_seconds"
 UNCONFIRMED = rate("notify_publishes_total", "process, outcome", 'outcome!="confirmed"')
 QUEUE = "{{channel}} {{priority}}"
@@ -480,6 +486,20 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
                     )
                 ],
                 unit="ops",
+            ),
+            Panel(
+                title="Receipts as a share of the last hour's messages, by provider",
+                note="A long SMS can have a receipt for each part. Both priorities are counted.",
+                good="Undelivered below 10%, and complaints below 0.3%.",
+                queries=[
+                    (
+                        share_of_sent("notify_receipts_total", f',state="{state}"'),
+                        f"{{{{provider}}}} {state}",
+                    )
+                    for state in ("delivered", "undelivered")
+                ]
+                + [(share_of_sent("notify_complaints_total"), "{{provider}} complaints")],
+                unit="percentunit",
             ),
             Panel(
                 title="Reasons of failed attempts, per second",

@@ -288,6 +288,52 @@ groups:
             are not reaching Notify, or it is not delivering.
           runbook_url: "{{ $externalURL }}/user/notify/receipts-silent.md"
 
+      # At least 10, and more than a tenth of at least 20 messages. A long SMS can have a receipt for
+      # each part, so they must also be a tenth of the receipts. "unless ... offset" counts a new
+      # series in full, whose first value increase() would miss.
+      - alert: NotifyUndeliveredHigh
+        expr: >-
+          sum by (channel, provider) (
+            (notify_receipts_total{state="undelivered"} unless notify_receipts_total{state="undelivered"} offset 1h)
+            or increase(notify_receipts_total{state="undelivered"}[1h])
+          ) >= 10
+          > (sum by (channel, provider) (
+            (notify_attempts_total{outcome="sent"} unless notify_attempts_total{outcome="sent"} offset 1h)
+            or increase(notify_attempts_total{outcome="sent"}[1h])
+          ) >= 20) / 10
+          > sum by (channel, provider) (
+            (notify_receipts_total{state=~"delivered|undelivered"} unless notify_receipts_total{state=~"delivered|undelivered"} offset 1h)
+            or increase(notify_receipts_total{state=~"delivered|undelivered"}[1h])
+          ) / 10
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "more than 10% of the messages through {{ $labels.provider }} are undelivered"
+          description: >-
+            The provider accepts messages, but reported {{ $value | printf "%.0f" }} as undelivered in
+            the last hour. They are not retried, and have no dead letters.
+          runbook_url: "{{ $externalURL }}/user/notify/delivery-rates.md"
+
+      # At least 3, and more than 0.3% of at least 20 messages. People complain hours after a send.
+      - alert: NotifyComplaintsHigh
+        expr: >-
+          sum by (channel, provider) (
+            (notify_complaints_total unless notify_complaints_total offset 1d)
+            or increase(notify_complaints_total[1d])
+          ) >= 3
+          > (sum by (channel, provider) (
+            (notify_attempts_total{outcome="sent"} unless notify_attempts_total{outcome="sent"} offset 1d)
+            or increase(notify_attempts_total{outcome="sent"}[1d])
+          ) >= 20) * 0.003
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "more than 0.3% of the messages through {{ $labels.provider }} are reported as spam"
+          description: >-
+            There were {{ $value | printf "%.0f" }} complaints in the last day. Mailbox providers may
+            filter all of your email, and the provider may suspend the account.
+          runbook_url: "{{ $externalURL }}/user/notify/delivery-rates.md"
+
       # The series appears with the first such receipt, which increase() alone would miss.
       - alert: NotifyReceiptStatusUnknown
         expr: >-

@@ -112,6 +112,15 @@ ADDITIONS: Final = (
             ),
         )
     ),
+    Addition(
+        number=14,
+        table="delivery_sums",
+        kind="table",
+        statement="CREATE TABLE delivery_sums (at BIGINT NOT NULL, channel TEXT NOT NULL,"
+        " provider TEXT NOT NULL, template TEXT NOT NULL, sent BIGINT NOT NULL,"
+        " delivered BIGINT NOT NULL, undelivered BIGINT NOT NULL, complaints BIGINT NOT NULL,"
+        " PRIMARY KEY (at, channel, provider, template))",
+    ),
 )
 
 

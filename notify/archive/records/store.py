@@ -25,7 +25,7 @@ from notify.archive.records import digest_items, sums
 from notify.archive.records.digest_items import has_no_needed_link
 from notify.archive.records.rows import STATES, record_from_row
 from notify.archive.records.search import RecordFilter, RecordPage, find_records
-from notify.archive.records.sums import ActivityCount, ApplicationCount, Periods
+from notify.archive.records.sums import ActivityCount, ApplicationCount, DeliveryCount, Periods
 from notify.archive.records.turns import write_in_turns
 from notify.archive.records.writing import (
     delete_records,
@@ -209,6 +209,11 @@ class RecordStore(Database):
         """Return the number of failed attempts, by channel and provider."""
         with self.reading() as connection:
             return sums.read_provider_errors(connection, periods)
+
+    def deliveries(self, periods: Periods) -> list[DeliveryCount]:
+        """Return how many messages were sent in each period, and what their receipts say."""
+        with self.reading() as connection:
+            return sums.read_deliveries(connection, periods)
 
     def recent_prefixes(self) -> dict[str, int]:
         """Return the prefixes of recent ids, each with a measure of its use, the busiest first."""

@@ -12,14 +12,14 @@ from sqlalchemy import Connection, Table, TextClause, delete, func, select, text
 
 from notify.archive.columns import clean
 from notify.archive.records.rows import MAX_TEXT, QUARTER_HOUR
-from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, PROVIDER_ERRORS
-from notify.core.kinds import (
-    CALLBACK_PREFIX,
-)
+from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, DELIVERY_SUMS, PROVIDER_ERRORS
+from notify.core.inbox import INBOX_CHANNEL
+from notify.core.kinds import CALLBACK_PREFIX, Kind
 from notify.core.labels import (
     InternalLabels,
 )
 from notify.core.record import NotificationRecord, State
+from notify.core.status import SENT_STATES
 from notify.core.times import instant, micros, read_time
 
 _APPLICATION: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
@@ -29,6 +29,7 @@ _FAILED_OUTCOMES: Final = ("temporary", "permanent", "unknown")
 _OUTLIVES: Final = {
     ACTIVITY: timedelta(days=90),
     PROVIDER_ERRORS: timedelta(days=90),
+    DELIVERY_SUMS: timedelta(days=15),
     APPLICATION_ACTIVITY: timedelta(days=8),
 }
 _SAMPLED_ROWS: Final = 2000
@@ -61,6 +62,23 @@ class ApplicationCount:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class DeliveryCount:
+    """The messages that were sent in the period that begins ``at``, and what their receipts say.
+
+    ``template`` is empty for messages without one.
+    """
+
+    at: datetime
+    channel: str
+    provider: str
+    template: str
+    sent: int
+    delivered: int
+    undelivered: int
+    complaints: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Periods:
     """``number`` consecutive periods. ``start`` and ``length`` are whole quarter hours."""
 
@@ -75,6 +93,40 @@ class Periods:
     @property
     def end(self) -> datetime:
         return self.start + self.number * self.length
+
+
+class DeliveryChanges:
+    """The changes that one transaction makes to the sums of deliveries."""
+
+    def __init__(self) -> None:
+        self._rows: dict[tuple[int, str, str, str], list[int]] = defaultdict(lambda: [0, 0, 0, 0])
+
+    def replace(self, old: NotificationRecord | None, new: NotificationRecord) -> None:
+        """Counts a message in its new state only, since an email can bounce after its delivery."""
+        for record, sign in (old, -1), (new, 1):
+            if record and (row := self._row(record)):
+                row[0] += sign
+                row[1] += sign * (record.state is State.DELIVERED)
+                row[2] += sign * (record.state is State.UNDELIVERED)
+
+    def add_complaint(self, record: NotificationRecord) -> None:
+        if row := self._row(record):
+            row[3] += 1
+
+    def write(self, connection: Connection) -> None:
+        """Writes in the order of the keys, so that concurrent transactions cannot deadlock."""
+        _add(connection, DELIVERY_SUMS, dict(sorted(self._rows.items())))
+
+    def _row(self, record: NotificationRecord) -> list[int] | None:
+        was_sent = record.state in SENT_STATES and record.channel != INBOX_CHANNEL
+        if not was_sent or record.kind not in (Kind.PLAIN, Kind.MESSAGE):
+            return None
+        return self._rows[
+            _quarter(record.sent_at or record.created_at),
+            record.channel,
+            clean(record.provider or "", MAX_TEXT),
+            clean(record.template or "", MAX_TEXT),
+        ]
 
 
 def count_changes(connection: Connection, records: Iterable[NotificationRecord]) -> None:
@@ -178,6 +230,34 @@ def read_provider_errors(connection: Connection, periods: Periods) -> dict[tuple
     query = query.where(columns.at >= micros(periods.start), columns.at < micros(periods.end))
     rows = connection.execute(query.group_by(columns.channel, columns.provider))
     return {(channel, provider): int(count) for channel, provider, count in rows}
+
+
+def read_deliveries(connection: Connection, periods: Periods) -> list[DeliveryCount]:
+    """Returns the sums of each period, by channel, provider and template.
+
+    Archivers of earlier releases count nothing, so a row may have a receipt without its message.
+    """
+    columns = DELIVERY_SUMS.c
+    keys = _period(DELIVERY_SUMS, periods), columns.channel, columns.provider, columns.template
+    query = select(*keys, *(func.sum(each) for each in columns if not each.primary_key)).where(
+        columns.at >= micros(periods.start), columns.at < micros(periods.end), columns.sent > 0
+    )
+    starts, counts = periods.starts, []
+    for period, channel, provider, template, *sums in connection.execute(query.group_by(*keys)):
+        sent, delivered, undelivered, complaints = (max(0, int(each)) for each in sums)
+        counts.append(
+            DeliveryCount(
+                at=starts[period],
+                channel=channel,
+                provider=provider,
+                template=template,
+                sent=max(sent, delivered + undelivered),
+                delivered=delivered,
+                undelivered=undelivered,
+                complaints=min(sent, complaints),
+            )
+        )
+    return counts
 
 
 def recent_prefixes(connection: Connection) -> dict[str, int]:

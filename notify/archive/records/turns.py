@@ -22,7 +22,7 @@ from sqlalchemy import Connection, select, text, update
 
 from notify.archive.database import Database
 from notify.archive.records.rows import CHANGES
-from notify.archive.records.sums import count_changes, count_failures
+from notify.archive.records.sums import DeliveryChanges, count_changes, count_failures
 from notify.archive.schema import META
 from notify.core.partitions import PARTITIONS
 from notify.core.record import NotificationRecord
@@ -63,6 +63,7 @@ class WriteTurn:
         self.change = self._start = block * _BLOCK
         self.counted: list[NotificationRecord] = []
         self.failures: list[tuple[int, str, str]] = []
+        self.deliveries = DeliveryChanges()
         self._earlier = [*map(_key, range(_first_block(counter), block))]
 
     def advance(self, change: int) -> None:
@@ -72,8 +73,11 @@ class WriteTurn:
         self.change = change
 
     def finish(self, connection: Connection) -> None:
-        if self.change == self._start:
-            return
+        if self.change != self._start:
+            self._finish_changes(connection)
+        self.deliveries.write(connection)  # A complaint counts without changing a record.
+
+    def _finish_changes(self, connection: Connection) -> None:
         if self._earlier:
             connection.execute(_AWAIT_BLOCKS, {"keys": self._earlier})
         not_passed = update(META).where(CHANGES, META.c.value <= self._start)
@@ -85,6 +89,16 @@ class WriteTurn:
 
 def current_turn(connection: Connection) -> WriteTurn | None:
     return connection.info.get(_INFO)
+
+
+@contextmanager
+def delivery_changes(connection: Connection) -> Iterator[DeliveryChanges]:
+    """Collects changes, and writes them at the end of the current turn, or else of the block."""
+    if turn := current_turn(connection):
+        yield turn.deliveries
+    else:
+        yield (changes := DeliveryChanges())
+        changes.write(connection)
 
 
 def exclude_turns(connection: Connection) -> None:

@@ -48,7 +48,12 @@ from notify.archive.records.rows import (
     record_row,
 )
 from notify.archive.records.sums import count_changes, count_failures, new_failures
-from notify.archive.records.turns import NeedsAllPartitions, current_turn, exclude_turns
+from notify.archive.records.turns import (
+    NeedsAllPartitions,
+    current_turn,
+    delivery_changes,
+    exclude_turns,
+)
 from notify.archive.schema import (
     CALLBACKS,
     DEAD_LETTERS,
@@ -114,7 +119,7 @@ def save_records(
     change = lock_records(connection)
     stored = _StoredRecords(connection, {record.id for record in records})
     news = _merge(connection, records, stored, change, subscriptions)
-    save_records(connection, match_receipts(connection, stored.known), subscriptions)
+    save_records(connection, _match_receipts(connection, stored.known), subscriptions)
     save_records(connection, unsent_items(connection, news), subscriptions)
     return news
 
@@ -133,7 +138,8 @@ def save_receipts(
     if turn and any(partition_of(id) not in turn.partitions for id in ids):
         raise NeedsAllPartitions
     stored = _StoredRecords(connection, ids)
-    settled = insert_receipts(connection, new, stored.known)
+    with delivery_changes(connection) as deliveries:
+        settled = insert_receipts(connection, new, stored.known, deliveries.add_complaint)
     # Without an id, a receipt could miss its record in another partition's transaction.
     if turn and any_unmatched(connection, [key for key, each in new.items() if not each.id]):
         raise NeedsAllPartitions
@@ -142,7 +148,7 @@ def save_receipts(
         learned = [e.id for e in settled if _lacks_provider(stored.known[e.id][e.generation])]
         _merge(connection, settled, stored, change, subscriptions)
         if known := {id: stored.known[id] for id in learned}:
-            save_records(connection, match_receipts(connection, known), subscriptions)
+            save_records(connection, _match_receipts(connection, known), subscriptions)
     return len(new)
 
 
@@ -162,6 +168,13 @@ def receipts_by_partition(
     return grouped
 
 
+def _match_receipts(
+    connection: Connection, known: dict[str, dict[int, NotificationRecord]]
+) -> list[NotificationRecord]:
+    with delivery_changes(connection) as deliveries:
+        return match_receipts(connection, known, deliveries.add_complaint)
+
+
 def _lacks_provider(record: NotificationRecord) -> bool:
     return not (record.provider and record.provider_id)
 
@@ -175,7 +188,7 @@ def _merge(
 ) -> list[NotificationRecord]:
     """``before`` and the last ``change`` were read under the lock. ``before.known`` is updated."""
     columns, known, numbers = NOTIFICATIONS.c, before.known, dict(before.numbers)
-    news, counted, failures = [], [], []
+    news, counted, failures, replaced = [], [], [], []
     for record in records:
         if record.created_at - record.changed_at > _MAX_CLOCK_SKEW:
             # A publisher's word must not keep a record at the top of all lists, and from expiring.
@@ -197,6 +210,7 @@ def _merge(
             )
         else:
             continue
+        replaced.append((old, generations[record.generation]))
         if old is None or old.state != record.state:
             counted.append(record)
         if record.attempts:
@@ -212,6 +226,9 @@ def _merge(
         count_changes(connection, counted)
         count_failures(connection, failures)
         connection.execute(update(META).where(CHANGES).values(value=change))
+    with delivery_changes(connection) as deliveries:
+        for old, new in replaced:
+            deliveries.replace(old, new)
     _write_changes(connection, before, numbers)
     named = filter(subscriptions.include, counted)
     insert_callbacks(connection, [e for e in named if e.generation == max(known[e.id])])

@@ -17,13 +17,14 @@ from notify.core.record import State
 from notify.core.runs import PERSON
 from notify.operations.doctor import check_servers, look_twice
 from notify.operations.doctor.checks import Check, Finding, Severity, causes_first
-from notify.operations.providers import provider_health
 from notify.operations.queues import read_queues
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ANY_FAILURE, FAILURES, application_names
 from notify.web.console.background import CachedReader
 from notify.web.console.dead import MAX_COUNTED
+from notify.web.console.delivery_rates import read_rates
 from notify.web.console.pages import PAGE_SIZE, render
+from notify.web.console.providers import split_providers
 from notify.web.console.ranges import (
     RANGES,
     RangeName,
@@ -99,6 +100,7 @@ def _read_archive(services: Services, chosen: TimeRange) -> dict[str, Any]:
         "channels": dict(channels),
         "applications": _by_application(services, periods),
         "providers": provider_tallies(records, periods, counts),
+        "rates": read_rates(records, periods),
         "open": letters.count(DeadLetterFilter(needs_attention=True), MAX_COUNTED + 1),
         "unknown": letters.count(
             DeadLetterFilter(state="open", reason="unknown_outcome"), MAX_COUNTED + 1
@@ -118,7 +120,7 @@ def _by_application(services: Services, periods: Periods) -> dict[str, Series]:
 
 def _read_redis(services: Services) -> dict[str, Any]:
     return {
-        "providers": provider_health(services.settings, services.stores.limits),
+        "providers": split_providers(services)[0],
         "backlog": services.stores.ledger.backlog(datetime.now(UTC)),
         "schedules": services.schedules.counts(),
     }

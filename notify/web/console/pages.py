@@ -132,6 +132,7 @@ _TEMPLATES.globals.update(
     person_of=person_of,
     kind_of=kind_from_labels,
     person_link=person_link,
+    scale_top=wording.scale_top,
     url=url,
     with_query=with_query,
 )
@@ -150,6 +151,7 @@ _TEMPLATES.filters.update(
     micros=micros,
     noun=wording.noun,
     number="{:,.0f}".format,
+    percent=wording.percent,
     person_name=wording.person_name,
     rate=wording.rate,
     reason=wording.reason_title,

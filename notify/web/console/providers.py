@@ -1,24 +1,43 @@
 """Providers: how each is doing; taking one out of use for a while, and back into it."""
 
 from contextlib import suppress
-from typing import Annotated, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
 from fastapi import APIRouter, Form, Query, Request, Response
 
 from notify.config.types import parse_duration
+from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
+from notify.core.endpoints import ENDPOINTS_PROVIDER
+from notify.core.inbox import INBOX_CHANNEL
+from notify.core.runs import PERSON
 from notify.errors import StoreUnavailable
 from notify.limits import Mode, ProviderAccount
 from notify.operations.providers import find_provider, provider_health
 from notify.web.console.access import Operator, Viewer
+from notify.web.console.delivery_rates import read_rates
 from notify.web.console.pages import record_action, redirect, render
 from notify.web.console.ranges import RANGES, RangeName, provider_tallies
-from notify.web.services import ServicesDep
+from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/providers")
 
 _MODES: Final[dict[str, Mode]] = {"disable": "disabled", "drain": "draining"}
 # Redis stores so many characters with a mode; the audit log has the whole reason.
 _MAX_BY: Final = 64
+
+
+def split_providers(services: Services) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
+    """Returns the health of the providers to show, and of the internal ones that work normally."""
+    rows = provider_health(services.settings, services.stores.limits)
+    own = {ENDPOINTS_PROVIDER, *(CALLBACK_PROVIDER_PREFIX + e for e in services.settings.callbacks)}
+    quiet = [
+        each
+        for each in rows
+        if each["channel"] in (PERSON, INBOX_CHANNEL)
+        or (each["channel"] == "webhook" and each["provider"] in own)
+        if each["mode"] == "enabled" and each["breaker"] == "closed"
+    ]
+    return [each for each in rows if each not in quiet], quiet
 
 
 @router.get("")
@@ -28,14 +47,18 @@ def list_providers(
     user: Viewer,
     chosen: Annotated[RangeName, Query(alias="range")] = "1d",
 ) -> Response:
-    providers = provider_health(services.settings, services.stores.limits)
-    records, periods, tallies = services.stores.records, RANGES[chosen].periods(), None
+    providers, internal = split_providers(services)
+    records, periods = services.stores.records, RANGES[chosen].periods()
+    tallies, rates = None, {}
     with suppress(StoreUnavailable):
         tallies = provider_tallies(records, periods, records.activity_by_period(periods))
+        rates = read_rates(records, periods).providers
     return render(
         request,
         "providers.html",
         providers=providers,
+        internal_providers=internal,
+        rates=rates,
         tallies=tallies,
         ranges=RANGES,
         chosen=chosen,

@@ -11,6 +11,9 @@ from notify.operations.lookup.dead_letters import past_instant
 
 ZONE: Final = ContextVar[tzinfo]("console_zone", default=UTC)
 """The zone of the current request. A reload can change it."""
+# Times beyond these cannot be converted to every zone, and select the same records.
+_EARLIEST: Final = datetime(1, 1, 3, tzinfo=UTC)
+_LATEST: Final = datetime(9999, 12, 29, tzinfo=UTC)
 _UTC_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC")
 
 
@@ -29,7 +32,7 @@ def local_times(text: str) -> str:
 def read_bound(field: str, text: str) -> datetime:
     """Reads a date, a time or a duration such as 24h. Raises ``InvalidInput`` for ``field``."""
     try:
-        time = past_instant(text)
+        time = min(max(past_instant(text), _EARLIEST), _LATEST)
     except ValueError as error:
         raise InvalidInput(f"{field}: {error}") from None
     with suppress(ValueError):

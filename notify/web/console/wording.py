@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from itertools import count
 from typing import Final
 
 from notify.core.inbox import INBOX_CHANNEL
@@ -112,6 +113,17 @@ def rate(per_second: float) -> str:
         if round(per_second * length, 2) >= 1:
             return f"{round(per_second * length, 1):,g} per {unit}"
     return f"{round(per_second * 86400, 1):g} per day" if per_second else "0"
+
+
+def percent(share: float) -> str:
+    """A share, with a second decimal below 1%, where rates of complaints lie."""
+    return f"{share:.2%}" if 0 < share < 0.01 else f"{share:.1%}"
+
+
+def scale_top(peak: float) -> int:
+    """The round, even number at which the scale of a chart with this peak ends."""
+    tops = (step * 10**power for power in count() for step in (2, 4, 6, 8, 10))
+    return int(next(top for top in tops if top >= peak))
 
 
 def latency(seconds: float) -> str:

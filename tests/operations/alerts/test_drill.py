@@ -318,8 +318,8 @@ def somebody_opts_out(stage: Stage) -> None:
 
 
 def the_last_receipts_come(stage: Stage) -> None:
-    """The provider of webhooks reports an unknown status, and then deliveries until Prometheus has
-    seen them, and no more."""
+    """The provider of webhooks reports an unknown status, failures and complaints, and then
+    deliveries until Prometheus has seen them, and no more."""
     now = datetime.now(UTC)
     receipt = DeliveryReceipt(
         channel="webhook",
@@ -332,7 +332,11 @@ def the_last_receipts_come(stage: Stage) -> None:
     with closing(Publisher(stage.deployment.settings.broker)) as publisher:
         unknown = replace(receipt, state=ReceiptState.UNLISTED, code="teleported")
         publisher.publish(RECEIPTS, encode_receipt(unknown))
-        stage.witness.until("NotifyReceiptStatusUnknown", seconds=60)
+        stage.hook("filtered", Answer(), count=30)
+        for state in (ReceiptState.UNDELIVERED, ReceiptState.OPTED_OUT) * 15:
+            publisher.publish(RECEIPTS, encode_receipt(replace(receipt, state=state)))
+        rates = "NotifyUndeliveredHigh", "NotifyComplaintsHigh"
+        stage.witness.until("NotifyReceiptStatusUnknown", *rates, seconds=90)
 
         def counted() -> bool:
             publisher.publish(RECEIPTS, encode_receipt(receipt))

@@ -39,6 +39,8 @@ DELAY_QUEUE = 'queue="notify.delay.normal.5s",role="delay",priority="normal"'
 TAKEN = 'notify_attempts_total{channel="sms",provider="acme",outcome="sent"}'
 REPORTED = 'notify_receipts_total{channel="sms",provider="acme",state="delivered"}'
 UNLISTED = REPORTED.replace("delivered", "unlisted")
+BOUNCED = REPORTED.replace("delivered", "undelivered")
+COMPLAINED = 'notify_complaints_total{channel="sms",provider="acme"}'
 HEARTBEAT = "notify_heartbeat_last_success_timestamp_seconds"
 URGENT_PAGE = {"channel": "sms", "priority": "urgent", "severity": "page"}
 NORMAL_PAGE = URGENT_PAGE | {"priority": "normal"}
@@ -522,6 +524,36 @@ def _more() -> list[Case]:
             "is silent at night",
             {TAKEN: "0+5x9 45x80", REPORTED: "0+5x9 45x80"},
             at="90m",
+        ),
+        *(
+            case(alert, f"fires {when}", series, _ticket(channel="sms", provider="acme"), at="90m")
+            for alert, bad in (
+                ("NotifyUndeliveredHigh", BOUNCED),
+                ("NotifyComplaintsHigh", COMPLAINED),
+            )
+            for when, series in {
+                "for half": {TAKEN: "0+4x90", REPORTED: "0+2x90", bad: "0+2x90"},
+                "for the first batch": {TAKEN: "_x70 20x20", bad: "_x70 10x20"},
+            }.items()
+        ),
+        *(
+            case("NotifyUndeliveredHigh", f"is silent {when}", series, at="90m")
+            for when, series in {
+                "without receipts": {TAKEN: "0+50x90"},
+                "if only the few bounces are reported": {TAKEN: "0+50x90", BOUNCED: "0+1x90"},
+                "for few failures": {TAKEN: "_x70 20x20", BOUNCED: "_x70 9x20"},
+                "for few messages": {TAKEN: "_x70 19x20", BOUNCED: "_x70 19x20"},
+                "for 5% in three parts": {TAKEN: "0+20x90", REPORTED: "0+57x90", BOUNCED: "0+3x90"},
+                "an hour later": {TAKEN: "0+4x90", BOUNCED: "0+4x20 80x70"},
+            }.items()
+        ),
+        *(
+            case("NotifyComplaintsHigh", f"is silent {when}", series, at="90m")
+            for when, series in {
+                "for two": {TAKEN: "0+1x90", COMPLAINED: "_x70 2x20"},
+                "for 0.2%": {TAKEN: "0+500x90", COMPLAINED: "0+1x90"},
+                "for few messages": {TAKEN: "_x70 19x20", COMPLAINED: "_x70 3x20"},
+            }.items()
         ),
         case("NotifyReceiptsSilent", "is silent if none ever came", {TAKEN: "0+5x90"}, at="90m"),
         case(

@@ -19,12 +19,16 @@ _AXE = """async options => {
 def check_page(page: Page, name: str) -> None:
     """Asserts axe-core's rules, then the contrast in the dark at 360 pixels, and that it fits.
 
-    If the variable SCREENSHOTS names a directory, both views are saved there under ``name``.
+    If the variable SCREENSHOTS names a directory, both views are saved there under ``name``,
+    the phone's at the more common 390 pixels.
     """
 
     def look(view: str, options: object) -> None:
         if directory := os.environ.get("SCREENSHOTS"):
+            size = page.viewport_size or DESK
+            page.set_viewport_size({"width": max(size["width"], 390), "height": size["height"]})
             page.screenshot(path=Path(directory, f"{view}.png"), full_page=True, caret="initial")
+            page.set_viewport_size(size)
         assert page.evaluate(_AXE, options) == [], view
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), view
 

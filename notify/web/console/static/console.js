@@ -1,9 +1,5 @@
 // Copies ids, and keeps the pages that ask for it up to date. Every page works without this script.
 
-// On a phone, the navigation is one row that scrolls.
-const here = document.querySelector(".side nav [aria-current]");
-if (here) here.parentElement.scrollLeft = here.offsetLeft - (innerWidth - here.offsetWidth) / 2;
-
 document.addEventListener("click", async ({ target }) => {
   if (!target.matches(".copy")) return;
   const id = target.previousElementSibling;

@@ -1,0 +1,116 @@
+"""Delivery rates by provider and by template, compared with the previous period.
+
+Every rate is a share of the messages that were sent. Only a receipt makes a message a failure, so
+a provider that reports nothing, or only bounces, does not look worse than it is.
+"""
+
+from collections import defaultdict
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from math import sqrt
+from typing import Final, Literal, NamedTuple
+
+from notify.archive import RecordStore
+from notify.archive.records.sums import DeliveryCount, Periods
+
+Measure = Literal["delivered", "undelivered", "complaints", "unreported"]
+
+
+class _Threshold(NamedTuple):
+    """The least count that matters, the share that is high, and the least rise that is worse."""
+
+    least: int
+    high: float
+    rise: float
+
+
+# The volumes and the high shares are those of NotifyUndeliveredHigh and NotifyComplaintsHigh.
+_MIN_SENT: Final = 20
+_THRESHOLDS: Final[dict[Measure, _Threshold]] = {
+    "undelivered": _Threshold(least=10, high=0.1, rise=0.01),
+    "complaints": _Threshold(least=3, high=0.003, rise=0.001),
+}
+_STANDARD_ERRORS: Final = 2
+
+
+@dataclass(slots=True)
+class DeliveryTotals:
+    sent: int = 0
+    delivered: int = 0
+    undelivered: int = 0
+    complaints: int = 0
+
+    def add(self, count: DeliveryCount) -> None:
+        self.sent += count.sent
+        self.delivered += count.delivered
+        self.undelivered += count.undelivered
+        self.complaints += count.complaints
+
+    @property
+    def unreported(self) -> int:
+        return self.sent - self.delivered - self.undelivered
+
+    @property
+    def has_receipts(self) -> bool:
+        return bool(self.delivered or self.undelivered or self.complaints)
+
+    def share(self, measure: Measure) -> float:
+        return getattr(self, measure) / self.sent if self.sent else 0.0
+
+
+@dataclass(slots=True)
+class RateComparison:
+    """The totals of one provider or template on one channel. ``bars`` span both periods."""
+
+    by: str
+    channel: str
+    name: str
+    current: DeliveryTotals = field(default_factory=DeliveryTotals)
+    previous: DeliveryTotals = field(default_factory=DeliveryTotals)
+    bars: dict[datetime, DeliveryTotals] = field(
+        default_factory=lambda: defaultdict(DeliveryTotals)
+    )
+
+    def warning(self, measure: Measure) -> Literal["worse", "high"] | None:
+        """A rate is "worse" if it has risen by more than chance explains."""
+        now, before, threshold = self.current, self.previous, _THRESHOLDS.get(measure)
+        if not threshold or now.sent < _MIN_SENT or getattr(now, measure) < threshold.least:
+            return None
+        if before.sent >= _MIN_SENT and before.has_receipts:
+            pooled = (getattr(now, measure) + getattr(before, measure)) / (now.sent + before.sent)
+            error = sqrt(pooled * (1 - pooled) * (1 / now.sent + 1 / before.sent))
+            rise = now.share(measure) - before.share(measure)
+            if rise >= max(threshold.rise, _STANDARD_ERRORS * error):
+                return "worse"
+        return "high" if now.share(measure) > threshold.high else None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DeliveryRates:
+    """Comparisons by channel and name. ``both`` is the previous period followed by ``current``."""
+
+    current: Periods
+    both: Periods
+    providers: dict[tuple[str, str], RateComparison]
+    templates: dict[tuple[str, str], RateComparison]
+
+    @property
+    def problems(self) -> list[tuple[RateComparison, Measure]]:
+        """The rates that have a warning, the worst first."""
+        named = (each for each in (*self.providers.values(), *self.templates.values()) if each.name)
+        found = [(each, name) for each in named for name in _THRESHOLDS if each.warning(name)]
+        return sorted(found, key=lambda e: -e[0].current.share(e[1]) / _THRESHOLDS[e[1]].high)
+
+
+def read_rates(records: RecordStore, current: Periods) -> DeliveryRates:
+    """Reads only sums. Raises ``StoreUnavailable``."""
+    start = current.start - current.number * current.length
+    both = replace(current, start=start, number=2 * current.number)
+    rates = DeliveryRates(current=current, both=both, providers={}, templates={})
+    for count in records.deliveries(both):
+        for by, rows in ("provider", rates.providers), ("template", rates.templates):
+            key = count.channel, getattr(count, by)
+            row = rows.get(key) or rows.setdefault(key, RateComparison(by, *key))
+            (row.current if count.at >= current.start else row.previous).add(count)
+            row.bars[count.at].add(count)
+    return rates

@@ -178,6 +178,28 @@ NOTIFICATIONS: Final = Table(
     Column("digest_label", BigInteger),
     Column("digest_broadcast", BigInteger),
     Column("digest_missed", Text),
+    # Only a run has these; see ``records.results``. They are its ``Judgment``, the hash of its
+    # broadcast's label, and the number of the change that announced the result.
+    Column("result", Text),
+    Column("result_cause", Text),
+    Column("result_concerns", Text),
+    Column("result_broadcast", BigInteger),
+    Column("result_change", BigInteger),
+    _partial_index(
+        "notifications_result_broadcast",
+        column("result_broadcast").is_not(None),
+        *("result_broadcast", "result", "seq", "result_cause"),
+    ),
+    _partial_index(
+        "notifications_result_concerns",
+        column("result_concerns").is_not(None),
+        *("result_broadcast", "seq"),
+    ),
+    _partial_index(
+        "notifications_result",
+        column("result").is_not(None),
+        *("result", "state", "channel", "created_at", "seq"),
+    ),
     _partial_index("notifications_digest", column("digest").is_not(None), "digest", "created_at"),
     _partial_index(
         "notifications_digest_broadcast",

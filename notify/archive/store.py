@@ -24,6 +24,7 @@ from notify.archive.columns import clean
 from notify.archive.database import Database, RowValues, insert_rows, postgresql_inserts
 from notify.archive.letter_identities import letter_identities
 from notify.archive.letters import ERASED, OPEN, ArchivedLetter, from_row, label_rows, to_rows
+from notify.archive.records.results import note_conflicts
 from notify.archive.records.rows import record_of_letter
 from notify.archive.records.writing import delete_records_of_letters, lock_records, save_records
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
@@ -119,6 +120,7 @@ class DeadLetterStore(Database):
                 letters = [e for key, e in zip(keys, letters, strict=True) if key not in erased]
             records = filter(None, map(record_of_letter, letters))
             save_records(connection, records, self.subscriptions)
+            note_conflicts(connection, letters)
         return len(new)
 
     def find(self, wanted: DeadLetterFilter) -> list[ArchivedLetter]:

@@ -13,6 +13,7 @@ from typing import Final
 
 from notify.archive.database import Connection, Database
 from notify.archive.records import RecordStore
+from notify.archive.records.results import update_results
 from notify.archive.records.turns import write_in_turns
 from notify.archive.records.writing import lock_records, save_records
 from notify.errors import ShardUnavailable
@@ -33,6 +34,7 @@ LARGEST_BATCH: Final = _BATCHES * BATCH_SIZE
 # free even while records have a backlog.
 _BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
 _LINK_INTERVAL: Final = 2.0
+_RESULT_INTERVAL: Final = 0.5
 
 _Saved = dict[Partition, Entries]
 
@@ -132,3 +134,8 @@ def linking(records: RecordStore, stop: threading.Event) -> Job:
         return records.link_digest_items() and not stop.wait(_INTERVAL)
 
     return repeating(step, _LINK_INTERVAL, stop)
+
+
+def judging(archive: Database, keep_sent: float, stop: threading.Event) -> Job:
+    """Return the job that keeps the results of runs up to date."""
+    return repeating(lambda: update_results(archive, keep_sent), _RESULT_INTERVAL, stop)

@@ -18,7 +18,7 @@ from notify.archiver.consent import consent_jobs
 from notify.archiver.erasures import LateLetters
 from notify.archiver.inbox import inbox_jobs
 from notify.archiver.letters import CountedArchive, Redriver
-from notify.archiver.mover import linking, moving
+from notify.archiver.mover import judging, linking, moving
 from notify.archiver.restores import RestoreRedis, restore_jobs
 from notify.archiver.retention import purging_when_valid
 from notify.archiver.settling import ReceiptArchive
@@ -94,6 +94,7 @@ def run_archiver(settings: Settings, restore: RestoreRedis | None = None) -> Non
             "late letters": repeating(LateLetters(stores).step, _ERASURE_SECONDS, stop),
             "records": moving(stores.stream, store, stop, metrics.records_moved.inc, writers),
             "digests' items": linking(stores.records, stop),
+            "results": judging(stores.database, settings.archive.keep_sent, stop),
             "receipts": lambda on_alive: Archiver(
                 settings.broker,
                 receipts,

@@ -10,7 +10,7 @@ from notify.archive.records import STATES
 from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, warn
 from notify.cli.tables import show_rows
 from notify.core.kinds import PARENT_KINDS
-from notify.core.record import State
+from notify.core.record import Result, State
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.operations.lookup import find as finding
@@ -35,6 +35,9 @@ _RECEIPT: Final = ("receipt_at", "receipt_says")
     "--state", type=click.Choice([*map(str, STATES)]), help="Show only notifications in this state."
 )
 @click.option(
+    "--result", type=click.Choice([*map(str, Result)]), help="Show only runs with this result."
+)
+@click.option(
     "--limit",
     type=click.IntRange(1, 10_000),
     default=50,
@@ -49,6 +52,7 @@ def find(
     context: Context,
     words: tuple[str, ...],
     state: str | None,
+    result: str | None,
     limit: int,
     cursor: str | None,
     as_json: bool,
@@ -65,13 +69,15 @@ def find(
     settings, text = context.settings, " ".join(words)
     with Schedules(settings) as schedules:
         narrowed: dict[str, Any] = {"state": state, "limit": limit, "cursor": cursor}
-        found = finding.search(text, context.stores, schedules, **narrowed)
+        found = finding.search(text, context.stores, schedules, result=result, **narrowed)
         explained: dict[str, dict[str, Any]] = {}
         recurring: list[dict[str, Any]] = []
         if not found.without_redis:
             with suppress(LedgerUnavailable):
                 explained = _explain(found, context.stores, schedules)
-                recurring = [] if cursor or state else _recurring(text, found, schedules, limit)
+                recurring = (
+                    [] if cursor or state or result else _recurring(text, found, schedules, limit)
+                )
     if found.without_redis:
         warn("Redis is down, so scheduled and queued notifications are not found")
     page, named = found.page, found.directory
@@ -111,7 +117,8 @@ def find(
             held = _HELD if any("held_until" in each for each in unrecorded) else ()
             run = ("run",) if any(each["run"] for each in rows) else ()
             planned = ("send_at",) if any(each["send_at"] for each in unrecorded) else ()
-            columns = _COLUMNS + run + planned + held + (_RECEIPT if receipts else ())
+            judged = ("result",) if any(each["result"] for each in (*unrecorded, *rows)) else ()
+            columns = _COLUMNS + judged + run + planned + held + (_RECEIPT if receipts else ())
             blank = dict.fromkeys(columns)
             shown = [blank | in_prose(each) for each in (*unrecorded, *rows)]
             show_rows(shown, columns, as_json=False)

@@ -43,6 +43,21 @@ class State(StrEnum):
     was no longer the person's, which counts as a failure."""
 
 
+class Result(StrEnum):
+    """Whether a run has reached its person. A late receipt or a replay can change it."""
+
+    PENDING = "pending"
+    """The run has not ended, or a message or its digest has no outcome yet."""
+    REACHED = "reached"
+    """A step's message was delivered, or was sent and needed no receipt, or the person read it."""
+    UNKNOWN = "unknown"
+    """A message may have arrived."""
+    NOT_WANTED = "not_wanted"
+    """The run was cancelled, or was stopped on purpose, for example by an opt-out."""
+    MISSED = "missed"
+    """The person should have got a message, and got none."""
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NotificationRecord:
     """One generation of a notification; a replay begins the next generation.
@@ -76,6 +91,9 @@ class NotificationRecord:
     """An email's ``cc`` and ``bcc``. The record's state is that of its recipient."""
     trace: str | None = None
     """The ``traceparent`` header for its callbacks. A record without a callback has none."""
+    result: Result | None = field(default=None, compare=False)
+    """A run's result, which the archiver adds a moment after each change; see ``results``."""
+    result_cause: str | None = field(default=None, compare=False)
 
     @property
     def kind(self) -> Kind:

@@ -25,16 +25,6 @@ MAX_RUN_LABELS: Final = 16
 EVENT: Final = "event"
 """The ``outcome`` of an entry in a run's history that is not a failed attempt."""
 
-# How the router's reasons to pass over a channel begin, unless the message could not be built.
-ORDINARY_OBSTACLES: Final = (
-    "no address",
-    "opted out",
-    "has not opted in",
-    "the address is suppressed",
-)
-# How the detail of a fallback begins if its step may still have reached the person.
-UNCONFIRMED: Final = ("not delivered", "not sent")
-
 
 class HistoryKind(StrEnum):
     """The ``reason`` of an event in a run's history. Its ``detail`` is a sentence for people."""

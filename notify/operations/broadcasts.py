@@ -6,13 +6,16 @@ Functions raise ``NotFound`` for any other id, and ``Unavailable``.
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from notify.archive.records.broadcast_results import runs_with_result
 from notify.core.kinds import Kind
 from notify.core.labels import (
     InternalLabels,
 )
-from notify.core.record import State
+from notify.core.pages import Page
+from notify.core.record import Result, State
 from notify.errors import NotFound
 from notify.operations.lookup.advice import needs_attention
+from notify.operations.lookup.causes import cause_text
 from notify.operations.lookup.run_outcome import fan_out_remarks, was_stopped
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Descendant, Story
@@ -39,12 +42,23 @@ class BroadcastStatus:
     audience: int | None
     published: int
     excluded: int
+    results: dict[str, int]
     runs: dict[str, int]
     digests: dict[str, int]
     messages: dict[str, dict[str, int]]
     descendants: dict[str, int]
     attention: tuple[Descendant, ...]
     needs_attention: bool
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MissedRun:
+    """``person`` is the person's id, or None if the directory lacks it."""
+
+    id: str
+    person: str | None
+    result_cause: str | None
+    explanation: str
 
 
 def fans_out(story: Story) -> bool:
@@ -79,6 +93,7 @@ def describe_fan_out(story: Story) -> BroadcastStatus:
         audience=progress.audience if progress else None,
         published=progress.published if progress else len(story.messages),
         excluded=progress.excluded if progress else 0,
+        results=found.results,
         runs=found.runs,
         digests=found.digests,
         messages=found.messages,
@@ -86,3 +101,25 @@ def describe_fan_out(story: Story) -> BroadcastStatus:
         attention=found.attention,
         needs_attention=needs_attention(story, datetime.now(UTC)),
     )
+
+
+def missed_runs(
+    id: str, stores: Stores, schedules: Schedules, *, after: int, limit: int
+) -> Page[MissedRun, int]:
+    """Returns a page of a broadcast's runs with the result ``missed``, and the next ``after``."""
+    records, following = runs_with_result(
+        stores.database, id, Result.MISSED, after=after, limit=limit
+    )
+    if not records:
+        broadcast_status(id, stores, schedules)  # raises for an unknown id
+    people = stores.people.get_many(each.recipient_key for each in records)
+    runs = [
+        MissedRun(
+            id=each.id,
+            person=people[each.recipient_key].id,
+            result_cause=each.result_cause,
+            explanation=cause_text(each.result_cause),
+        )
+        for each in records
+    ]
+    return Page(runs, following)

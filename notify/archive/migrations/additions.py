@@ -26,6 +26,8 @@ class Addition:
     kind: Literal["table", "column", "index"]
     name: str = ""
     statement: str
+    then: tuple[str, ...] = ()
+    """Further statements, which run in the same transaction."""
 
     def is_made(self, found: Inspector) -> bool:
         if not found.has_table(self.table):
@@ -121,6 +123,52 @@ ADDITIONS: Final = (
         " delivered BIGINT NOT NULL, undelivered BIGINT NOT NULL, complaints BIGINT NOT NULL,"
         " PRIMARY KEY (at, channel, provider, template))",
     ),
+    Addition(
+        number=15,
+        table="notifications",
+        kind="column",
+        name="result",
+        statement="ALTER TABLE notifications ADD COLUMN result TEXT",
+        # The records so far get their results without callbacks.
+        then=(
+            "DELETE FROM meta WHERE name IN ('results_followed', 'results_unfilled')",
+            *(
+                f"INSERT INTO meta (name, value) SELECT '{name}', value FROM meta"
+                " WHERE name = 'changes' AND value > 0"
+                for name in ("results_followed", "results_unfilled")
+            ),
+        ),
+    ),
+    *(
+        Addition(
+            number=number,
+            table="notifications",
+            kind="column",
+            name=name,
+            statement=f"ALTER TABLE notifications ADD COLUMN {name} {type}",
+        )
+        for number, name, type in (
+            (16, "result_cause", "TEXT"),
+            (17, "result_concerns", "TEXT"),
+            (18, "result_broadcast", "BIGINT"),
+            (19, "result_change", "BIGINT"),
+        )
+    ),
+    *(
+        Addition(
+            number=number,
+            table="notifications",
+            kind="index",
+            name=f"notifications_{name}",
+            statement=f"CREATE INDEX notifications_{name} ON notifications ({columns})"
+            f" WHERE {name} IS NOT NULL",
+        )
+        for number, name, columns in (
+            (20, "result", "result, state, channel, created_at, seq"),
+            (21, "result_broadcast", "result_broadcast, result, seq, result_cause"),
+            (22, "result_concerns", "result_broadcast, seq"),
+        )
+    ),
 )
 
 
@@ -135,7 +183,8 @@ def add_missing(connection: Connection) -> None:
     """Make the additions. The caller must hold the lock of ``migrate``."""
     for addition in ADDITIONS:
         if not addition.is_made(inspect(connection)):
-            connection.exec_driver_sql(addition.statement)
+            for statement in (addition.statement, *addition.then):
+                connection.exec_driver_sql(statement)
     if _highest(connection) < ADDITIONS[-1].number:
         connection.execute(text("DELETE FROM meta WHERE name = 'additions'"))
         insert = text("INSERT INTO meta (name, value) VALUES ('additions', :number)")

@@ -10,17 +10,30 @@ from contextlib import contextmanager
 from datetime import datetime
 from typing import Any, Final
 
-from sqlalchemy import ColumnElement, Connection, Row, Select, case, false, func, select, union_all
+from sqlalchemy import (
+    JSON,
+    ColumnElement,
+    Connection,
+    Row,
+    Select,
+    case,
+    cast,
+    false,
+    func,
+    select,
+    true,
+    union_all,
+)
 
 from notify.archive.columns import clean
-from notify.archive.database import Database
+from notify.archive.database import Database, among
 from notify.archive.letters import OPEN, REPLAYED, from_row
 from notify.archive.records.digest_items import select_links
-from notify.archive.records.gaps import has_gap
+from notify.archive.records.results import preview_results
 from notify.archive.records.rows import label_key, record_from_row
 from notify.archive.schema import DEAD_LETTERS, ERASURES, LABELS, NOTIFICATION_LABELS, NOTIFICATIONS
 from notify.core.deadletter import DeadLetter
-from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
+from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
 from notify.core.outcomes import Reason
 from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
@@ -55,10 +68,17 @@ def count_descendants(archive: Database, id: str) -> StateCounts:
             query = members.add_columns(*keys, *numbers).group_by(*keys)
             for state, channel, number, replayed in connection.execute(query):
                 counts.update({(channel, state): number - replayed, (channel, None): replayed})
-        taken = _conflicts(id, _LETTERS.channel, _LETTERS.id).distinct().subquery().c.channel
-        for channel, number in connection.execute(select(taken, func.count()).group_by(taken)):
-            counts[channel, State.FAILED.value] += number
+    for channel, number in count_taken(archive, id).items():
+        counts[channel, State.FAILED.value] += number
     return +counts
+
+
+def count_taken(archive: Database, id: str) -> Counter[str]:
+    """Count by channel the descendants whose ids unrelated notifications have."""
+    taken = _conflicts(id, _LETTERS.channel, _LETTERS.id).distinct().subquery().c.channel
+    with _reading(archive) as connection:
+        rows = connection.execute(select(taken, func.count()).group_by(taken))
+        return Counter({row[0]: row[1] for row in rows})
 
 
 def count_digests(archive: Database, id: str) -> Counter[str | None]:
@@ -139,12 +159,40 @@ def _in_states(id: str, states: Collection[State]) -> list[Select[Any]]:
     return [own, _carrying_digests(id).where(_STATE.in_(states)), of_digests]
 
 
-def routed_with_gaps(archive: Database, id: str, *, limit: int) -> list[NotificationRecord]:
-    """Return runs and digests with a message that could not be built, or was not confirmed."""
-    routed = str(State.ROUTED)
-    runs = _labelled(id).join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq)
-    sources = runs.where(_INDEX.state == routed), _carrying_digests(id).where(_STATE.in_([routed]))
-    return _first_records(archive, [each.where(has_gap()) for each in sources], limit)
+def open_concerns(
+    archive: Database, id: str, keep_sent: float, *, limit: int
+) -> tuple[list[NotificationRecord], bool]:
+    """Return the ``Judgment.concerns`` of a broadcast's runs whose dead letters are not closed.
+
+    Also return whether records from before the upgrade still lack their results.
+    """
+    runs = NOTIFICATIONS.alias("runs")
+    named = runs.c.result_concerns
+    if archive.dialect == "sqlite":
+        ids = func.json_each(named).table_valued("value")
+    else:
+        ids = func.json_array_elements_text(cast(named, JSON)).table_valued("value")
+    with _reading(archive) as connection:
+        judged, is_unfilled = preview_results(connection, keep_sent)
+        fresh = {run.seq: new.concerns for run, new in judged if run.parent == id}
+        is_fresh = among(connection, _RECORDS.id, [clean(e) for own in fresh.values() for e in own])
+    stored = select().select_from(runs).join(ids, true())
+    stored = stored.join(NOTIFICATIONS, _RECORDS.id == ids.c.value).order_by(runs.c.seq)
+    stored = stored.where(
+        runs.c.result_broadcast == label_key(BROADCAST_LABEL, id),
+        named.is_not(None),
+        runs.c.seq.not_in(fresh),
+    )
+    is_open = _LATEST, func.coalesce(_letter_state(), OPEN) == OPEN
+    sources = [each.where(*is_open) for each in (stored, select().where(is_fresh))]
+    found = _first_records(archive, sources, limit)
+    # An unrelated notification may have taken a message's id, which ``open_conflicts`` reports.
+    return [each for each in found if _may_descend(each, id)], is_unfilled
+
+
+def _may_descend(record: NotificationRecord, id: str) -> bool:
+    labels = InternalLabels(record.labels)
+    return labels.origin == id or labels.of_digest
 
 
 def _first_records(

@@ -21,7 +21,7 @@ from notify.core.channels import CHANNELS
 from notify.core.copies import CopyRecord, decode_copies, encode_copies
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord, State
+from notify.core.record import NotificationRecord, Result, State
 from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES, Ending, dead_state
 from notify.core.times import instant, micros
 from notify.core.traces import read_traceparent
@@ -36,14 +36,19 @@ _TEXTS: Final = (
     *("provider", "provider_id", "reason", "code", "trace"),
 )
 _get_texts: Final = attrgetter(*_TEXTS)
-_PLAIN: Final = (*_TEXTS, "generation", "parts")
+_PLAIN: Final = (*_TEXTS, "generation", "parts", "result_cause")
 _ENCODED: Final = ("labels", "attempts", "copies", "state", "created_at", "changed_at", "sent_at")
 _get_plain: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _PLAIN))
 _get_encoded: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _ENCODED))
+_RESULT: Final = NOTIFICATIONS.c.keys().index("result")
 get_bookkeeping: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, ("seq", "change", "latest")))
 _OUTCOME: Final = ("state", "changed_at", "reason", "code")
 _get_rest: Final = attrgetter(
-    *(each.name for each in fields(NotificationRecord) if each.name not in _OUTCOME)
+    *(
+        each.name
+        for each in fields(NotificationRecord)
+        if each.compare and each.name not in _OUTCOME
+    )
 )
 MAX_TEXT: Final = 256
 QUARTER_HOUR: Final = 900_000_000  # in microseconds
@@ -122,6 +127,7 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
     return NotificationRecord(
         **dict(zip(_PLAIN, _get_plain(row), strict=True)),
         state=State(state),
+        result=row[_RESULT] and Result(row[_RESULT]),
         created_at=instant(created_at),
         changed_at=instant(changed_at),
         sent_at=instant(sent_at),

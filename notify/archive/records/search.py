@@ -27,7 +27,7 @@ from notify.archive.schema import (
     NOTIFICATIONS,
 )
 from notify.core.channels import CHANNELS
-from notify.core.record import NotificationRecord, State
+from notify.core.record import NotificationRecord, Result, State
 from notify.core.times import instant, micros
 from notify.errors import InvalidInput
 from notify.recipients import channel_of, hash_recipient
@@ -67,6 +67,8 @@ class RecordFilter:
     provider: str | None = None
     provider_id: str | None = None
     state: State | Collection[State] | None = None
+    result: Result | None = None
+    """Selects the runs with this result."""
     channel: str | None = None
     template: str | None = None
     labels: Mapping[str, str] | Sequence[tuple[str, str]] = ()
@@ -158,6 +160,8 @@ def _listing(wanted: RecordFilter) -> Listing:
         for name in ("application", "template", "provider")
         if (value := getattr(wanted, name)) is not None
     ]
+    if wanted.result:
+        criteria.append(("result", str(wanted.result)))
     # No record has the number -1, so these positions lie just before all records of their time.
     since, until = ((micros(at), -1) if at else None for at in (wanted.since, wanted.until))
     return Listing(
@@ -219,6 +223,8 @@ def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
     ]
     if wanted.states:
         found.append(columns.state.in_(wanted.states))
+    if wanted.result:
+        found.append(columns.result + "" == str(wanted.result))  # which hides its index
     if wanted.application is not None:
         # SQLite cannot know that an application has more rows than a recipient: hide its index.
         application = columns.application + "" if _is_lookup(wanted) else columns.application

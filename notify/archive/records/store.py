@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Callable, Collection, Iterable, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from itertools import product
 from typing import Final
 
@@ -45,12 +45,14 @@ from notify.core.channels import CHANNELS
 from notify.core.consent import OPTED_OUT
 from notify.core.partitions import partition_of
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
-from notify.core.record import NotificationRecord, State
+from notify.core.record import NotificationRecord, Result, State
 from notify.core.settlement import apply_receipt
 from notify.core.times import instant, micros
 
 # A purge takes turns with the archiver, so its batch must be larger than the archiver's largest.
 PURGE_BATCH: Final = 5000
+# How much longer an item is kept while it waits for its digest.
+_PENDING_ITEMS: Final = timedelta(days=31)
 
 
 class RecordStore(Database):
@@ -226,7 +228,8 @@ class RecordStore(Database):
         """Delete the records that last changed before that time, and return their number.
 
         An id stays as long as it has a dead letter, which would otherwise look as if it had never
-        been sent again. So does an item while its digest has a dead letter or an inbox item.
+        been sent again. So does an item while its digest has a dead letter or an inbox item,
+        or no outcome yet.
         ``stop`` is called between two transactions, as in ``DeadLetterStore.purge``.
         """
         with self.writing() as connection:
@@ -238,6 +241,9 @@ class RecordStore(Database):
             columns.changed_at < micros(before),
             select(func.count()).where(DEAD_LETTERS.c.id == columns.id).scalar_subquery() == 0,
             has_no_needed_link(),
+            columns.digest.is_(None)
+            | columns.result.is_distinct_from(str(Result.PENDING))
+            | (columns.changed_at < micros(before - _PENDING_ITEMS)),
         )
         writers = writers if self.dialect == "postgresql" else 1
         size = PURGE_BATCH * writers  # A page is divided among so many transactions.

@@ -10,9 +10,10 @@ from notify.archive.letters import DELIVERED, DISMISSED, ERASED, OPEN, REPLAYED
 from notify.archive.records.expired_digests import lacks_its_items
 from notify.core.deadletter import DeadLetter
 from notify.core.family import ancestor_ids, digest_in_family, parent_id
+from notify.core.history import Cause
 from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
 from notify.core.outcomes import Reason
-from notify.core.record import State
+from notify.core.record import Result, State
 from notify.core.runs import joined_a_digest
 from notify.core.status import (
     CLOSED_STATES,
@@ -21,8 +22,13 @@ from notify.core.status import (
     FAILED_STATES,
     SENT_STATES,
 )
-from notify.operations.lookup.causes import explain_for
-from notify.operations.lookup.run_outcome import failures, unbuilt, unconfirmed, wanted_failures
+from notify.operations.lookup.causes import cause_text, explain_for
+from notify.operations.lookup.run_outcome import (
+    concerning_failures,
+    failures,
+    needs_action,
+    unconfirmed,
+)
 from notify.operations.lookup.story import Descendant, Story
 from notify.operations.lookup.timeline import next_attempt_at
 from notify.operations.lookup.waits import WaitReason, channel_name
@@ -87,6 +93,9 @@ def advise(story: Story, now: datetime) -> Advice:
         return _advise_broadcast(*story.descendants.attention)
     if advice := _advise_failures(story, now) or _advise_gaps(story) or _advise_given_up(story):
         return advice
+    if story.judgment.result is Result.REACHED and (failed := failures(story)):
+        last = f"{_name(failed[-1])} {_failure(failed[-1].state)}"
+        return _no_action(f"nothing: {last}, but the person was reached")
     messages = [each for source in (story, *story.digests) for each in source.messages]
     if story.state is State.ROUTED and messages and all(each.in_sandbox for each in messages):
         return _advise_sandbox(messages[0])
@@ -96,10 +105,13 @@ def advise(story: Story, now: datetime) -> Advice:
 def needs_attention(story: Story, now: datetime) -> bool:
     """Whether it or a descendant has failed, and nobody has dealt with that.
 
-    The advice is then never "nothing".
+    For a run, ``core.results`` says which failures count. The advice then calls for action.
     """
     is_set_aside = not story.ledger and (story.scheduled or {}).get("state") == "quarantined"
-    own = (story.is_open_failure or is_set_aside) and _advise_own(story, now).calls_for_action
+    is_open = story.is_open_failure
+    if story.kind in (Kind.RUN, Kind.DIGEST):
+        is_open = story.id in story.judgment.concerns and not story.is_dealt_with
+    own = (is_open or is_set_aside) and _advise_own(story, now).calls_for_action
     return bool(own or story.descendants.attention or _advise_gaps(story))
 
 
@@ -116,19 +128,17 @@ def _failure(state: State | None) -> str:
     words = {
         State.UNDELIVERED: "did not arrive",
         State.UNKNOWN: "may not have arrived",
-        State.ROUTED: "has a message that could not be built, or was not confirmed",
+        State.ROUTED: "has a message that could not be built, or was not sent or confirmed",
     }
     return words.get(state or State.FAILED, "was not sent")
 
 
 def _advise_failures(run: Story, now: datetime) -> Advice | None:
     """Advises on the latest digest or message that has failed; on one that is still open first."""
-    found = [(each, _advise_own(each, now)) for each in reversed(wanted_failures(run))]
+    found = [(each, _advise_own(each, now)) for each in reversed(concerning_failures(run))]
     if not found:
         return None
-    failed, advice = max(
-        found, key=lambda pair: (pair[0].is_open_failure, pair[1].calls_for_action)
-    )
+    failed, advice = max(found, key=lambda pair: (needs_action(pair[0]), pair[1].calls_for_action))
     text = f"{_name(failed)} {_failure(failed.state)}"
     if len(found) > 1:
         text += f" ({len(found)} have failed in all)"
@@ -157,9 +167,10 @@ def _advise_given_up(run: Story) -> Advice | None:
 
 def _advise_gaps(run: Story) -> Advice | None:
     """Advises on what a run has left undone without a dead letter."""
-    if run.cancelled_at:
+    without_letter = (each for each in (run, *run.digests) if not each.has_failed)
+    if run.cancelled_at or all(each.id not in run.judgment.concerns for each in without_letter):
         return None
-    if event := next(unbuilt(run), None):
+    if event := next((each for each in run.passed if each.cause == Cause.INVALID), None):
         text = f"its {channel_name(event.channel or '')} message could not be built"
         text += ": fix the cause that the timeline names. Only a new run can send it then"
         return Advice(text, "notify config check", UNRENDERABLE.runbook)
@@ -167,7 +178,8 @@ def _advise_gaps(run: Story) -> Advice | None:
         text = f"{_name(messages[-1])} was not confirmed in time, and no later step could be used"
         text += ": ask the person whether it arrived, and check their addresses and preferences"
         return Advice(text, f"notify status {messages[-1].id}", "not-delivered")
-    return None
+    text = f"contact the person in another way: {cause_text(run.judgment.cause)}"
+    return Advice(text, runbook="not-delivered")
 
 
 def _name(story: Story) -> str:

@@ -5,8 +5,10 @@ A delivery has no provider: it goes straight to the server of a tenant, who is a
 
 from typing import Final
 
+from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
+from notify.core.results import NOT_CONFIRMED
 from notify.providers.explanations import Explanation, explain
 
 _SERVER: Final = "the customer's server"
@@ -26,6 +28,18 @@ _OF_SERVER: Final[dict[str, tuple[str, str]]] = {
         "ask the customer whether it is back or has a new URL; then enable it, and resend",
     ),
 }
+_OF_RESULTS: Final[dict[str, str]] = {
+    Cause.NO_ADDRESS: "the person has no address for the workflow's channels",
+    Cause.BLOCKED: "the category is required, but a STOP or a complaint blocks the address",
+    Cause.UNDELIVERED: "the provider's receipt says that the message did not arrive",
+    Cause.INVALID: "the message could not be built, or was not valid",
+    NOT_CONFIRMED: "the message was sent, but no receipt has confirmed its delivery",
+}
+
+
+def cause_text(cause: str | None) -> str:
+    """The cause of a run's result in words, or ""."""
+    return _OF_RESULTS.get(cause) or explain(cause).means if cause else ""
 
 
 def explain_for(

@@ -13,6 +13,7 @@ from typing import Final, assert_never
 
 from notify.archive import DeadLetterFilter
 from notify.archive.records import descendants as archived
+from notify.archive.records.broadcast_results import count_results
 from notify.archive.records.descendants import StateCounts
 from notify.archive.records.rows import record_of_letter
 from notify.batches.cancelled_letters import letter_cancellations
@@ -21,10 +22,11 @@ from notify.core.family import digest_in_family, parent_id
 from notify.core.kinds import Kind
 from notify.core.labels import DIGEST_LABEL
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord, State
+from notify.core.record import NotificationRecord, Result, State
 from notify.core.runs import PERSON, HistoryKind
 from notify.core.status import FAILED_STATES
-from notify.operations.lookup.run_outcome import fan_out_remarks, wanted_failures
+from notify.operations.lookup.family import seconds_known
+from notify.operations.lookup.run_outcome import concerning_failures, fan_out_remarks, needs_action
 from notify.operations.lookup.story import UNRECORDED, Descendant, Descendants, Story
 from notify.stores import Stores
 from notify.stores.cancellations import items_in, not_cancelled
@@ -58,14 +60,12 @@ def _of_small_family(parent: Story, progress: FanOutProgress | None, stores: Sto
     counts = StateCounts((each.details.channel or "", each.state) for each in messages)
     if progress:
         counts["webhook", None] += max(0, progress.published - len(messages))
-    settings = stores.settings
-    retentions = (each.send.retention for each in settings.channels.values())
-    kept = max(settings.archive.keep_sent, min(retentions, default=0))
+    kept = seconds_known(stores.settings)
     digests = Counter[str | None](each.state for each in parent.digests)
     attention = [
         Descendant(id=each.id, kind=each.kind, state=each.state, reason=each.reason)
-        for each in wanted_failures(parent)
-        if each.state and each.is_open_failure
+        for each in concerning_failures(parent)
+        if each.state and needs_action(each)
     ]
     return _summary(counts, digests, attention, progress, _without_record(parent, kept))
 
@@ -73,21 +73,34 @@ def _of_small_family(parent: Story, progress: FanOutProgress | None, stores: Sto
 def _of_broadcast(parent: Story, stores: Stores) -> Descendants:
     progress = stores.fan_outs.get(parent.id) or _recorded_progress(parent)
     if not (progress or parent.ledger or parent.record):  # no worker has begun it
-        return Descendants()
+        return Descendants(results={str(each): 0 for each in Result})
     counts = archived.count_descendants(stores.database, parent.id)
     digests = archived.count_digests(stores.database, parent.id)
     if progress:
         runs = sum(number for (channel, _), number in counts.items() if channel == PERSON)
         counts[PERSON, None] += max(0, progress.published - runs)
     kept, states = stores.settings.archive.keep_sent, {*digests, *(state for _, state in counts)}
-    is_well = kept and states.isdisjoint((*FAILED_STATES, State.SKIPPED))
-    attention = [] if is_well else [*_needing_attention(parent, stores)]
-    if len(attention) < MAX_ATTENTION and not parent.cancelled_at:
-        incomplete = archived.routed_with_gaps(stores.database, parent.id, limit=_EXAMINED + 1)
-        attention += _named(incomplete, stores)
+    is_well = bool(kept) and states.isdisjoint((*FAILED_STATES, State.SKIPPED))
+    attention = [*_needing_attention(parent, stores, is_well=is_well)]
     if parent.records and archived.erased_since(stores.database, parent.records[0].created_at):
         kept = 0
-    return _summary(counts, digests, attention, progress, _without_record(parent, kept))
+    without_record = _without_record(parent, kept)
+    found = _summary(counts, digests, attention, progress, without_record)
+    return replace(found, results=_results(parent, counts, without_record, stores))
+
+
+def _results(
+    broadcast: Story, counts: StateCounts, without_record: str, stores: Stores
+) -> dict[str, int]:
+    """A run that has no stored result yet is pending. One whose id was taken is missed."""
+    results = count_results(stores.database, broadcast.id)
+    if counts[PERSON, State.FAILED]:
+        results[Result.MISSED] += archived.count_taken(stores.database, broadcast.id)[PERSON]
+    if _without_record(broadcast, stores.settings.archive.keep_sent) == State.QUEUED:
+        runs = sum(number for (channel, _), number in counts.items() if channel == PERSON)
+        gone = counts[PERSON, None] if without_record == UNRECORDED else 0
+        results[Result.PENDING] += max(0, runs - gone - results.total())
+    return {str(each): results[each] for each in Result}
 
 
 def _summary(
@@ -133,13 +146,23 @@ def _recorded_progress(story: Story) -> FanOutProgress | None:
     return None
 
 
-def _needing_attention(broadcast: Story, stores: Stores) -> Iterator[Descendant]:
+def _needing_attention(broadcast: Story, stores: Stores, *, is_well: bool) -> Iterator[Descendant]:
+    """``is_well`` says that no descendant has failed.
+
+    If the runs' results are not stored, every open failure counts.
+    """
     archive, id, cancelled_at = stores.database, broadcast.id, broadcast.cancelled_at
-    failed = archived.open_failures(archive, id, limit=_EXAMINED + 1, cancelled_at=cancelled_at)
-    if not (stores.settings.archive.keep_sent or cancelled_at):
-        failed += _failures_of_unlinked_digests(id, stores)
-    yield from _named(failed, stores)
-    letters = [] if cancelled_at else archived.open_conflicts(archive, id, limit=_EXAMINED)
+    kept, limit = stores.settings.archive.keep_sent, _EXAMINED + 1
+    found, is_unfilled = archived.open_concerns(archive, id, kept, limit=limit)
+    if cancelled_at:
+        found = archived.open_failures(archive, id, limit=limit, cancelled_at=cancelled_at)
+    elif not is_well and (is_unfilled or _without_record(broadcast, kept) == UNRECORDED):
+        found += archived.open_failures(archive, id, limit=limit)
+        found += () if kept else _failures_of_unlinked_digests(id, stores)
+    yield from _named(found, stores)
+    letters = (
+        [] if cancelled_at or is_well else archived.open_conflicts(archive, id, limit=_EXAMINED)
+    )
     for letter, cancellation in zip(letters, letter_cancellations(letters, stores), strict=True):
         if letter.id and not cancellation:
             yield Descendant(

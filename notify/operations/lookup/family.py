@@ -5,10 +5,12 @@ Functions raise ``LedgerUnavailable`` and ``StoreUnavailable``.
 
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final, assert_never
 
 from notify.archive.records.descendants import descendant_ids
 from notify.archive.records.digest_items import items_of
+from notify.config import Settings
 from notify.core.broadcasts import BroadcastOrigin
 from notify.core.family import (
     joined_digest,
@@ -31,6 +33,7 @@ from notify.core.record import State
 from notify.core.runs import EVENT, HistoryKind
 from notify.ledger.cancellations import LABEL, tag
 from notify.operations.lookup.run_outcome import routed_headline, run_wait
+from notify.operations.lookup.run_result import judge_story
 from notify.operations.lookup.run_timeline import run_timeline
 from notify.operations.lookup.story import Details, Reader, RunEvent, Story
 from notify.stores import Stores
@@ -63,7 +66,16 @@ def with_children(story: Story, read: Reader, stores: Stores) -> Story:
             return story
         case _:
             assert_never(kind)
+    if kind in (Kind.RUN, Kind.DIGEST):
+        kept_since = datetime.now(UTC) - timedelta(seconds=seconds_known(stores.settings))
+        story = replace(story, judgment=judge_story(story, kept_since))
     return _with_timeline(story, stores)
+
+
+def seconds_known(settings: Settings) -> float:
+    """How long the ledger or the archive certainly knows a notification that has ended."""
+    retentions = (each.send.retention for each in settings.channels.values())
+    return max(settings.archive.keep_sent, min(retentions, default=0))
 
 
 def _with_timeline(story: Story, stores: Stores) -> Story:

@@ -66,6 +66,7 @@ def search(
     *,
     limit: int,
     state: str | None = None,
+    result: str | None = None,
     cursor: str | None = None,
 ) -> Found:
     """Like ``find``, but its first page also has the id under every application, in any state.
@@ -95,11 +96,13 @@ def search(
             without_redis = True
 
     latest = [record for id in ids if id != text for record in stores.records.get(id)[-1:]]
-    prefixed = [record for record in latest if state in (None, record.state)][:limit]
+    prefixed = [e for e in latest if state in (None, e.state) and result in (None, e.result)][
+        :limit
+    ]
     narrowed = {"state": state, "limit": max(1, limit - len(prefixed)), "cursor": cursor}
     try:
         keys = [each.key for each in people]
-        page = find(text, stores.records, stores.settings, people=keys, **narrowed)
+        page = find(text, stores.records, stores.settings, people=keys, result=result, **narrowed)
     except InvalidInput:
         if not (ids or directory):
             raise
@@ -117,7 +120,10 @@ def search(
         unrecorded=[
             each
             for each in stories
-            if each.state and state in (None, each.state) and each.id not in listed
+            if each.state
+            and state in (None, each.state)
+            and result in (None, each.result)
+            and each.id not in listed
         ],
         without_redis=without_redis,
     )

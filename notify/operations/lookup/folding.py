@@ -6,9 +6,10 @@ from typing import Final
 
 from notify.archive import RecordFilter, RecordStore
 from notify.core.family import departed_items, joined_digest, message_ids, parent_id
+from notify.core.history import Cause, passed_channels, read_history
 from notify.core.kinds import Kind
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import UNCONFIRMED, HistoryKind
+from notify.core.results import NOT_CONFIRMED
 from notify.operations.lookup.listing import ListedPage, list_notifications
 from notify.schedules.store import Schedules
 
@@ -18,7 +19,8 @@ _MAX_READS: Final = 5
 def list_folded(wanted: RecordFilter, records: RecordStore, schedules: Schedules) -> ListedPage:
     """Like ``list_notifications``. It reads on, a few times, until half a page is left."""
     page = list_notifications(wanted, records, schedules)
-    if wanted.states or wanted.channel or wanted.provider:  # which part runs from their messages
+    # These filters separate runs from their messages.
+    if wanted.states or wanted.result or wanted.channel or wanted.provider:
         return page
     kept = _fold(page.records, wanted, records)
     for _ in range(_MAX_READS - 1):
@@ -31,17 +33,11 @@ def list_folded(wanted: RecordFilter, records: RecordStore, schedules: Schedules
 
 def omissions(run: NotificationRecord) -> list[str]:
     """What only the run's history says: skipped channels, and a last step that is unconfirmed."""
-    skipped, unconfirmed = {}, []
-    for entry in run.attempts:
-        kind, detail = entry.get("reason"), str(entry.get("detail"))
-        if kind == HistoryKind.PASSED:
-            skipped[entry.get("code")] = detail
-        elif kind == HistoryKind.FALLBACK and detail.startswith(UNCONFIRMED):
-            unconfirmed = [detail]
-        elif kind == HistoryKind.MESSAGE:
-            skipped.pop(detail, None)
-            unconfirmed = []
-    return [*skipped.values(), *unconfirmed]
+    events = read_history(run.attempts)
+    shown = passed_channels(events)
+    if run.result_cause == NOT_CONFIRMED:
+        shown += [each for each in events if each.cause == Cause.NOT_DELIVERED][-1:]
+    return [each.detail for each in shown]
 
 
 def _fold(

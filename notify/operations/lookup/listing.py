@@ -138,6 +138,7 @@ def _matches(wanted: RecordFilter, entry: Entry) -> bool:
     schedule, accepted = entry.schedule, entry.position.watermark
     return (
         schedule is not None
+        and wanted.result is None
         and wanted.channel in (None, schedule.channel)
         and wanted.template in (None, schedule.template)
         and dict(wanted.labels).items() <= dict(schedule.labels).items()

@@ -7,8 +7,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from notify.core.kinds import Kind
-from notify.core.record import State
-from notify.core.runs import ORDINARY_OBSTACLES, UNCONFIRMED, HistoryKind
+from notify.core.labels import InternalLabels
+from notify.core.record import Result, State
+from notify.core.results import NOT_CONFIRMED
+from notify.core.runs import HistoryKind
 from notify.core.status import DEAD_STATES, FAILED_STATES, PENDING_STATES, SENT_STATES
 from notify.ledger.cancellations import APPLICATION, ID, LABEL
 from notify.operations.lookup.story import UNRECORDED, RunEvent, Story
@@ -94,7 +96,11 @@ def fan_out_remarks(parent: Story) -> Iterator[str]:
         )
     if parent.state is State.SKIPPED and (resent := found.by_state.get(State.SENT)):
         yield f"resent since: {resent}"
-    if failed := sum(found.by_state.get(each, 0) for each in FAILED_STATES):
+    if any(results := found.results.values()):
+        yield f"reached {found.results[Result.REACHED]} of {sum(results)}"
+        others = ((name, n) for name, n in found.results.items() if n and name != Result.REACHED)
+        yield from (f"{name.replace('_', ' ')}: {number}" for name, number in others)
+    elif failed := sum(found.by_state.get(each, 0) for each in FAILED_STATES):
         yield f"failed: {failed}"
     if unrecorded := found.by_state.get(UNRECORDED):
         yield f"the archive keeps no record of {unrecorded}, which may have been sent"
@@ -117,25 +123,27 @@ def wanted_failures(run: Story) -> list[Story]:
     return [each for each in replayed if each.queued_at and each.queued_at >= at]
 
 
-def unbuilt(run: Story) -> Iterator[RunEvent]:
-    """Yields the events of the channels whose message could not be built."""
-    for event in run.passed:
-        if not event.text.partition(" skipped: ")[2].startswith(ORDINARY_OBSTACLES):
-            yield event
+def concerning_failures(parent: Story) -> list[Story]:
+    """Those ``wanted_failures`` that no other message has made up for."""
+    found = wanted_failures(parent)
+    return (
+        found
+        if parent.kind is Kind.EVENT
+        else [e for e in found if e.id in parent.judgment.concerns]
+    )
+
+
+def needs_action(failure: Story) -> bool:
+    """Whether one of the ``concerning_failures`` is still open."""
+    return failure.is_open_failure if failure.kind is Kind.DELIVERY else not failure.is_dealt_with
 
 
 def unconfirmed(run: Story) -> list[Story]:
-    """The messages of a finished run's last step, if that was given up without a fallback."""
-    for each in (run, *run.digests):
-        kinds = (HistoryKind.FALLBACK, HistoryKind.MESSAGE, HistoryKind.REACHED)
-        steps = [entry for entry in each.history if entry.get("reason") in kinds]
-        last = steps[-1] if steps and each.state is State.ROUTED else {}
-        if str(last.get("detail")).startswith(UNCONFIRMED):
-            ids = str(last.get("code")).split(",")
-            messages = [message for message in each.messages if message.id in ids]
-            if all(message.state is not State.DELIVERED for message in messages):
-                return messages
-    return []
+    """The messages whose missing receipts leave a run's result unknown."""
+    if run.judgment.cause != NOT_CONFIRMED:
+        return []
+    sent = (e for source in (run, *run.digests) for e in source.messages if e.state is State.SENT)
+    return [each for each in sent if InternalLabels(each.details.labels).until]
 
 
 def _is_remarkable(message: RunEvent, run: Story) -> bool:

@@ -11,6 +11,7 @@ from notify.core.labels import PERSON_LABEL, RUN_LABEL, UNTIL_LABEL, without_lab
 from notify.core.receipts import AppliedReceipt
 from notify.errors import Unavailable
 from notify.operations.lookup.advice import advise, needs_attention
+from notify.operations.lookup.causes import cause_text
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.naming import addressee, kind_or_channel, shown_labels
 from notify.operations.lookup.run_outcome import failures
@@ -61,6 +62,9 @@ def family_facts(story: Story) -> dict[str, Any]:
 def outcome_facts(story: Story) -> dict[str, Any]:
     """What the state alone does not say: a wait, and what became of its family."""
     return family_facts(story) | {
+        "result": story.result,
+        "result_cause": story.result_cause,
+        "results": story.descendants.results,
         "waiting": asdict(story.wait) if story.wait else None,
         "digest": story.digests[0].id if story.digests else None,
         "failed": [each.id for each in failures(story)],
@@ -123,6 +127,10 @@ def format_status(story: Story, queues: Queues, others: Sequence[Story]) -> str:
         lines += filter(None, [_describe(story)])
         lines += map(_describe_copy, story.copies)
         lines += timeline_lines(timeline(story))
+        if story.result:
+            lines.append(
+                ": ".join(filter(None, ("Result", story.result, cause_text(story.result_cause))))
+            )
         if counts := story.descendants.by_state:
             lines.append(f"Descendants: {', '.join(f'{n} {name}' for name, n in counts.items())}")
         lines += map(attention_line, story.descendants.attention)

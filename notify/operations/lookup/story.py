@@ -16,7 +16,8 @@ from notify.core.labels import (
 )
 from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
-from notify.core.record import NotificationRecord, State
+from notify.core.record import NotificationRecord, Result, State
+from notify.core.results import Judgment
 from notify.core.runs import HistoryKind
 from notify.core.sandbox import went_to_sandbox
 from notify.core.settlement import settle_copy
@@ -107,6 +108,8 @@ class Descendants:
     attention: tuple[Descendant, ...] = ()
     """The first few, if many need it."""
     progress: FanOutProgress | None = None
+    results: dict[str, int] = field(default_factory=dict)
+    """A broadcast's runs by their ``Result``. Those whose records are gone are not counted."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -173,6 +176,17 @@ class Story:
     """Of one of ``digests``: it has left the item out, and what it did afterwards is omitted."""
     awaits_recovery: bool = False
     """Whether it or a descendant was waiting when queues were lost, and no recovery has run."""
+    judgment: Judgment = field(default_factory=Judgment)
+    """That of a run or a digest."""
+
+    @property
+    def result(self) -> Result | None:
+        """Whether a run has reached its person. Other kinds have no result."""
+        return self.judgment.result if self.kind is Kind.RUN else None
+
+    @property
+    def result_cause(self) -> str | None:
+        return self.judgment.cause if self.kind is Kind.RUN else None
 
     @property
     def kind(self) -> Kind:
@@ -269,9 +283,14 @@ class Story:
     @property
     def is_open_failure(self) -> bool:
         """Whether it has failed, and nobody has dealt with that. ``open_failures`` is the SQL."""
-        if self.letter and (self.letter["state"] != OPEN or self.letter["cancelled"]):
-            return False
-        return self.has_failed and self.reason not in INTENDED_REASONS and not self.letter_is_erased
+        return self.has_failed and self.reason not in INTENDED_REASONS and not self.is_dealt_with
+
+    @property
+    def is_dealt_with(self) -> bool:
+        """Whether its dead letter was dismissed, replayed, cancelled or erased."""
+        if self.letter:
+            return bool(self.letter["state"] != OPEN or self.letter["cancelled"])
+        return self.letter_is_erased
 
     @property
     def letter_is_erased(self) -> bool:

@@ -14,6 +14,7 @@ from notify.web.api.models import (
     Labels,
     Priority,
     Variables,
+    _Answer,
     _at_most,
     _Request,
 )
@@ -111,3 +112,26 @@ class BroadcastSummary(FamilyStatus):
     """The same for their messages, by channel, including those of their digests."""
     digests: dict[str, int] = Field(default_factory=dict)
     """The digests that have one of its runs as an item, by state."""
+
+
+class MissedQuery(_Request):
+    limit: int = Field(default=50, ge=1, le=250)
+    cursor: str | None = Field(default=None, pattern=r"^[0-9]{1,18}$")
+    """The previous page's `next`."""
+
+
+class MissedRun(_Answer):
+    """A run that has not reached its person."""
+
+    id: str
+    person: str | None
+    """The person's id, or null if the directory lacks it."""
+    result_cause: str | None = Field(examples=["no_address"])
+    explanation: str
+    """A human-readable explanation of the cause."""
+
+
+class MissedPage(_Answer):
+    runs: list[MissedRun]
+    next: str | None
+    """The `cursor` of the next page, or null on the last one."""

@@ -3,7 +3,9 @@
 from dataclasses import asdict
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Request, Response
+from fastapi import APIRouter, Query, Request, Response
+from starlette.routing import Match
+from starlette.types import Scope
 
 from notify.config.api_keys import ApiKey
 from notify.core.record import State
@@ -12,13 +14,19 @@ from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.intake.permissions import id_from_text
 from notify.ledger.admissions import IdUse
-from notify.operations.broadcasts import broadcast_status
+from notify.operations.broadcasts import broadcast_status, missed_runs
 from notify.operations.cancel_family import cancel_broadcast
 from notify.operations.withdraw import withdraw_broadcast
 from notify.schedules.once import read_timing
 from notify.web.api.accepting import accept_all, single_answer, submit_request
-from notify.web.api.access import KeyedRoute, key_with
-from notify.web.api.broadcast_models import BroadcastSummary, NewBroadcast
+from notify.web.api.access import KeyedRoute, ReadKey, key_with, require_scope
+from notify.web.api.broadcast_models import (
+    BroadcastSummary,
+    MissedPage,
+    MissedQuery,
+    MissedRun,
+    NewBroadcast,
+)
 from notify.web.api.models import AcceptedNotification
 from notify.web.api.prefix import path_prefix
 from notify.web.api.problems import ProblemError, documented
@@ -73,6 +81,44 @@ def send_broadcast(
     return accepted
 
 
+class _MissedRoute(KeyedRoute):
+    def matches(self, scope: Scope) -> tuple[Match, Scope]:
+        """An encoded slash belongs to a broadcast's ``Idempotency-Key``."""
+        is_id = (scope.get("raw_path") or b"").lower().endswith(b"%2fmissed")
+        return (Match.NONE, {}) if is_id else super().matches(scope)
+
+    def authorize(self, request: Request) -> None:
+        require_scope(request.auth, "people")
+
+
+def list_missed_runs(
+    id: NotificationId, query: Annotated[MissedQuery, Query()], key: ReadKey, services: ServicesDep
+) -> MissedPage:
+    """Lists the people whom a broadcast has missed. The key needs both `read` and `people`.
+
+    The list can grow while the broadcast has `pending` runs, and after a late receipt.
+    """
+    stores, after = services.stores, int(query.cursor or 0)
+    try:
+        runs, following = missed_runs(
+            _own_id(key, id), stores, services.schedules, after=after, limit=query.limit
+        )
+    except NotFound:
+        raise ProblemError("not-found", _UNKNOWN) from None
+    listed = [MissedRun(**asdict(each)) for each in runs]
+    return MissedPage(runs=listed, next=str(following) if following else None)
+
+
+router.add_api_route(
+    "/{id:notification_id}/missed",
+    list_missed_runs,
+    response_description="One page of the missed runs.",
+    dependencies=[ArchiveSlot],
+    responses=_PROBLEMS,
+    route_class_override=_MissedRoute,
+)
+
+
 @router.get(
     "/{id:notification_id}",
     response_description="The broadcast.",
@@ -80,7 +126,7 @@ def send_broadcast(
     responses=_PROBLEMS,
 )
 def get_broadcast(id: NotificationId, key: _ReaderKey, services: ServicesDep) -> BroadcastSummary:
-    """Returns a broadcast's progress, and counts its runs and messages by state."""
+    """Returns a broadcast's progress, and counts its runs by result and its messages by state."""
     try:
         status = broadcast_status(_own_id(key, id), services.stores, services.schedules)
     except NotFound:

@@ -16,7 +16,7 @@ from notify.core.labels import (
 from notify.core.notification import MAX_LABELS
 from notify.core.provider_templates import MAX_PROVIDER_VARIABLES
 from notify.core.receipts import ReceiptState
-from notify.core.record import State
+from notify.core.record import Result, State
 from notify.web.api.inputs import (
     IsoTime,
     RecipientText,
@@ -269,6 +269,11 @@ class NotificationSummary(_Answer):
     id: str
     state: State
     """`sent` means that a provider has accepted it; only a receipt makes it `delivered`."""
+    result: Result | None = None
+    """For a run: whether it has reached the person. A list can lag by a few seconds."""
+    result_cause: str | None = Field(default=None, examples=["no_address"])
+    """Why the run has not reached the person: a `reason`, or `no_address`, `blocked`, `undelivered`
+    or `not_confirmed`. Later versions may add causes."""
     channel: str | None = None
     priority: str | None = None
     recipient: str | None = None
@@ -350,6 +355,10 @@ class RunEventSummary(_Answer):
     """Why the message or digest was not sent, or did not arrive."""
     dead_letter: int | None = None
     """The number of its dead letter, which an operator can replay."""
+    step: int | None = None
+    """The index of the workflow's step, from 0, or -1 for `always`."""
+    cause: str | None = Field(default=None, examples=["no_address", "not_delivered", "quiet_hours"])
+    """Why a channel was skipped, a step ended or the run was held. More causes may be added."""
 
 
 class WaitSummary(_Answer):
@@ -381,10 +390,13 @@ class FamilyStatus(_Answer):
     descendants: dict[str, int] = Field(default_factory=dict, examples=[{"routed": 2, "sent": 2}])
     """Its runs, digests, messages or deliveries, counted by state. Those without a record are
     `queued`, or `unrecorded` if the archive would not have kept one."""
+    results: dict[str, int] = Field(default_factory=dict, examples=[{"reached": 52, "missed": 8}])
+    """For a broadcast: its runs, with a count for each result."""
     attention: list[DescendantSummary] = Field(default_factory=list)
     """Up to 20 descendants that have failed, and were not cancelled, dismissed or replayed."""
     needs_attention: bool = False
-    """Whether it or a descendant has failed, and nobody has dealt with that."""
+    """Whether it or a descendant has failed, and nobody has dealt with that. A step's failure does
+    not count if another message has reached the person."""
 
 
 class NotificationStatus(FamilyStatus, NotificationSummary):
@@ -429,6 +441,8 @@ class ListQuery(_PageRequest):
 
     state: list[State] = Field(default_factory=list)
     """Repeat the parameter to list notifications in any of several states."""
+    result: Result | None = None
+    """Lists only the runs with this result."""
     channel: Channel | None = None
     template: str | None = None
     tenant: TenantId | None = None

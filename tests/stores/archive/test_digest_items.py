@@ -128,7 +128,7 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
         (first,), after = page(after=0)
         (second,), end = page(after=after)
         conflicts = descendants.open_conflicts(records, "news", limit=9)
-        assert descendants.routed_with_gaps(records, "news", limit=9) == []
+        assert descendants.open_concerns(records, "other", 60, limit=9) == ([], False)
     finally:
         event.remove(Engine, "before_cursor_execute", explain)
 

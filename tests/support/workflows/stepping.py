@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from unittest.mock import patch
 
 from notify import Client, Schedules
+from notify.archive.records.results import update_results
 from notify.archiver.consent import ConsentKeeper
 from notify.archiver.inbox import InboxArchive
 from notify.archiver.mover import move_waiting
@@ -102,6 +103,7 @@ class SteppedNotify:
             if waiting:
                 store.add(waiting)
                 waiting.clear()
+        update_results(self.stores.database, self.stores.settings.archive.keep_sent)
         withdrawals = Withdrawals(self.stores)
         while withdrawals.step():
             pass

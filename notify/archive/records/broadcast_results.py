@@ -1,0 +1,59 @@
+"""Counts and lists a broadcast's runs by their stored results, from one index.
+
+Functions raise ``StoreUnavailable``.
+"""
+
+from collections import Counter
+from typing import Final
+
+from sqlalchemy import ColumnElement, func, select
+
+from notify.archive.columns import clean
+from notify.archive.database import Database
+from notify.archive.records.rows import label_key, record_from_row
+from notify.archive.schema import NOTIFICATIONS
+from notify.core.labels import BROADCAST_LABEL
+from notify.core.pages import Page
+from notify.core.record import NotificationRecord, Result
+
+_RECORDS: Final = NOTIFICATIONS.c
+
+
+def count_results(archive: Database, id: str) -> Counter[Result]:
+    """Count the runs that have a stored result."""
+    # SQLite counts five ranges in half the time that it takes to group one.
+    counts = (select(func.count()).where(_has(id, each)).scalar_subquery() for each in Result)
+    with archive.reading() as connection:
+        return +Counter(dict(zip(Result, connection.execute(select(*counts)).one(), strict=True)))
+
+
+def count_causes(archive: Database, id: str, result: Result) -> Counter[str]:
+    """Count the runs with one result by its cause, which is "" if there is none."""
+    query = select(_RECORDS.result_cause, func.count()).where(_has(id, result))
+    with archive.reading() as connection:
+        rows = connection.execute(query.group_by(_RECORDS.result_cause))
+        return Counter({cause or "": number for cause, number in rows})
+
+
+def runs_with_result(
+    archive: Database,
+    id: str,
+    result: Result,
+    *,
+    cause: str | None = None,
+    after: int = 0,
+    limit: int,
+) -> Page[NotificationRecord, int]:
+    """Return a page of runs in the order in which they were recorded, and the next ``after``."""
+    query = select(NOTIFICATIONS).where(_has(id, result), _RECORDS.seq > after)
+    if cause is not None:
+        query = query.where(func.coalesce(_RECORDS.result_cause, "") == clean(cause))
+    with archive.reading() as connection:
+        rows = connection.execute(query.order_by(_RECORDS.seq).limit(limit + 1)).all()
+    page = rows[:limit]
+    return Page([*map(record_from_row, page)], page[-1].seq if len(rows) > limit else None)
+
+
+def _has(id: str, result: Result) -> ColumnElement[bool]:
+    is_own = _RECORDS.result_broadcast == label_key(BROADCAST_LABEL, id)
+    return is_own & (_RECORDS.result == str(result))

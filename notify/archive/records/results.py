@@ -1,0 +1,156 @@
+"""Keeps the result on each run's record up to date.
+
+It follows the numbers of the changes, so it does not matter which release or process has written a
+record. A new result is a change too, so that ``changed_after`` lists it. The records from before
+the upgrade get their results afterwards, newest first, and that is no change.
+
+Runs are judged outside the lock. Whatever is written meanwhile has a later number, and is judged in
+the next round. Functions raise ``StoreUnavailable``.
+"""
+
+import json
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from sqlalchemy import Connection, insert, select, update
+
+from notify.archive.columns import clean
+from notify.archive.database import Database, among, update_rows
+from notify.archive.meta import meta_rows
+from notify.archive.records.digest_items import any_unlinked
+from notify.archive.records.rows import CHANGES, label_key
+from notify.archive.records.run_facts import Member, judge_changes
+from notify.archive.records.writing import lock_records
+from notify.archive.schema import META, NOTIFICATIONS
+from notify.core.archive_meta import LAST_RECORD
+from notify.core.deadletter import DeadLetter
+from notify.core.labels import BROADCAST_LABEL, InternalLabels
+from notify.core.outcomes import Reason
+from notify.core.record import Result
+from notify.core.results import Judgment
+
+# The rows of ``meta``. The changes above ``_UNFILLED``, and up to ``_FOLLOWED``, have been judged.
+_FOLLOWED: Final = "results_followed"
+_UNFILLED: Final = "results_unfilled"
+_PAGE: Final = 5000
+_PREVIEWED: Final = 200
+_RECORDS: Final = NOTIFICATIONS.c
+
+
+def update_results(archive: Database, keep_sent: float) -> bool:
+    """Judge a page of new changes, and one of earlier records. Return whether more remain."""
+    with archive.reading() as connection:
+        meta = meta_rows(connection)
+    followed, unfilled, counter = meta.get(_FOLLOWED, 0), meta.get(_UNFILLED, 0), meta[LAST_RECORD]
+    # A digest's changes lead to its items only through their links.
+    if (followed >= counter and not unfilled) or any_unlinked(archive):
+        return False
+    if followed < counter and _follow(archive, followed, counter, _kept_since(keep_sent)):
+        return True
+    return bool(unfilled) and _fill(archive, unfilled, _kept_since(keep_sent))
+
+
+def preview_results(
+    connection: Connection, keep_sent: float
+) -> tuple[list[tuple[Member, Judgment]], bool]:
+    """Judge the newest changes that the archiver has not judged yet, and store nothing.
+
+    Also return whether records from before the upgrade still lack their results.
+    """
+    meta, judged = meta_rows(connection), []
+    if (followed := meta.get(_FOLLOWED, 0)) < (last := meta[LAST_RECORD]):
+        after = max(followed, _before_page(connection, last, _PREVIEWED))
+        judged = judge_changes(connection, after, last, _kept_since(keep_sent))
+    return judged, bool(meta.get(_UNFILLED))
+
+
+def note_conflicts(connection: Connection, letters: Iterable[DeadLetter]) -> None:
+    """Count it as a change of a run that its message's id was taken, which leaves no record."""
+    conflicts = (each for each in letters if each.reason == Reason.CONFLICT)
+    if runs := {clean(id) for each in conflicts if (id := InternalLabels(each.labels).run)}:
+        query = select(_RECORDS.seq, _RECORDS.latest).where(among(connection, _RECORDS.id, runs))
+        seqs = [seq for seq, latest in connection.execute(query) if latest]
+        numbered = zip(seqs, _take_numbers(connection, len(seqs)), strict=True)
+        update_rows(connection, NOTIFICATIONS, [{"seq": seq, "change": n} for seq, n in numbered])
+
+
+def _follow(archive: Database, after: int, counter: int, kept_since: datetime) -> bool:
+    page = select(_RECORDS.change).where(_RECORDS.change.between(after + 1, counter))
+    with archive.reading() as connection:
+        last = connection.scalar(page.order_by(_RECORDS.change).offset(_PAGE).limit(1)) or counter
+        judged = judge_changes(connection, after, last, kept_since)
+    with archive.writing() as connection:
+        if judged or not after:
+            lock_records(connection)
+        if not after and _FOLLOWED not in meta_rows(connection):
+            connection.execute(insert(META).values(name=_FOLLOWED, value=0))
+        if _move(connection, _FOLLOWED, after, last):
+            _store(connection, judged, is_backfill=False)
+    return last < counter
+
+
+def _fill(archive: Database, last: int, kept_since: datetime) -> bool:
+    with archive.reading() as connection:
+        after = _before_page(connection, last, _PAGE)
+        judged = judge_changes(connection, after, last, kept_since)
+    with archive.writing() as connection:
+        lock_records(connection)
+        if _move(connection, _UNFILLED, last, after):
+            _store(connection, judged, is_backfill=True)
+    return after > 0
+
+
+def _before_page(connection: Connection, last: int, size: int) -> int:
+    """Return the number of the change that precedes the ``size`` changes up to ``last``, or 0."""
+    page = select(_RECORDS.change).where(_RECORDS.change <= last).order_by(_RECORDS.change.desc())
+    return connection.scalar(page.offset(size).limit(1)) or 0
+
+
+def _move(connection: Connection, cursor: str, old: int, new: int) -> bool:
+    """Return False if another archiver has moved the cursor first."""
+    unmoved = update(META).where(META.c.name == cursor, META.c.value == old)
+    return bool(connection.execute(unmoved.values(value=new)).rowcount)
+
+
+def _store(
+    connection: Connection, judged: Sequence[tuple[Member, Judgment]], *, is_backfill: bool
+) -> None:
+    """Write the judgments that differ, unless their records have changed since they were read."""
+    differing = {run.seq: (run, new) for run, new in judged if new != run.stored}
+    if not differing:
+        return
+    query = select(_RECORDS.seq, _RECORDS.change, _RECORDS.latest, _RECORDS.result)
+    silent: list[dict[str, Any]] = []
+    news: list[dict[str, Any]] = []
+    rows = connection.execute(query.where(among(connection, _RECORDS.seq, differing))).all()
+    for seq, change, latest, result in rows:
+        run, new = differing[seq]
+        if latest and change == run.change and not (is_backfill and result):
+            is_news = not is_backfill and new.result not in (None, result or Result.PENDING)
+            (news if is_news else silent).append(_columns(run, new))
+    for row, number in zip(news, _take_numbers(connection, len(news)), strict=True):
+        row.update(change=number, result_change=number)
+    update_rows(connection, NOTIFICATIONS, silent)
+    update_rows(connection, NOTIFICATIONS, news)
+
+
+def _columns(run: Member, judgment: Judgment) -> dict[str, Any]:
+    result, cause, concerns = judgment
+    return {
+        "seq": run.seq,
+        "result": result and str(result),
+        "result_cause": cause,
+        "result_concerns": json.dumps([*map(clean, concerns)]) if concerns else None,
+        "result_broadcast": label_key(BROADCAST_LABEL, run.parent) if run.parent else None,
+    }
+
+
+def _take_numbers(connection: Connection, count: int) -> range:
+    last = lock_records(connection)
+    connection.execute(update(META).where(CHANGES).values(value=last + count))
+    return range(last + 1, last + count + 1)
+
+
+def _kept_since(keep_sent: float) -> datetime:
+    return datetime.now(UTC) - timedelta(seconds=keep_sent)

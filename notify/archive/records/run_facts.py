@@ -1,0 +1,142 @@
+"""Reads the families of runs from the archive, as the facts that ``core.results`` judges."""
+
+import json
+from collections.abc import Collection, Iterator
+from datetime import datetime
+from typing import Any, Final, NamedTuple
+
+from sqlalchemy import ColumnElement, Connection, select
+
+from notify.archive.columns import clean
+from notify.archive.database import among
+from notify.archive.schema import DEAD_LETTERS, NOTIFICATIONS
+from notify.core.family import joined_digest, message_ids, parent_id
+from notify.core.history import read_history
+from notify.core.kinds import Kind, kind_from_labels
+from notify.core.labels import RUN_LABEL, InternalLabels
+from notify.core.outcomes import Reason
+from notify.core.record import Result, State
+from notify.core.results import Judgment, Outcome, RunFacts, judge_run, without_record
+from notify.core.runs import PERSON
+
+_RECORDS: Final = NOTIFICATIONS.c
+_COLUMNS: Final = (
+    *("id", "state", "reason", "code", "channel", "labels", "attempts", "digest", "seq", "change"),
+    *("result", "result_cause", "result_concerns"),
+)
+
+
+class Member(NamedTuple):
+    """The latest record of a run, a digest or a message, with the history of all generations."""
+
+    outcome: Outcome
+    kind: Kind
+    parent: str | None
+    history: list[dict[str, Any]]
+    digest: str | None
+    seq: int
+    change: int
+    stored: Judgment
+
+
+def judge_changes(
+    connection: Connection, after: int, last: int, kept_since: datetime
+) -> list[tuple[Member, Judgment]]:
+    """Judge the runs that these changes bear on. Records before ``kept_since`` may be purged."""
+    families = _Families(connection, kept_since)
+    changed = families.read({*_changed_parents(connection, after, last)})
+    if digests := [each.outcome.id for each in changed if each.kind is Kind.DIGEST]:
+        items = among(connection, _RECORDS.digest, digests), _RECORDS.digest.is_not(None)
+        changed += families.read(connection.scalars(select(_RECORDS.id).where(*items)).all())
+    runs = [each for each in changed if each.kind is Kind.RUN]
+    parents = changed + families.read({each.digest for each in runs if each.digest})
+    families.read_messages(parents)
+    return [(each, judge_run(families.facts(each))) for each in runs]
+
+
+def _changed_parents(connection: Connection, after: int, last: int) -> Iterator[str]:
+    """Yield the ids of the runs and digests that have changed, or whose messages have."""
+    # An erasure drops a message's labels.
+    is_message = _RECORDS.labels.contains(RUN_LABEL) | (_RECORDS.reason == str(Reason.ERASED))
+    is_news: ColumnElement[bool] = _RECORDS.result_change.is_distinct_from(_RECORDS.change)
+    query = select(_RECORDS.id, _RECORDS.channel).where(
+        _RECORDS.change.between(after + 1, last), (_RECORDS.channel == PERSON) | is_message, is_news
+    )
+    for id, channel in connection.execute(query).all():
+        yield id if channel == PERSON else id.rpartition(":")[0]
+
+
+class _Families:
+    """The records that have been read so far, by id."""
+
+    def __init__(self, connection: Connection, kept_since: datetime) -> None:
+        self._connection = connection
+        self._kept_since = kept_since
+        self._members: dict[str, Member] = {}
+        self._taken: set[str] = set()
+
+    def read(self, ids: Collection[str]) -> list[Member]:
+        """Read and return those that have a record, and were not read before."""
+        if not (new := [clean(id) for id in ids if id not in self._members]):
+            return []
+        query = select(*_RECORDS[_COLUMNS]).where(among(self._connection, _RECORDS.id, new))
+        found: dict[str, Member] = {}
+        for row in self._connection.execute(query.order_by(_RECORDS.generation)).all():
+            id, state, reason, code, channel, labels, attempts, digest, seq, change, *stored = row
+            labels, history = json.loads(labels), found[id].history if id in found else []
+            history += json.loads(attempts) if channel == PERSON else ()
+            result, cause, concerns = stored
+            found[id] = Member(
+                Outcome(id, State(state), reason, code, InternalLabels(labels).until),
+                kind_from_labels(id, channel, labels),
+                parent_id(id, labels),
+                history,
+                digest or joined_digest(id, history),
+                seq,
+                change,
+                Judgment(
+                    result and Result(result), cause, (*json.loads(concerns),) if concerns else ()
+                ),
+            )
+        self._members |= found
+        return [*found.values()]
+
+    def read_messages(self, parents: Collection[Member]) -> None:
+        """Read the messages, and the dead letters of those whose ids were taken."""
+        owners = {id: each.outcome.id for each in parents for id in message_ids(each.history)}
+        self.read(owners)
+        if missing := [clean(id) for id, owner in owners.items() if not self._own(id, owner)]:
+            letters = DEAD_LETTERS.c
+            query = select(letters.id, letters.reason, letters.labels)
+            rows = self._connection.execute(
+                query.where(among(self._connection, letters.id, missing))
+            )
+            self._taken = {
+                id
+                for id, reason, labels in rows
+                if reason == Reason.CONFLICT and parent_id(id, json.loads(labels)) == owners.get(id)
+            }
+
+    def facts(self, run: Member) -> RunFacts:
+        stored, digest = run.stored.result, None
+        if run.digest in self._members:
+            digest = self._with_messages(self._members[run.digest], stored)
+        elif run.digest:
+            digest = RunFacts(
+                without_record(run.digest, run.history, self._kept_since, stored), (), {}
+            )
+        return self._with_messages(run, stored)._replace(digest=digest, stored=run.stored[:2])
+
+    def _with_messages(self, parent: Member, stored: Result | None) -> RunFacts:
+        messages = {
+            id: self._own(id, parent.outcome.id)
+            or without_record(id, parent.history, self._kept_since, stored)
+            for id in message_ids(parent.history)
+        }
+        return RunFacts(parent.outcome, read_history(parent.history), messages)
+
+    def _own(self, id: str, parent: str) -> Outcome | None:
+        found = self._members.get(id)
+        if found and (found.parent == parent or found.outcome.reason == Reason.ERASED):
+            return found.outcome
+        return Outcome(id, State.FAILED, Reason.CONFLICT) if id in self._taken else None

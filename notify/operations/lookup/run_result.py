@@ -1,0 +1,34 @@
+"""Judges a run or a digest by the present status of its family, with ``core.results``. Pure."""
+
+from datetime import datetime
+
+from notify.core.history import read_history
+from notify.core.labels import InternalLabels
+from notify.core.record import Result
+from notify.core.results import Judgment, Outcome, RunFacts, judge_run, without_record
+from notify.operations.lookup.story import Story
+
+
+def judge_story(run: Story, kept_since: datetime) -> Judgment:
+    """Takes a story with its children. What is older than ``kept_since`` may be forgotten."""
+    if run.state is None:
+        return Judgment()
+    record = run.record
+    stored: tuple[Result | None, str | None] = (
+        (record.result, record.result_cause) if record else (None, None)
+    )
+
+    def outcome(story: Story, parent: Story) -> Outcome:
+        if story.state is None:
+            return without_record(story.id, parent.history, kept_since, stored[0])
+        code = story.record.code if story.record else None
+        code = code or (story.last_attempt or {}).get("code")
+        until = InternalLabels(story.details.labels).until
+        return Outcome(story.id, story.state, story.reason, code, until)
+
+    def facts(parent: Story) -> RunFacts:
+        messages = {each.id: outcome(each, parent) for each in parent.messages}
+        return RunFacts(outcome(parent, run), read_history(parent.history), messages)
+
+    digest = facts(run.digests[0]) if run.digests else None
+    return judge_run(facts(run)._replace(digest=digest, stored=stored))

@@ -38,6 +38,8 @@ _MONTHS: Final = (
     *("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"),
 )
 _LAST_NAMED: Final = re.compile(rf"\b({'|'.join(WEEKDAYS)})L\b")
+_SPANS: Final = ((0, 59, ()), (0, 23, ()), (1, 31, ()), (1, 12, _MONTHS), (0, 6, WEEKDAYS))
+_RANGE: Final = re.compile(r"([0-9A-Z]+)-([0-9A-Z]+)(?:/([0-9]+))?")
 _NO_DAY: Final = "fires on no day that exists"
 
 
@@ -82,8 +84,8 @@ def cron_text(expression: str) -> str:
     """Five fields as cronsim reads them. Raises ``ValueError`` that says what is wrong.
 
     Days: ``L`` is the last one of the month, ``LW`` the last one from Monday to Friday. Weekdays: 0
-    or 7 is Sunday, ``MON#2`` the second Monday, ``FRIL`` the last Friday. A span of names may go
-    over the end of the week or year (``FRI-MON``). Of a day and a weekday either is enough.
+    or 7 is Sunday, ``MON#2`` the second Monday, ``FRIL`` the last Friday. A range may wrap
+    around (``22-2``, ``FRI-MON``). Of a day and a weekday either is enough.
     """
     text = " ".join(expression.upper().split())
     if len(text) > 256:
@@ -96,11 +98,8 @@ def cron_text(expression: str) -> str:
     if len(fields) != 5:
         raise ValueError("must have five fields: minute hour day month weekday")
     given = [*fields]
-    fields[3] = _unwrap_ranges(fields[3], _MONTHS, 1, 12)
     fields[4] = _LAST_NAMED.sub(lambda match: f"{WEEKDAYS.index(match[1])}L", fields[4])
-    # Sunday is the last day of a week, though its number is 0.
-    fields[4] = _unwrap_ranges(fields[4], WEEKDAYS, 0, 7)
-    text = " ".join(fields)
+    text = " ".join(_unwrap_ranges(each, *span) for each, span in zip(fields, _SPANS, strict=True))
     try:
         found = next(CronSim(text, NAIVE), None)
     except CronSimError as error:
@@ -127,20 +126,29 @@ def _analyse(expression: str) -> tuple[str, bool, bool]:
     return text, hourly, hourly or text.startswith("*")
 
 
-def _unwrap_ranges(field: str, names: tuple[str, ...], first: int, last: int) -> str:
-    """Rewrites a range of names that wraps around, like FRI-MON, as ascending numeric ranges."""
-    parts = []
-    for part in field.split(","):
-        span, slash, step = part.partition("/")
-        begin, _, end = span.partition("-")
-        if begin in names and end in names and names.index(begin) > names.index(end):
-            start, stop = names.index(begin) + first, names.index(end) + first
-            # A range with a step cannot be split: the count would have to carry over.
-            if stop == 0 or not slash:
-                part = f"{start}-{last}{slash}{step}"
-                part += {0: "", 1: ",1"}.get(stop, f",1-{stop}")
-        parts.append(part)
-    return ",".join(parts)
+def _unwrap_ranges(field: str, first: int, last: int, names: tuple[str, ...]) -> str:
+    """Rewrites each range that wraps around, like 22-2 or FRI-MON, as the values that it covers.
+
+    As in Celery, a step counts on across the end: the hours 21-4/2 are 21, 23, 1 and 3.
+    """
+
+    def number(text: str) -> int:
+        return names.index(text) + first if text in names else int(text)
+
+    def unwrapped(part: str) -> str:
+        if not (found := _RANGE.fullmatch(part)):
+            return part
+        try:
+            start, stop, step = number(found[1]), number(found[2]), int(found[3] or 1)
+        except ValueError:
+            return part  # cronsim reports it
+        # Sunday is both 0 and 7.
+        highest = last + (names is WEEKDAYS)
+        if not (first <= stop < start <= highest and step):
+            return part
+        return ",".join(map(str, [*range(start, last + 1), *range(first, stop + 1)][::step]))
+
+    return ",".join(map(unwrapped, field.split(",")))
 
 
 def _local_times(times: str, after: datetime) -> Iterator[datetime]:

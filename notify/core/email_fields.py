@@ -9,7 +9,9 @@ import unicodedata
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, Self
 
+from notify.core.lines import as_one_line
 from notify.core.recipient_syntax import address_problem, trim
+from notify.core.thread_ids import MAX_THREAD_HEADER, read_thread_ids
 from notify.errors import InvalidNotification
 
 COPY_FIELDS: Final = ("cc", "bcc")
@@ -28,8 +30,7 @@ _LIST_ITEM: Final = re.compile(r'(?:"(?:[^"\\]|\\.)*"|\\"|[^,;])+', re.DOTALL)
 _NEEDS_QUOTES: Final = re.compile(r'[()<>\[\]:;@\\,"]')
 THREAD_HEADERS: Final = ("in-reply-to", "references")
 """These hold message ids, and are folded only between two of them."""
-_MAX_THREAD_HEADER: Final = 8000
-_MESSAGE_ID: Final = re.compile(rf"<[!-;=?-~]{{1,{MAX_HEADER_VALUE}}}>")
+_COPIED_HEADERS: Final = (*THREAD_HEADERS, "thread-index", "thread-topic")
 # They only tell a mail client how to file or show the email.
 _STANDARD_HEADERS: Final = (
     *("In-Reply-To", "References", "Thread-Index", "Thread-Topic"),
@@ -196,19 +197,27 @@ def _read_headers(headers: Any) -> dict[str, str]:
             raise InvalidNotification("headers", f"{name} is reserved for Notify or mail services")
     if len({name.lower() for name in headers}) < len(headers):
         raise InvalidNotification("headers", "two names differ only in case")
-    return {name: _read_header(name, value) for name, value in headers.items()}
+    return {name: text for name, value in headers.items() if (text := _read_header(name, value))}
+
+
+def _repair_copied(name: str, value: str) -> str:
+    """Repairs a thread's header, which applications copy from the email that they answer."""
+    if name.lower() not in THREAD_HEADERS:
+        return as_one_line(value).strip(" ")
+    try:
+        return read_thread_ids(value)
+    except ValueError as error:
+        raise InvalidNotification("headers", f"{name} {error}") from None
 
 
 def _read_header(name: str, value: Any) -> str:
-    has_ids = name.lower() in THREAD_HEADERS
-    limit = _MAX_THREAD_HEADER if has_ids else MAX_HEADER_VALUE
-    if has_ids and isinstance(value, str):
-        # A value that is copied from a received email may be folded, or have commas.
-        if _MESSAGE_ID.sub("", value).strip(" \t\r\n,"):
-            problem = f"{name} must be message ids in angle brackets, such as <7@example.org>"
-            raise InvalidNotification("headers", problem)
-        value = " ".join(_MESSAGE_ID.findall(value))
-    if not isinstance(value, str) or not value.strip() or len(value) > limit:
+    """Returns a header's stored value; "" for an empty one, as a thread's first email has it."""
+    if name.lower() in _COPIED_HEADERS and isinstance(value, str | None):
+        value = _repair_copied(name, value or "")
+        if not value:
+            return ""
+    limit = MAX_THREAD_HEADER if name.lower() in THREAD_HEADERS else MAX_HEADER_VALUE
+    if not isinstance(value, str) or len(value) > limit or not value.strip():
         raise InvalidNotification("headers", f"{name} must be a string of 1 to {limit} characters")
     if has_unsafe_characters(value) or "=?" in value:
         problem = f"{name} must be one line of plain text, without control characters or '=?'"

@@ -27,6 +27,7 @@ from notify.core.labels import (
     LabelRule,
     labels_with,
 )
+from notify.core.lines import as_one_line
 from notify.core.local_time import read_local_time
 from notify.core.person import check_to
 from notify.core.placeholders import (
@@ -166,6 +167,8 @@ class Notification:
         if not isinstance(self.id, str) or not ID_PATTERN.fullmatch(self.id):
             rule = f"must be 1 to {MAX_ID} letters, digits, '_', ':' or '-'"
             raise InvalidNotification("id", f"{rule}; {ID_REMEDY}")
+        if isinstance(self.subject, str) and not self.subject.isprintable():
+            object.__setattr__(self, "subject", as_one_line(self.subject))
         _check_texts(self)
         if problem := spec.recipient.problem(self.recipient):
             raise InvalidNotification("recipient", problem)

@@ -1,7 +1,7 @@
 """The variables that ``template.toml`` declares, and the validation of their values.
 
-An invalid value is refused, never corrected. The text of a valid one is marked as untrusted, so
-that ``links`` can keep it from becoming a link.
+An invalid value is refused; only stray white space in a line is repaired. The text of a valid value
+is marked as untrusted, so that ``links`` can keep it from becoming a link.
 """
 
 import math
@@ -33,6 +33,7 @@ from pydantic import Strict as StrictType
 from pydantic_core import ErrorDetails
 
 from notify.config.types import Strict, Whole, describe_error
+from notify.core.lines import as_one_line
 from notify.templates.links import contains_link, mark
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
@@ -178,8 +179,11 @@ class VariableType(Strict):
                 return Annotated[tuple[spec, ...], length, min_length, cut]
             case "url":
                 return Annotated[str, StrictType(), length, AfterValidator(self._check_url)]
-            case _:
+            case "text":
                 return Annotated[str, StrictType(), length, AfterValidator(self._check_text)]
+            case _:
+                repair, check = BeforeValidator(_repair_line), AfterValidator(self._check_text)
+                return Annotated[str, StrictType(), length, repair, check]
 
     def _check_text(self, text: str) -> str:
         if self.required and not text.strip():
@@ -304,6 +308,10 @@ def _given_values(items: Mapping[str, VariableType], values: Any) -> Any:
     given = [name for name, value in values.items() if value is not None]
     undeclared = [name for name in given if name not in items][:1]
     return {name: values[name] for name in given if name in items or name in undeclared}
+
+
+def _repair_line(value: Any) -> Any:
+    return as_one_line(value) if isinstance(value, str) else value
 
 
 def _cut_list(length: int, value: Any) -> Any:

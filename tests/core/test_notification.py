@@ -78,7 +78,7 @@ BAD_RECIPIENTS = {
     ],
 }
 BAD_TEXTS: list[Any] = [5, b"bytes", ["list"], "NUL \x00", "half a \ud83d pair"]
-BAD_LINES = ["two\nlines", "Bcc:\r\nx", "tab\t", "\x1b[31m", "\x85", "line\u2028separator"]
+BAD_LINES = ["two\nlines", "Bcc:\r\nx", "tab\v", "\x1b[31m", "\x85", "line\u2028separator"]
 BAD_IDS: list[Any] = [
     "",
     "a.b",

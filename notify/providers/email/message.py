@@ -30,6 +30,7 @@ from notify.core.email_fields import COPY_FIELDS, MAX_NAME, THREAD_HEADERS, Mail
 from notify.core.media_types import outgoing_type
 from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
+from notify.core.thread_ids import newest_ids
 from notify.errors import ConfigError
 from notify.providers.email.mime_bytes import as_bytes, set_text
 from notify.recipients.copies import copies_of
@@ -206,7 +207,9 @@ class MailComposer:
                 detail = f"headers: {name} is reserved for this provider's receipts"
                 raise PermanentFailure(Reason.INVALID, detail)
         return headers | {
-            name: _shorten_thread(value) if name.lower() in THREAD_HEADERS else value
+            name: newest_ids(value.split(" "), _MAX_THREAD_IDS)
+            if name.lower() in THREAD_HEADERS
+            else value
             for name, value in notification.headers.items()
         }
 
@@ -363,14 +366,6 @@ def _encode_header(name: str, text: str) -> str:
     if len(text) <= _MAX_PLAIN_HEADER and _PLAIN.fullmatch(text) and "=?" not in text:
         return text
     return Header(text, "utf-8", header_name=name).encode(linesep="\r\n")
-
-
-def _shorten_thread(value: str) -> str:
-    """Keep the first message id, the last, and as many before that as fit (RFC 5537, 3.4.4)."""
-    ids, length = value.split(" "), len(value)
-    while length > _MAX_THREAD_IDS and len(ids) > 2:
-        length -= len(ids.pop(1)) + 1
-    return " ".join(ids)
 
 
 def _other_header(name: str, value: str) -> str:

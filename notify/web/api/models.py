@@ -43,11 +43,18 @@ def _at_most(limit: int, what: str) -> BeforeValidator:
     return BeforeValidator(check)
 
 
+def _null_as_empty(headers: Any) -> Any:
+    """A mail library returns null for a header that an email lacks, such as ``References``."""
+    if not isinstance(headers, dict):
+        return headers
+    return {name: "" if value is None else value for name, value in headers.items()}
+
+
 _Texts = Annotated[
     dict[str, Annotated[str, BeforeValidator(number_as_text)]], BeforeValidator(empty_as_map)
 ]
 Labels = Annotated[_Texts, _at_most(MAX_LABELS, "labels")]
-Headers = Annotated[_Texts, _at_most(MAX_HEADERS, "headers")]
+Headers = Annotated[_Texts, BeforeValidator(_null_as_empty), _at_most(MAX_HEADERS, "headers")]
 Copies = Annotated[list[str], BeforeValidator(as_list), _at_most(MAX_COPIES, "addresses")]
 ProviderVariables = Annotated[
     dict[str, Any] | list[Any],

@@ -135,7 +135,7 @@ URL = 'description = "x"\n[variables.a]\ntype = "url"\nsample = "https://a.de"\n
         (LINE.replace('"a"', '"www.a.de"'), "variables.a.sample: contains a link"),
         (LINE + 'hosts = ["b"]', "variables.a: hosts: applies only to the type url"),
         (LINE + "max_length = 0", "variables.a.max_length: must be greater than or equal to 1"),
-        (LINE + 'default = "b\\n"', "variables.a: default: must not contain control characters"),
+        (LINE + 'default = "b\\nc"', "variables.a: default: must not contain control characters"),
         (LINE + 'default = "b"\nrequired = true', "variables.a: default: is never used"),
         (URL, "variables.a: hosts: is required for a url"),
         (URL + 'hosts = ["b.de"]', "variables.a.sample: does not use one of the declared hosts"),

@@ -196,7 +196,9 @@ def test_a_value_that_calls_itself_safe_is_text_like_any(template: Template, tex
 
 @pytest.mark.parametrize("control", CONTROLS, ids=repr)
 def test_no_control_character_reaches_a_subject(template: Template, control: str) -> None:
-    for name in ("title", "who", "coupon", "link"):
+    if control == "\t":
+        assert template.render("email", {**template.samples, "title": "a\tb"}).subject == "Hi a b!"
+    for name in ("link",) if control == "\t" else ("title", "who", "coupon", "link"):
         with pytest.raises(InvalidNotification, match=f"variables.{name}: "):
             template.render("email", {**template.samples, name: f"a{control}b"})
     if control not in "\t\n\r\u2028\u2029":

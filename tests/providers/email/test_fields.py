@@ -302,7 +302,7 @@ def test_an_email_joins_a_thread_with_its_ids_neither_encoded_nor_split():
     assert max(map(len, content.splitlines())) < 200
 
 
-@pytest.mark.parametrize("value", ["7@example.org", "<7@a.org>\r\nBcc: <b@a.org>", "<ü@a.org>"])
+@pytest.mark.parametrize("value", ["order 7", "<7@a.org>\r\nBcc: <b@a.org>", "<ü@a.org>"])
 def test_a_thread_header_holds_only_message_ids(value):
     with pytest.raises(InvalidNotification, match="References must be message ids in angle"):
         mail(headers={"References": value})

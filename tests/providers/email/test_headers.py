@@ -88,6 +88,9 @@ def test_control_characters_are_refused(
     files: AttachmentSettings, field: str, control: str
 ) -> None:
     for text in (f"a{control}b", f"a{control}Bcc: x@example.com", f"a\r\n {control}b"):
+        if (field, control) == ("subject", "\t"):
+            assert mail(subject=text).subject == " ".join(text.split())
+            continue
         with pytest.raises(REFUSED):
             _with(field, text, files)
 

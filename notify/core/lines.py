@@ -1,0 +1,21 @@
+"""Repairs a text that must be one line, but was copied from a file, a form or an email."""
+
+import re
+from typing import Final
+
+_BLANKS: Final = " \t\r\n\x85\u2028\u2029"
+_BREAK_OR_TAB: Final = re.compile("[\t\r\n\x85\u2028\u2029]")
+_FOLD_OR_TABS: Final = re.compile(r"\r?\n[ \t]++|\t++")
+# Far more than any line. Repairing megabytes would only delay their refusal.
+_LONGEST: Final = 100_000
+
+
+def as_one_line(text: str) -> str:
+    """Drops line breaks at both ends, and turns tabs and the folds of a mail header into spaces.
+
+    Any other line break stays, for the caller to refuse. A text with neither line breaks nor tabs
+    is returned as it is, because it may be part of a stored hash.
+    """
+    if len(text) > _LONGEST or not _BREAK_OR_TAB.search(text):
+        return text
+    return _FOLD_OR_TABS.sub(" ", text.strip(_BLANKS))

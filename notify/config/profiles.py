@@ -346,12 +346,6 @@ class TextSpec(Strict):
     # A zero-width space is inserted after each match, which keeps a text from mentioning everybody.
     mentions: re.Pattern[str] | None = None
 
-    @model_validator(mode="after")
-    def _check(self) -> Self:
-        if self.truncate and self.escapes:
-            raise ValueError("truncate and escapes exclude each other")
-        return self
-
 
 class OutcomeRule(Strict):
     """The outcome that a response stands for."""

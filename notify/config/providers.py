@@ -223,6 +223,14 @@ class AnyProvider(Strict):
             raise ValueError(f"{name}: {error}") from None
 
 
+class ProviderText(Strict):
+    """A provider's own rule for a text that exceeds its profile's size limit."""
+
+    truncate: bool | None = None
+    """Whether to shorten such a text instead of refusing it. JSON data and email are never
+    shortened. The default comes from the profile."""
+
+
 class ProfileProvider(AnyProvider):
     """A provider that is called over HTTP, as its profile describes."""
 
@@ -243,6 +251,7 @@ class ProfileProvider(AnyProvider):
     """Whether the provider deduplicates messages by id. The default comes from the profile."""
     answers: ResponseSpec = ResponseSpec()
     """Additions and overrides for how the profile reads responses."""
+    text: ProviderText = ProviderText()
     templates: dict[TemplateName, TemplateAlias] = Field(default_factory=dict)
     """For SMS: names that notifications can use as provider_template, each with this provider's
     template. With them, one name works at several providers."""
@@ -350,7 +359,7 @@ class ProfileProvider(AnyProvider):
         if self.templates and not self.takes_templates:
             raise ValueError(f"templates: is not used by the profile {self.profile.name}")
         for name, alias in self.templates.items():
-            if alias.has_parts and self._placeholders.isdisjoint(PART_PLACEHOLDERS):
+            if alias.has_parts and self.placeholders.isdisjoint(PART_PLACEHOLDERS):
                 raise ValueError(
                     f"templates.{name}: header, buttons and authentication are not used by the"
                     f" profile {self.profile.name}"
@@ -440,17 +449,32 @@ class ProfileProvider(AnyProvider):
             return f"cannot carry {'body' if notification.body else 'html'}"
         if self.profile.attachment_types_match_names and has_mistyped_attachment(notification):
             return "cannot carry an attachment whose type differs from its name's extension"
-        if self.is_email_api and (limit := self.profile.text.max_request_bytes):
-            size = least_request_bytes(notification, self._placeholders)
-            if size > limit:
-                return f"the request has at least {size} bytes; {self.profile.name} takes {limit}"
-        if cause := super().cannot_send(notification):
+        if cause := self.email_size_problem(notification) or super().cannot_send(notification):
             return cause
         try:
             self.template_for(notification)
         except CannotSend as failure:
             return failure.detail
         return None
+
+    def email_size_problem(self, notification: Notification) -> str | None:
+        """Why an email is certainly too large for the vendor's API, judged without building it."""
+        if self.is_email_api and (limit := self.profile.text.max_request_bytes):
+            size = least_request_bytes(notification, self.placeholders)
+            if size > limit:
+                return f"the request has at least {size} bytes; {self.profile.name} takes {limit}"
+        return None
+
+    @cached_property
+    def size_limit(self) -> int:
+        """The lowest of the profile's size limits, in whatever unit, or 0 if it has none."""
+        text = self.profile.text
+        limits = text.max_characters, text.max_bytes, text.max_request_bytes
+        return min(filter(None, limits), default=0)
+
+    @cached_property
+    def truncates(self) -> bool:
+        return self.profile.text.truncate if self.text.truncate is None else self.text.truncate
 
     def device_problem(self, address: str) -> str | None:
         for_browsers = self.profile.request.to_recipient
@@ -477,6 +501,8 @@ class ProfileProvider(AnyProvider):
             return NEEDS_BOTOCORE
         if mistakes := "; ".join(self._mistakes(tolerated=True)):
             return mistakes
+        if self.text.truncate and (self.is_email_api or not self.size_limit):
+            return f"remove text.truncate, which has no effect with the profile {self.profile.name}"
         contact = self._values.get("contact", "")
         if self.profile.request.signer == "web-push" and _LOCAL_CONTACT.search(contact):
             return "set values.contact to a public address; Apple refuses every push with this one"
@@ -488,7 +514,7 @@ class ProfileProvider(AnyProvider):
         )
 
     @cached_property
-    def _placeholders(self) -> frozenset[str]:
+    def placeholders(self) -> frozenset[str]:
         return self.profile.placeholders()
 
     @cached_property
@@ -507,12 +533,12 @@ class ProfileProvider(AnyProvider):
 
     @cached_property
     def carried(self) -> frozenset[str]:
-        return carried_by(self._placeholders).union(self.ignores)
+        return carried_by(self.placeholders).union(self.ignores)
 
     @cached_property
     def _carried_texts(self) -> list[str]:
         """An email's ``body`` and ``html`` are alternatives, so it needs only one of these."""
-        used = self._placeholders
+        used = self.placeholders
         carried = [name for name, names in _TEXT_PLACEHOLDERS.items() if not used.isdisjoint(names)]
         # A profile with neither sends other content on purpose.
         return carried or [*_TEXT_PLACEHOLDERS]
@@ -572,7 +598,7 @@ class EndpointProvider(ProfileProvider):
     def with_profile(self, name: str) -> Self:
         """The settings for the requests to one kind of endpoint. Each brings its own secret."""
         unused = {"secret_file": SecretStr(new_secret())} if name == SIGNED else {}
-        return self._like(self, name, secrets=unused)
+        return self._like(self, name, secrets=unused, text={"truncate": True})
 
     @classmethod
     def _like(cls, other: ProfileProvider | None, profile: str, **values: Any) -> Self:

@@ -45,6 +45,7 @@ from notify.errors import LedgerUnavailable
 from notify.limits import Granted, Limits, ProviderAccount
 from notify.loop import Lock, caller_id, in_thread
 from notify.providers import Provider, ReportingProvider
+from notify.providers.http.content import size_error
 from notify.providers.rotating import rotating_provider
 from notify.recipients import canonical, destination
 from notify.redis_client.connection import Command
@@ -397,7 +398,10 @@ class Providers:
         An email that may have arrived moves neither to nor from a vendor's API: the Message-ID
         would change, and an idempotency key is known only to the provider that received it.
         """
-        names = {each.name for each in capable(self._configured, notification)}
+        found = capable(self._configured, notification)
+        if len(found) > 1:
+            found = [each for each in found if not size_error(each, notification)] or found
+        names = {each.name for each in found}
         if pinned and self._email_apis:
             names &= {pinned} if pinned in self._email_apis else names - self._email_apis
             if not names:

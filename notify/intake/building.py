@@ -27,6 +27,7 @@ from notify.intake.push import check_device
 from notify.intake.request import FIELDS, RENDERED, SendRequest
 from notify.intake.runs import check_run, is_digested, run_content, run_fields
 from notify.intake.sms import prepare_sms
+from notify.providers.http.content import check_fits
 from notify.recipients import read_recipient
 from notify.templates import Templates
 from notify.templates.languages import requested_language
@@ -160,7 +161,11 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
         check_run(notification)
     elif notification.tenant is not None and not _may_have_tenant(notification):
         raise InvalidNotification("tenant", f"is not used by channel {notification.channel}")
-    return prepare_sms(notification, settings)
+    prepared = prepare_sms(notification, settings)
+    # An application's own configuration has no providers, so only the worker can check this.
+    if prepared.kind in (Kind.PLAIN, Kind.MESSAGE):
+        check_fits(channel.providers, prepared)
+    return prepared
 
 
 def _may_have_tenant(message: Notification) -> bool:

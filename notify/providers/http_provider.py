@@ -11,20 +11,17 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
-from math import inf
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import parse_qsl, quote, unquote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 from notify.compat.providers import has_old_rules, with_old_rules
 from notify.config import AttachmentSettings
 from notify.config.profiles import (
-    OF_RECIPIENT,
     PLACEHOLDERS,
     RECEIPT_URL,
     TOKEN,
     ResponseSpec,
-    TextSpec,
 )
 from notify.config.providers import HTTP, NEEDS_BOTOCORE, ProfileProvider
 from notify.config.receipts import ReceiptAddress
@@ -41,9 +38,8 @@ from notify.core.outcomes import (
     TemporaryFailure,
 )
 from notify.core.sandbox import DIVERTED
-from notify.core.segments import count
 from notify.core.traces import TRACEPARENT
-from notify.errors import ConfigError
+from notify.errors import ConfigError, InvalidNotification
 from notify.providers.http.addresses import AddressGuard
 from notify.providers.http.answers import (
     NeedsNewConnection,
@@ -54,12 +50,10 @@ from notify.providers.http.answers import (
     read_body,
 )
 from notify.providers.http.client import HttpClient, Request, Response
+from notify.providers.http.content import notification_values, request_body
 from notify.providers.http.placeholders import (
     Placeholders,
     add_query,
-    as_text,
-    encode_body,
-    encode_json,
     fill_pairs,
     fill_text,
     fill_url,
@@ -85,7 +79,6 @@ if TYPE_CHECKING:
 # Stands in for the token in a request that is only checked or shown.
 NO_TOKEN: Final = "***"
 _UNSENDABLE: Final = re.compile(r"[\r\n\x00]|^\s|\s$")
-_TEXT_PLACEHOLDERS: Final = frozenset({"subject", "body", "text", "message"})
 _SECRET_NAME: Final = re.compile(r"authorization|signature|secret|token|key$", re.IGNORECASE)
 
 
@@ -341,7 +334,7 @@ class RequestComposer:
         self._clock = clock
         self._configured = settings.given
         self._login = settings.profile.request.login(self._configured)
-        self._used_placeholders = settings.profile.placeholders()
+        self._settings = settings
         url = settings.url_file
         self._url = url.get_secret_value() if url else settings.profile.request.url
         self._keys = {name.partition(".")[2]: text for name, text in self._configured.items()}
@@ -400,7 +393,15 @@ class RequestComposer:
             raise CannotSend(Reason.UNSUPPORTED, cause)
         now, profile = self._clock(), self._profile
         request = profile.request
-        values = {**self._configured, TOKEN: token, **self._notification_values(notification, now)}
+        values: dict[str, Any] = {**self._configured, TOKEN: token}
+        try:
+            values |= notification_values(self._settings, notification, now)
+        except InvalidNotification as error:
+            raise PermanentFailure(Reason.INVALID, error.problem) from None
+        if notification.channel == "push":
+            values |= push_values(notification)
+        if template := self._template_for(notification):
+            values |= template.placeholders()
         if receipts_to and receipts_to.url and profile.receipts:
             values[RECEIPT_URL] = receipts_to.url + profile.receipts.url_suffix
         if receipts_to:
@@ -412,16 +413,7 @@ class RequestComposer:
         for name in request.required:
             if values.get(name) is None:
                 raise PermanentFailure(Reason.INVALID, f"{name}: is required by {profile.name}")
-        if request.data_as_is and notification.data is not None:
-            content_type, body = "application/json", encode_json(notification.data)
-        else:
-            content_type, body = encode_body(
-                values,
-                content=request.content,
-                form=request.form,
-                multipart=request.multipart,
-                plain=request.plain,
-            )
+        content_type, body = request_body(request, notification, values)
         headers = self._headers(values)
         if notification.trace and notification.channel == "webhook":
             headers.setdefault(TRACEPARENT, notification.trace)
@@ -471,93 +463,10 @@ class RequestComposer:
             headers["Authorization"] = f"Basic {_basic_credentials(self._login, values)}"
         return headers
 
-    def _notification_values(self, notification: Notification, now: float) -> dict[str, Any]:
-        """Return the values of the placeholders that depend on the notification or the time."""
-        profile, request = self._profile, self._profile.request
-        priority: Any = notification.priority
-        found = {
-            "id": notification.id,
-            "recipient": destination(notification.channel, notification.recipient),
-            "digits": notification.recipient.removeprefix("+"),
-            "html": notification.html,
-            "data": notification.data,
-            "priority": profile.priorities.get(priority, priority),
-            "timestamp": str(int(now)),
-            "timestamp_ms": str(int(now * 1000)),
-        }
-        if request.max_id_characters and len(notification.id) > request.max_id_characters:
-            found["id"] = None
-        if notification.expires_at is not None or request.always_validity:
-            expiry = notification.expires_at.timestamp() if notification.expires_at else inf
-            remaining = max(request.min_validity, min(expiry - now, request.max_validity))
-            seconds = int(remaining)
-            found |= {"validity": seconds, "validity_ms": seconds * 1000}
-            found["validity_minutes"] = max(1, seconds // 60)
-            found |= {"validity_text": str(seconds), "valid_until": str(int(now + remaining))}
-        if notification.channel == "push":
-            found |= push_values(notification)
-        if self._used_placeholders & _TEXT_PLACEHOLDERS:
-            found |= self._texts(notification)
-        if template := self._template_for(notification):
-            found |= template.placeholders()
-        if "encoding" in self._used_placeholders:
-            encoding = count(notification.body or "").encoding
-            found["encoding"] = profile.encodings.get(encoding, encoding)
-        if any(name.startswith(OF_RECIPIENT) for name in self._used_placeholders):
-            pairs = parse_qsl(urlsplit(notification.recipient).query)
-            found |= {f"{OF_RECIPIENT}{name}": text for name, text in pairs}
-        return found
-
-    def _texts(self, notification: Notification) -> dict[str, str | None]:
-        """Return the text placeholders, escaped and within the profile's limits.
-
-        ``{text}`` is subject and body together; ``{message}`` is the content without the subject.
-        """
-        rules = self._profile.text
-        subject, body = (
-            None if text is None else _escape(text, rules)
-            for text in (notification.subject, notification.body)
-        )
-        data = _escape(as_text(notification.data), rules)
-        text = "\n".join(part for part in (subject, body) if part) or data
-        found = {"subject": subject, "body": body, "text": text, "message": body or data or subject}
-        as_is = self._profile.request.data_as_is and notification.data is not None
-        if as_is or _fits(text, rules):
-            return found
-        if rules.truncate:
-            return {name: each and _truncate(each, rules) for name, each in found.items()}
-        size, limit, unit = len(text), rules.max_characters, "characters"
-        if limit is None or size <= limit:
-            size, limit, unit = len(text.encode()), rules.max_bytes, "bytes"
-        problem = f"the text has {size} {unit}; {self._profile.name} takes {limit}"
-        raise PermanentFailure(Reason.INVALID, problem)
-
 
 def _reads_body(answers: ResponseSpec) -> bool:
     paths = answers.id, answers.code, answers.message, answers.retry_after, answers.retry_after_ms
     return answers.format == "text" or any(paths) or has_old_rules(answers)
-
-
-def _escape(text: str, rules: TextSpec) -> str:
-    if rules.mentions is not None:
-        text = rules.mentions.sub("\\g<0>\u200b", text)
-    return text.translate({ord(sign): escape for sign, escape in rules.escapes.items()})
-
-
-def _fits(text: str, rules: TextSpec) -> bool:
-    characters, size = rules.max_characters, rules.max_bytes
-    return (characters is None or len(text) <= characters) and (
-        size is None or len(text.encode()) <= size
-    )
-
-
-def _truncate(text: str, rules: TextSpec) -> str:
-    """Shorten a text that is too long, ending it with an ellipsis."""
-    if _fits(text, rules):
-        return text
-    text = text[: (rules.max_characters or len(text)) - 1]
-    limit = (rules.max_bytes or len(text.encode()) + 3) - len("…".encode())
-    return text.encode()[: max(limit, 0)].decode(errors="ignore") + "…"
 
 
 def _basic_credentials(pair: tuple[str, str], values: Placeholders) -> str:

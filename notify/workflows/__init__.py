@@ -2,6 +2,6 @@
 
 ``router`` evaluates a run: it reads the person and the run's progress, asks ``routing`` what to do,
 and publishes what ``messages`` renders. ``rendering`` chooses among the versions that ``workflows``
-keeps, and ``fitting`` shortens what is too large. ``digests`` collects several runs into one.
+keeps. ``digests`` collects several runs into one.
 ``checks`` finds workflows that cannot work on a site.
 """

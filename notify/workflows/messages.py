@@ -10,6 +10,7 @@ from notify.config.zonenames import zone
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.conditions import Conditions
 from notify.core.family import child_request_hash
+from notify.core.fitting import largest_fitting, shortened
 from notify.core.history import ALWAYS
 from notify.core.labels import (
     APPLICATION_LABEL,
@@ -28,9 +29,9 @@ from notify.core.tenant import SENDER_FIELDS
 from notify.errors import InvalidNotification
 from notify.intake import prepare
 from notify.ledger.runs import FixedStep
+from notify.providers.http.content import check_fits
 from notify.templates import RenderedContent, Template
 from notify.workflows.evaluation import Evaluation
-from notify.workflows.fitting import largest_fitting, shortened
 
 
 class Rendered(NamedTuple):
@@ -58,12 +59,16 @@ class MessageBuilder:
         self._url = settings.links.preferences_url(self._person, name, evaluation.run.tenant)
 
     def render(self, id: str, template: Template) -> Rendered:
-        """Renders a message with as much of its content as fits its channel."""
+        """Renders a message with as much of its content as fits its channel and its providers."""
         channel, digest = self._step.messages[id][0], self._evaluation.digest
         count = len(digest.items) if digest else 1
 
         def showing(items: int) -> Rendered:
-            return self.address(id, self._content(channel, template, items))
+            rendered = self.address(id, self._content(channel, template, items))
+            if items > 1:  # fewer items are better than a cut text, or than having no failover
+                providers = self._settings.channel(channel).providers
+                check_fits(providers, rendered.message, whole=True)
+            return rendered
 
         try:
             return largest_fitting(1, count, showing)

@@ -95,7 +95,6 @@ BROKEN = [
     (OWN, HEAD + '[request]\nurl = "https://{recipient}/"', f"{OWN}: request: url: must start"),
     (OWN, PROFILE + "[text]\nmax_bytes = 0", f"{OWN}: text.max_bytes: "),
     (OWN, PROFILE + "[text.escapes]\nab = 'c'", f"{OWN}: text.escapes.ab"),
-    (OWN, PROFILE + "[text]\ntruncate = true\nescapes = {a='b'}", f"{OWN}: text: truncate and esc"),
     (OWN, PROFILE + "[priorities]\nhigh = 1", f"{OWN}: priorities.high"),
     (OWN, PROFILE + "[values.A]\nabout = 'x'", f"{OWN}: values.A"),
     (OWN, PROFILE + "[secrets.a]\nabout = 'x'\ndefault = 'y'", f"{OWN}: secrets.a.default: unk"),

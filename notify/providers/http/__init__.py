@@ -1,5 +1,5 @@
 """What all providers over HTTP share.
 
-``placeholders`` fills a request, ``tokens`` authorizes it, ``client`` sends it to an address that
-``addresses`` allows, and ``answers`` maps the response to an outcome.
+``placeholders`` fills a request with its ``content``, ``tokens`` authorizes it, ``client`` sends it
+to an address that ``addresses`` allows, and ``answers`` maps the response to an outcome.
 """

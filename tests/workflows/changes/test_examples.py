@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import requests
 
-from notify import Inbox, run_batch
+from notify import Inbox, Notification, run_batch
 from notify.core.family import message_ids
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device
@@ -36,6 +36,16 @@ pytestmark = [
 SMS = 'steps = [{ send = ["sms"] }]'
 TEXT = 'description = "Test"\nvariables.text = { type = "text", links = true, sample = "a" }'
 BUSY = Answer(status=500)
+CHAT = """
+[[providers]]
+name = "{0}-{1}"
+type = "profile"
+profile = "{1}"
+match = [{{ host = "127.0.0.1", path = "/hook/{0}" }}]
+allow = ["127.0.0.0/8"]
+text.truncate = {2}
+"""
+CHATS = [("cut", "discord", "true"), ("two", "discord", "false"), ("two", "teams", "false")]
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +56,7 @@ def site(tmp_path_factory, servers):
     channels = {
         "push": f"{push}\n[queues.normal]\nnice = 0\n",
         "inbox": "",
-        "webhook": PROVIDERS["webhook"],
+        "webhook": PROVIDERS["webhook"] + "".join(CHAT.format(*each) for each in CHATS),
     }
     with people_site(tmp_path_factory.mktemp("changes"), servers, channels) as site:
         site.shop = Application(site.deployment.api_url, site.deployment.api_key("shop"))
@@ -397,6 +407,26 @@ def test_a_digest_whose_items_are_all_cancelled_is_skipped(site):
 
 
 # Sizes
+
+
+@pytest.mark.parametrize("room", ["cut", "two"])
+def test_a_digest_fits_every_provider_of_its_chat(site, room):
+    text = "{{ count }} new:{% for item in items %} {{ item.text }}{% endfor %}"
+    workflow = only_text(site, "webhook", text, 'digest = { wait = "1h" }')
+    who = site.someone(webhook=f"{site.sandbox.http_url}/hook/{room}/digest")
+    texts = [f"#{number}-".ljust(400, "a") for number in range(8)]
+    digest = collected(site, *(site.client.send_to(who.id, workflow, {"text": e}) for e in texts))
+    make_due(site, digest)
+    site.until_state(f"{digest}:webhook", "sent")
+    (posted,) = (e for e in site.sandbox.received() if e.recipient.endswith(f"{room}/digest"))
+    assert json.loads(posted.raw)["content"].endswith(" ".join(["8 new:", *texts[4:]]))
+
+
+def test_a_long_text_passes_over_the_provider_that_it_does_not_fit(site):
+    url = f"{site.sandbox.http_url}/hook/two/long"
+    id = site.client.send(Notification(channel="webhook", recipient=url, body="a" * 2001))
+    assert site.until_state(id, "sent", "dead").provider == "two-teams"
+
 
 SIZES = {"sms": (10, 100), "push": (20, 200), "inbox": (50, 400), "email": (100, 10_000)}
 

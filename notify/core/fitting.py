@@ -1,4 +1,4 @@
-"""Makes content fit its channel: a digest shows fewer items, and a push is shortened. Pure."""
+"""Makes content fit a size limit: a digest shows fewer items, and a text is shortened. Pure."""
 
 import re
 import unicodedata
@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 from notify.errors import InvalidNotification
 
 _T = TypeVar("_T")
-_ELLIPSIS: Final = "…"
+ELLIPSIS: Final = "…"
 _LINK_START: Final = re.compile(r"[a-z][a-z0-9+.-]{0,31}://|www\.", re.IGNORECASE)
 # A word, a code or a host name has at most this many characters. Longer runs may be cut anywhere.
 _LONGEST_WORD: Final = 64
@@ -62,7 +62,7 @@ def shortened(text: str, length: int) -> str:
     kept = text[:length].rstrip()
     # An ellipsis directly after a link would become part of it.
     ends_in_link = kept and _LINK_START.search(kept.rsplit(maxsplit=1)[-1])
-    return f"{kept} {_ELLIPSIS}" if ends_in_link else kept + _ELLIPSIS
+    return f"{kept} {ELLIPSIS}" if ends_in_link else kept + ELLIPSIS
 
 
 def _continues(character: str) -> bool:

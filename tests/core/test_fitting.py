@@ -5,9 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from notify.core.conditions import Conditions
+from notify.core.fitting import largest_fitting, shortened
 from notify.core.labels import CONDITIONS_LABEL, PERSON_LABEL
 from notify.errors import InvalidNotification
-from notify.workflows.fitting import largest_fitting, shortened
 
 LINK = "https://example.com/" + "a" * 100
 

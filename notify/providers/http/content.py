@@ -1,0 +1,194 @@
+"""A notification's content as a profile sends it, and the profile's size limits. Pure.
+
+The intake, the router and the sender all measure with this module, which does not load libcurl.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from math import inf
+from typing import Any, Final
+from urllib.parse import parse_qsl, urlsplit
+
+from notify.config.profiles import OF_RECIPIENT, RequestSpec, TextSpec
+from notify.config.providers import AnyProvider, ProfileProvider, candidates
+from notify.core.fitting import ELLIPSIS, largest_fitting, shortened
+from notify.core.notification import Notification
+from notify.core.segments import count
+from notify.errors import InvalidNotification
+from notify.providers.http.placeholders import Placeholders, as_text, encode_body, encode_json
+from notify.recipients import destination
+
+_TEXT_PLACEHOLDERS: Final = frozenset({"subject", "body", "text", "message"})
+# The time and the signature that Feishu's signer adds to a body.
+_FEISHU_SIGNATURE_BYTES: Final = 79
+
+
+def check_fits(
+    providers: Sequence[AnyProvider], notification: Notification, *, whole: bool = False
+) -> None:
+    """Raises ``InvalidNotification`` if no provider for the recipient takes so much content.
+
+    With ``whole``, each of these providers must take it, without shortening it.
+    """
+    if not any(isinstance(each, ProfileProvider) and each.size_limit for each in providers):
+        return
+    found = candidates(providers, notification)
+    errors = {each.name: size_error(each, notification, whole=whole) for each in found}
+    if not any(errors.values()):
+        return
+    capable = [each for each in found if not each.cannot_send(notification)] or found
+    refusals = [error for each in capable if (error := errors[each.name])]
+    if refusals and (whole or len(refusals) == len(capable)):
+        raise refusals[0]
+
+
+def size_error(
+    provider: AnyProvider, notification: Notification, *, whole: bool = False
+) -> InvalidNotification | None:
+    """Why the content is too large for a provider. With ``whole``, it must not be shortened."""
+    if not isinstance(provider, ProfileProvider) or not provider.size_limit:
+        return None
+    if provider.is_email_api:
+        problem = provider.email_size_problem(notification)
+        return InvalidNotification("notification", problem, too_large=True) if problem else None
+    try:
+        _fitting_texts(provider, notification, shorten=provider.truncates and not whole)
+    except InvalidNotification as error:
+        return error.with_traceback(None)
+    return None
+
+
+def notification_values(
+    provider: ProfileProvider, notification: Notification, now: float
+) -> dict[str, Any]:
+    """The placeholders of a notification. Raises ``InvalidNotification`` if it is too large."""
+    texts = _fitting_texts(provider, notification, shorten=provider.truncates)
+    return {**_other_values(provider, notification, now), **texts}
+
+
+def request_body(
+    request: RequestSpec, notification: Notification, values: Placeholders
+) -> tuple[str, bytes]:
+    """The Content-Type and the body of a request, before it is signed."""
+    if request.data_as_is and notification.data is not None:
+        return "application/json", encode_json(notification.data)
+    return encode_body(
+        values,
+        content=request.content,
+        form=request.form,
+        multipart=request.multipart,
+        plain=request.plain,
+    )
+
+
+def _other_values(
+    provider: ProfileProvider, notification: Notification, now: float
+) -> dict[str, Any]:
+    """The placeholders that depend on the notification or the time, except for its texts."""
+    profile, request = provider.profile, provider.profile.request
+    priority: Any = notification.priority
+    found = {
+        "id": notification.id,
+        "recipient": destination(notification.channel, notification.recipient),
+        "digits": notification.recipient.removeprefix("+"),
+        "html": notification.html,
+        "data": notification.data,
+        "priority": profile.priorities.get(priority, priority),
+        "timestamp": str(int(now)),
+        "timestamp_ms": str(int(now * 1000)),
+    }
+    if request.max_id_characters and len(notification.id) > request.max_id_characters:
+        found["id"] = None
+    if notification.expires_at is not None or request.always_validity:
+        expiry = notification.expires_at.timestamp() if notification.expires_at else inf
+        remaining = max(request.min_validity, min(expiry - now, request.max_validity))
+        seconds = int(remaining)
+        found |= {"validity": seconds, "validity_ms": seconds * 1000}
+        found["validity_minutes"] = max(1, seconds // 60)
+        found |= {"validity_text": str(seconds), "valid_until": str(int(now + remaining))}
+    if "encoding" in provider.placeholders:
+        encoding = count(notification.body or "").encoding
+        found["encoding"] = profile.encodings.get(encoding, encoding)
+    if any(name.startswith(OF_RECIPIENT) for name in provider.placeholders):
+        pairs = parse_qsl(urlsplit(notification.recipient).query)
+        found |= {f"{OF_RECIPIENT}{name}": text for name, text in pairs}
+    return found
+
+
+def _fitting_texts(
+    provider: ProfileProvider, notification: Notification, *, shorten: bool
+) -> Placeholders:
+    """The text placeholders, within the profile's limits. Raises ``InvalidNotification``."""
+    profile = provider.profile
+    has_texts = not provider.placeholders.isdisjoint(_TEXT_PLACEHOLDERS)
+    as_is = profile.request.data_as_is and notification.data is not None
+
+    def cut_to(length: int | None) -> Placeholders:
+        texts = _texts(notification, profile.text, length) if has_texts else {}
+        if not provider.size_limit:
+            return texts
+        problem = _text_problem(texts["text"], provider) if texts and not as_is else None
+        if problem := problem or _request_problem(provider, notification, texts):
+            given = (name for name in ("body", "subject") if getattr(notification, name))
+            field = "data" if as_is else next(given, "data")
+            raise InvalidNotification(field, problem, too_large=True)
+        return texts
+
+    try:
+        return cut_to(None)
+    except InvalidNotification:
+        if shorten and has_texts and not as_is:
+            with suppress(InvalidNotification):
+                return largest_fitting(0, provider.size_limit, cut_to)
+        raise
+
+
+def _texts(notification: Notification, rules: TextSpec, length: int | None) -> Placeholders:
+    """The text placeholders, cut to ``length`` characters and then escaped.
+
+    ``{text}`` is subject and body together; ``{message}`` is the content without the subject.
+    """
+    subject, body, data = notification.subject, notification.body, as_text(notification.data)
+    if length is not None:
+        left = length - len(subject or "")
+        body = _cut(body, left) if body and left >= 0 else body and ""
+        subject, data = subject and _cut(subject, length), _cut(data, length)
+    subject, body = (each and _escape(each, rules) for each in (subject, body))
+    data = _escape(data, rules)
+    text = "\n".join(part for part in (subject, body) if part) or data
+    return {"subject": subject, "body": body, "text": text, "message": body or data or subject}
+
+
+def _cut(text: str, length: int) -> str:
+    """Shortens a text; inside its first word only if nothing else would be left."""
+    short = shortened(text, length)
+    return text[:length] + ELLIPSIS if short == ELLIPSIS and length < len(text) else short
+
+
+def _escape(text: str, rules: TextSpec) -> str:
+    if rules.mentions is not None:
+        text = rules.mentions.sub("\\g<0>\u200b", text)
+    return text.translate({ord(sign): escape for sign, escape in rules.escapes.items()})
+
+
+def _text_problem(text: str, provider: ProfileProvider) -> str | None:
+    name, rules = provider.profile.name, provider.profile.text
+    if rules.max_characters and len(text) > rules.max_characters:
+        return f"the text has {len(text)} characters; {name} takes {rules.max_characters}"
+    if rules.max_bytes and (size := len(text.encode())) > rules.max_bytes:
+        return f"the text has {size} bytes; {name} takes {rules.max_bytes}"
+    return None
+
+
+def _request_problem(
+    provider: ProfileProvider, notification: Notification, texts: Placeholders
+) -> str | None:
+    """Measures the body without what only an attempt knows, such as a token."""
+    profile = provider.profile
+    if not (limit := profile.text.max_request_bytes) or provider.is_email_api:
+        return None
+    others = _other_values(provider, notification, notification.created_at.timestamp())
+    _, body = request_body(profile.request, notification, {**provider.given, **others, **texts})
+    is_signed = profile.request.signer == "feishu" and "secret_file" in provider.secrets
+    size = len(body) + (_FEISHU_SIGNATURE_BYTES if is_signed else 0)
+    return f"the request has {size} bytes; {profile.name} takes {limit}" if size > limit else None

@@ -204,6 +204,8 @@ def _to_json(value: Any) -> Any:
     if isinstance(value, dict):
         return {name: _to_json(each) for name, each in value.items()}
     if isinstance(value, Decimal):
+        if OPTIONS.get().sms:  # a provider's template shows the value to a person, as text
+            return str(value)
         if value == value.to_integral_value():
             return int(value)
         return float(value) if Decimal(repr(float(value))) == value else ExactNumber(str(value))

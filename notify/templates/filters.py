@@ -3,17 +3,27 @@
 A mark (see ``links``) must survive whatever produces text, and must not affect a comparison.
 """
 
+import html
 import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import reduce, wraps
 from typing import Any, Final
 from urllib.parse import quote, quote_plus
 
-from jinja2 import Environment, StrictUndefined, TemplateRuntimeError, pass_environment
+from jinja2 import (
+    Environment,
+    StrictUndefined,
+    TemplateRuntimeError,
+    pass_environment,
+    pass_eval_context,
+)
+from jinja2.nodes import EvalContext
+from markupsafe import Markup, escape
 
 from notify.templates.formats import FORMAT_FILTERS
 from notify.templates.links import mark, unmark
 from notify.templates.positions import GUARDS
+from notify.templates.variables import check_printable
 
 # The source of Jinja2's own filters and tests.
 _JINJA: Final = Environment()
@@ -59,6 +69,19 @@ def _trim(value: str, chars: str | None = None) -> str:
     return trimmed
 
 
+@pass_eval_context
+def _nl2br(context: EvalContext, value: Any) -> Any:
+    """Escapes a text for HTML, and turns its line breaks into ``<br>``. Other files keep them."""
+    if not context.autoescape:
+        return value
+    return Markup("<br>\n").join(escape(check_printable(value)).splitlines())
+
+
+def _slack(value: Any) -> str:
+    """Escapes the three characters that Slack reads as markup."""
+    return html.escape(str(check_printable(value)), quote=False)
+
+
 def _urlencode(value: Any) -> str:
     if isinstance(value, str):
         return _quoted(value, in_query=False)
@@ -99,6 +122,8 @@ FILTERS: Final[Mapping[str, Any]] = {
     **{name: _JINJA.filters[name] for name in _BUILT_IN.split()},
     **FORMAT_FILTERS,
     **GUARDS,
+    "nl2br": _nl2br,
+    "slack_escape": _slack,
     "sort": _sort,
     "trim": _trim,
     "urlencode": _urlencode,

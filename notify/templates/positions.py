@@ -112,7 +112,20 @@ def _guard_html(
     for output in tree.find_all(nodes.Output):
         for index, part in enumerate(output.nodes):
             if guard := by_node.get(id(part)):
-                output.nodes[index] = filtered(part, guard)
+                source = _tenants_property(part) if guard == "link" else None
+                output.nodes[index] = filtered(
+                    part, guard, *([nodes.Const(source)] if source else [])
+                )
+
+
+def _tenants_property(node: nodes.Node | None) -> str | None:
+    """The name of the tenant's property that the node prints, perhaps with a default."""
+    match node:
+        case nodes.Filter(name="default", node=value) | nodes.Or(left=value):
+            return _tenants_property(value)
+        case nodes.Getattr(node=nodes.Getattr(attr="properties", node=nodes.Name(name="tenant"))):
+            return f"tenant.properties.{node.attr}"
+    return None
 
 
 def _guard_link_file(tree: nodes.Template) -> None:
@@ -214,10 +227,15 @@ def _check_color(value: Any) -> str:
     return color
 
 
-def _check_link(value: Any) -> Any:
-    if not isinstance(value, CheckedUrl):
-        raise TemplateRuntimeError("a link needs a variable of type url")
-    return value
+def _check_link(value: Any, source: str = "") -> Any:
+    if isinstance(value, CheckedUrl):
+        return value
+    if source:
+        raise TemplateRuntimeError(
+            f"a link needs {source} to be a URL like https://example.com/path, percent-encoded,"
+            " and to be listed as trusted"
+        )
+    raise TemplateRuntimeError("a link needs a variable of type url")
 
 
 def _encode(value: Any) -> str:

@@ -2,11 +2,11 @@
 
 import re
 import tomllib
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import timedelta, tzinfo
 from decimal import Decimal
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -14,6 +14,7 @@ from pydantic import Field, StrictBool, TypeAdapter, ValidationError, field_vali
 
 from notify.config import zonenames
 from notify.config.types import Duration, Strict, describe_error, root_causes
+from notify.core.fitting import largest_fitting
 from notify.core.person import Person
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.tenant import Tenant
@@ -285,7 +286,7 @@ class Template:
         trusted = None
         if channel == "webhook":
             given = [values, *map(vars, items)]
-            trusted = [text for each in given for text in trusted_texts(self.variables, each)]
+            trusted = {text for each in given for text in trusted_texts(self.variables, each)}
         files, written_in = self._choose_files(channel, language)
         options = FormatOptions(
             language=_format_language(language, written_in), zone=zone, sms=channel == "sms"
@@ -331,31 +332,58 @@ class Template:
         tenant: Mapping[str, Any] | None = None,
         items: Sequence[Mapping[str, Any]] = (),
         preferences_url: str = "",
+        check_size: Callable[[RenderedContent], None] = lambda content: None,
     ) -> RenderedContent:
         """Renders a channel's content as a worker would. Omitted values come from samples.
 
         ``person`` and ``tenant`` are their fields as in the API; with ``{}`` they have no values.
-        Each of a digest's ``items``, oldest first, overlays ``variables``. Raises
-        ``InvalidNotification``.
+        Each of a digest's ``items``, oldest first, overlays ``variables``. It shows fewer of them
+        if ``check_size`` finds the content ``too_large``. Raises ``InvalidNotification``.
         """
         given = self.numbers_as_text(self.samples if variables is None else variables)
-        digest, someone = None, person_for_preview(person)
-        if items:
-            if not (self.workflow and self.workflow.digest):
-                raise InvalidNotification("items", f"need a digest, and {self.name} has none")
-            newest = items[-self.workflow.digest.max_items :]
-            shown = [self.numbers_as_text({**given, **each}) for each in newest]
-            given, digest = shown[-1], DigestContent(items=shown, count=len(items))
-        return self.render(
+        someone = person_for_preview(person)
+        render = partial(
+            self.render,
             channel,
-            given,
             language=language or someone.language,
             zone=zone or (zonenames.zone(someone.zone) if someone.zone else None),
             preferences_url=preferences_url,
-            digest=digest,
             person=someone,
             tenant=tenant_for_preview(tenant),
         )
+        if not items:
+            return render(given)
+        if not (self.workflow and self.workflow.digest):
+            raise InvalidNotification("items", f"need a digest, and {self.name} has none")
+        checked = self._check_items(given, items[-self.workflow.digest.max_items :])
+
+        def showing(number: int) -> RenderedContent:
+            digest = DigestContent(items=checked[-number:], count=len(items))
+            content = render(checked[-1], digest=digest)
+            if number > 1:
+                check_size(content)
+            return content
+
+        return largest_fitting(1, len(checked), showing)
+
+    def _check_items(
+        self, variables: Mapping[str, Any], items: Sequence[Mapping[str, Any]]
+    ) -> list[Any]:
+        """Validates a preview's items. The ``variables`` that they share are validated only once.
+
+        ``render`` takes the results in place of mappings, and does not validate them again.
+        """
+        overlaid = set.intersection(*map(set, items))
+        shared = {name: value for name, value in variables.items() if name not in overlaid}
+        valid = vars(self._validate(self.samples | shared))
+        stand_ins = {name: sample for name, sample in self.samples.items() if name in shared}
+        return [
+            replace(
+                self._validate({**stand_ins, **self.numbers_as_text(item)}),
+                **{name: valid[name] for name in stand_ins if name not in item},
+            )
+            for item in items
+        ]
 
     def _choose_files(
         self, channel: str, language: str | None

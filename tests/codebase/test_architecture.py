@@ -36,7 +36,7 @@ OWNERS = {
     "jwt": {"providers"},
     "kombu": {"worker"},
     "markdown_it": {"web"},
-    "markupsafe": {"web"},
+    "markupsafe": {"templates", "web"},
     "opentelemetry": {"telemetry"},
     "phonenumbers": {"recipients"},
     "pika": {"broker", "archiver"},

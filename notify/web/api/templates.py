@@ -2,12 +2,16 @@
 
 from contextlib import suppress
 from dataclasses import asdict
+from functools import partial
 
 from fastapi import APIRouter
 
+from notify.config import Settings
+from notify.core.exact_json import compact_json
 from notify.core.segments import prepare_text
 from notify.errors import ConfigError, InvalidNotification
 from notify.intake.permissions import require_listed
+from notify.templates import RenderedContent
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendOrReadKey
 from notify.web.api.models import PreviewRequest, TemplateList, TemplatePreview, TemplateSummary
 from notify.web.api.problems import ProblemError, documented
@@ -42,7 +46,8 @@ def preview_template(
     given = dict(request)
     if given.pop("sample"):
         given["variables"] = template.samples | request.variables
-    content = asdict(template.preview(**given))
+    check_size = partial(_check_size, request.channel, services.settings)
+    content = asdict(template.preview(**given, check_size=check_size))
     if request.channel == "sms" and content["body"] is not None:
         settings = services.settings.texts
         prepared = prepare_text(content["body"], transliterate=settings.transliterate)
@@ -50,3 +55,14 @@ def preview_template(
             raise InvalidNotification("variables", f"the text {problem}")
         content |= asdict(prepared.segments) | {"body": prepared.text}
     return TemplatePreview(**content)
+
+
+def _check_size(channel: str, settings: Settings, content: RenderedContent) -> None:
+    """Raises ``InvalidNotification`` if a digest's content exceeds its channel's limits."""
+    configured, texts = settings.channels.get(channel), settings.texts
+    fits = not configured or len(compact_json(content.fields).encode()) <= configured.send.max_bytes
+    if fits and channel == "sms" and content.body:
+        prepared = prepare_text(content.body, transliterate=texts.transliterate)
+        fits = not prepared.segments.problem(texts.max_segments)
+    if not fits:
+        raise InvalidNotification("items", f"do not fit the channel {channel}", too_large=True)

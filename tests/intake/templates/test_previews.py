@@ -101,3 +101,22 @@ def test_each_language_has_its_own_template_at_the_provider(tmp_path):
 def test_the_check_names_a_mistake(tmp_path, files, problem):
     (found,) = problems(tmp_path, files)
     assert problem in found
+
+
+LISTING = DIGEST | {
+    "template.toml": declared(note="text"),
+    "workflow.toml": DIGEST["workflow.toml"].replace("= 2", "= 50"),
+    "sms.txt": "{{ count }}:{% for item in items %}{{ item.note }}{% endfor %}",
+}
+
+
+def test_the_variables_that_items_share_are_checked_once(tmp_path, monkeypatch):
+    template, checked = load(tmp_path, LISTING), []
+    monkeypatch.setattr("notify.templates.variables.contains_link", checked.append)
+    content = template.preview("sms", {"note": "a"}, items=[*[{}] * 49, {"note": "b"}])
+    assert (content.body, checked.count("a")) == (f"50:{'a' * 49}b", 1)
+    with pytest.raises(InvalidNotification, match=r"variables\.note"):
+        template.preview("sms", {}, items=[{}, {"note": "b"}])
+    with pytest.raises(InvalidNotification, match=r"variables\.other"):
+        template.preview("sms", {"other": 1}, items=[{"note": "unchecked"}])
+    assert "unchecked" not in checked

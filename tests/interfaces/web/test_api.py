@@ -638,3 +638,22 @@ def test_the_requests_of_the_guide_work(shop: Application) -> None:
     subprocess.run(["sh", "-ec", script], env=os.environ | {"KEY": shop.key}, check=True)
     assert shop.state("reminder-7") == "cancelled"
     assert [kind for kind in PROBLEM_TYPES if f"`{kind}`" not in guide] == []
+
+
+def test_a_preview_shows_as_many_items_as_a_digest_would(shop, site):
+    variables = {"post": "a", "author": "b", "comment": "😀" * 1000}
+    files = shutil.copytree(
+        ROOT / "config/templates/comments", site.directory / "config/templates/long"
+    )
+    (files / "sms.txt").write_text("{{ count }} {% for _ in items %}{{ comment[:50] }}{% endfor %}")
+    request = {"channel": "sms", "variables": variables, "items": [{}] * 50}
+    body = shop.call("POST", "templates/long/preview", json=request).json()["body"]
+    shutil.rmtree(files)
+    assert body == "50 " + "😀" * 150
+
+
+def test_headers_and_a_subject_from_received_mail_are_accepted(apps):
+    mail = {"channel": "email", "recipient": "ada@example.com", "subject": "Re: Hi\r\n"}
+    headers = {"References": None, "In-Reply-To": "7@example.org (Ada)"}
+    assert apps["trial"].send(**mail, headers=headers).status_code == 202
+    assert apps["trial"].send(**mail, headers={"X-Order": None}).status_code == 422

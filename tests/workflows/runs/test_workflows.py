@@ -87,7 +87,7 @@ def test_missing_receipts_are_only_a_warning(config, capsys, monkeypatch):
 def test_config_check_warns_before_the_channel_is_switched_on(config, capsys):
     (config / "channels/person.toml").unlink()
     file = config / "templates/comments/workflow.toml"
-    file.write_text(file.read_text().replace('wait = "10m"', 'cron = "0 9 * * MON"'))
+    file.write_text(file.read_text().replace('wait = "10m"', 'cron = "0 9 1 * *"'))
     with pytest.raises(SystemExit) as left:
         main(["--config", str(config), "config", "check"])
     assert not left.value.code
@@ -111,6 +111,7 @@ def test_config_check_finds_misspellings_in_a_fresh_shell(config, capsys, monkey
 EMAIL_RECEIPT = (
     'steps = [{ send = ["email"], until = "delivered", wait = "1m" }, { send = ["sms"] }]'
 )
+WEEKLY = 'digest = { cron = "0 9 * * MON" }'
 WEEKDAYS = 'quiet = "MON-FRI 00:00-24:00"'
 
 
@@ -128,8 +129,8 @@ WEEKDAYS = 'quiet = "MON-FRI 00:00-24:00"'
         ),
         (sms_then_email(wait="2d"), {}, "can take 2d, but retry.give_up_after.urgent"),
         (sms_then_email(wait="8d"), {}, "steps.1.wait: must be shorter than send.retention"),
-        (f"{WEEKDAYS}\n{SMS}", {}, "but retry.give_up_after.normal in channels/person.toml is 5d"),
-        (f'digest = {{ cron = "0 9 * * MON" }}\n{SMS}', {}, "but retry.give_up_after.normal"),
+        (f"{WEEKDAYS}\n{WEEKLY}\n{SMS}", {}, "give_up_after.normal in channels/person.toml is 12d"),
+        (f'digest = {{ cron = "0 9 1 * *" }}\n{SMS}', {}, "but retry.give_up_after.normal"),
     ],
 )
 def test_a_workflow_that_cannot_work_on_this_site_is_a_problem(config, workflow, options, problem):
@@ -140,9 +141,10 @@ def test_a_workflow_that_cannot_work_on_this_site_is_a_problem(config, workflow,
     assert any(problem in each for each in found), found
 
 
-def test_a_weekend_of_quiet_hours_fits_the_defaults(config):
+@pytest.mark.parametrize("digest", ["", WEEKLY, 'digest.wait = "7d"', 'digest.cron = "@weekly"'])
+def test_a_week_and_a_quiet_weekend_fit_the_shipped_files(config, digest):
     quiet = 'quiet = ["18:00-09:00", "SAT,SUN 00:00-24:00"]'
-    write_workflow(config, "one", f"{quiet}\n{sms_then_email()}")
+    write_workflow(config, "one", f"{quiet}\n{digest}\n{sms_then_email()}")
     assert site_problems(config) == []
 
 

@@ -31,7 +31,6 @@ from notify.stores.clock import following_clock
 from notify.stores.sharing import announcing_archive
 from notify.stores.waiting import when_available
 from notify.telemetry.jobs import Job, Jobs, repeating
-from notify.telemetry.logs import set_up_logging
 from notify.telemetry.memory import (
     RETURN_EVERY,
     release_large_buffers,
@@ -41,7 +40,7 @@ from notify.telemetry.memory import (
 )
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.telemetry.port import open_port
-from notify.telemetry.reloading import Reloader, adopt_log
+from notify.telemetry.reloading import Reloader, adopt_log, start_log
 from notify.telemetry.systemd import Reporter
 
 _CONFIG_SECTIONS: Final = ("archive", "broker", "callbacks", "channels.inbox", "redis", "log")
@@ -57,7 +56,7 @@ def run_archiver(settings: Settings, restore: RestoreRedis | None = None) -> Non
     Raises ``StoreUnavailable`` if the archive does not answer at the start, unless it waits for
     its servers.
     """
-    set_up_logging(settings.log.level, settings.log.format)
+    start_log(settings)
     require_shared_archive(settings.archive.url)
     open_port(settings, "archiver")
     if waits_for_servers():

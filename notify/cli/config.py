@@ -37,6 +37,8 @@ def check(context: Context) -> None:
         settings = load_settings(context.directory)
         for line in settings.deprecations:
             echo(f"notify: warning: {line}", err=True)
+        for line in settings.allowlist_warnings:
+            echo(f"warning: {line}")
         problems.extend(settings.problems)
         problems.extend(push_key_problems(settings))
         if not problems:
@@ -56,11 +58,16 @@ def check(context: Context) -> None:
         raise ConfigError(problems)
     names = ", ".join(f"{channel}.{priority}" for channel, priority in settings.queues())
     echo(f"configuration is valid; queues: {names}")
+    echo(settings.allowlist.summary)
     for channel in settings.channels:
         # Only a warning: the worker alone knows its unit's timeout, and refuses to start if need
         # be.
         if problem := stop_problem(settings, channel):
             echo(f"warning: {problem}")
+        throttle = settings.channel(channel).throttle
+        if throttle.excess == "archive" and not (throttle.per_recipient or throttle.same_content):
+            problem = "throttle.excess caps nothing without per_recipient or same_content"
+            echo(f"warning: channels/{channel}.toml: {problem}")
     for problem in (
         *provider_warnings(settings),
         *libcurl_problems(settings),

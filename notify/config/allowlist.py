@@ -1,6 +1,8 @@
 """``[allowlist]``: the only recipients to which a site sends, such as a copy in staging."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
+from difflib import get_close_matches
+from pathlib import Path
 from typing import Annotated, Final
 from urllib.parse import urlsplit
 
@@ -14,6 +16,8 @@ from notify.errors import InvalidNotification
 from notify.recipients import canonical, channel_of, read_recipient
 
 _PERSON: Final = "person:"
+_VARIABLE: Final = "NOTIFY_ALLOWLIST_RECIPIENTS"
+_LIKELY_NAMES: Final = ("NOTIFYALLOWLIST", "NOTIFYWHITELIST")
 _FORMS: Final = "must be @DOMAIN, an email address, +NUMBER, a URL, PROVIDER:TOKEN or person:ID"
 
 
@@ -71,3 +75,36 @@ class AllowlistSettings(Strict):
     @property
     def in_force(self) -> Allowlist | None:
         return None if self.recipients is None else Allowlist(self.recipients)
+
+    @property
+    def summary(self) -> str:
+        """Says whether a list is in force, without its entries."""
+        if self.recipients is None:
+            return "no allowlist is in force: every recipient is allowed"
+        return f"an allowlist is in force; entries: {len(self.recipients)}"
+
+
+def half_written(table: object, environ: Mapping[str, str], root: Path) -> Iterator[str]:
+    """Describes each attempt at an allowlist that has no effect.
+
+    ``table`` is ``[allowlist]`` as it was read, and ``environ`` has the variables to which no file
+    refers. These are not errors, because a production site may have always had them.
+    """
+    if table == {}:
+        yield "notify.toml: [allowlist] lacks the key recipients"
+    for path in sorted(root.glob("allowlist*")):
+        yield f"{path.name} is not read; write [allowlist] in notify.toml"
+    for name in sorted(environ):
+        if name == _VARIABLE:
+            if not environ[name]:
+                yield f"{name} is empty, and is ignored; set it to [] to allow nobody"
+        elif _resembles_variable(name):
+            yield f"{name} is not a setting, and is ignored; use {_VARIABLE}"
+
+
+def _resembles_variable(name: str) -> bool:
+    letters = name.upper().replace("_", "")
+    if letters.endswith(("ALLOWLISTRECIPIENTS", "NOTIFYALLOWEDRECIPIENTS")):
+        return True
+    start = letters[: len(_LIKELY_NAMES[0])]
+    return start.startswith("NO") and bool(get_close_matches(start, _LIKELY_NAMES, 1, 0.85))

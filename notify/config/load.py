@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 from pydantic import SecretStr, ValidationError
 
 from notify.compat.config.keys import OldKeys
+from notify.config.allowlist import half_written
 from notify.config.api_keys import KEY_ID, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.categories import CATEGORIES_FILE, Category
@@ -184,7 +185,8 @@ class _Loader:
     def load(self) -> Settings:
         require_config(self.root, environ=self.environ)
         main, folder = self.root / MAIN_FILE, self.root / "channels"
-        settings = self._validate(Settings, self.read_main(), main)
+        values = self.read_main()
+        settings = self._validate(Settings, values, main)
         self.profiles = dict(self.read_profiles())
         channels: dict[str, ChannelSettings] = {}
         listed = settings.application.channels if settings else ()
@@ -225,7 +227,9 @@ class _Loader:
                 "api_keys": api_keys,
             }
         )
-        return with_passwords(self.old.noted_in(settings.read_from(self.root, problems)))
+        unreferenced = {k: v for k, v in self.environ.items() if k not in self.referenced}
+        ignored = tuple(half_written(values.get("allowlist"), unreferenced, self.root))
+        return with_passwords(self.old.noted_in(settings.read_from(self.root, problems, ignored)))
 
     def read_main(self) -> dict[str, Any]:
         """The values of ``notify.toml``, which need not exist, with those of the variables."""

@@ -380,6 +380,7 @@ class Settings(OldSettings):
     # Set by the loader; these are not keys of any file.
     _directory: Path = PrivateAttr(default=Path("config"))
     _problems: Mapping[str, Sequence[str]] = PrivateAttr(default_factory=dict)
+    _half_written: Sequence[str] = PrivateAttr(default=())
 
     @model_validator(mode="after")
     def _check_receipts(self) -> Self:
@@ -400,13 +401,22 @@ class Settings(OldSettings):
         """The errors in channel and profile files. Files without errors remain in use."""
         return [problem for found in self._problems.values() for problem in found]
 
+    @property
+    def allowlist_warnings(self) -> list[str]:
+        """The attempts at an allowlist that have no effect, each with what is in force instead."""
+        return [f"{each} ({self.allowlist.summary})" for each in self._half_written]
+
     def read_from(
-        self, directory: Path, problems: Mapping[str, Sequence[str]] | None = None
+        self,
+        directory: Path,
+        problems: Mapping[str, Sequence[str]] | None = None,
+        half_written: Sequence[str] = (),
     ) -> Self:
         """A copy that records its directory, and the problems of each channel or file."""
         settings = self.model_copy()
         settings._directory = directory.absolute()
         settings._problems = problems or {}
+        settings._half_written = half_written
         return settings
 
     def channel(self, name: str) -> ChannelSettings:

@@ -25,9 +25,9 @@ from notify.operations.queues import backlog, queue_reports
 from notify.stores import Stores
 from notify.stores.backups import BackupTime
 from notify.stores.queue_losses import QueueLosses
-from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.logs import event
 from notify.telemetry.metrics import ExporterMetrics
-from notify.telemetry.reloading import Reloader
+from notify.telemetry.reloading import Reloader, start_log
 from notify.telemetry.systemd import Reporter, since, tell_stopping
 
 log = logging.getLogger(__name__)
@@ -39,7 +39,7 @@ def run_exporter(settings: Settings) -> int:
 
     The exporter starts and runs while servers are down: reporting that is its job.
     """
-    set_up_logging(settings.log.level, settings.log.format)
+    start_log(settings)
     stop = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())

@@ -58,10 +58,10 @@ from notify.stores.clock import set_clock
 from notify.stores.redis_check import check_redis
 from notify.stores.sharing import announcing_archive
 from notify.stores.waiting import when_available
-from notify.telemetry.logs import event, recurring, safe_traceback, set_up_logging
+from notify.telemetry.logs import event, recurring, safe_traceback
 from notify.telemetry.metrics import BeatMetrics, ProcessMetrics
 from notify.telemetry.port import open_port
-from notify.telemetry.reloading import Reloader, adopt_log
+from notify.telemetry.reloading import Reloader, adopt_log, start_log
 from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.templates import Templates
 from notify.worker.app import make_app
@@ -96,7 +96,7 @@ def run_beat(settings: Settings) -> int:
     ``LedgerUnavailable`` if it is down at the start, unless the beat waits for its servers. A later
     outage is always waited out.
     """
-    set_up_logging(settings.log.level, settings.log.format)
+    start_log(settings)
     open_port(settings, "beat")
     when_available(lambda: _check_servers(settings))
     reporter = Reporter()

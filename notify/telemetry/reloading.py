@@ -15,6 +15,18 @@ from notify.telemetry.systemd import tell_reloading
 log = logging.getLogger(__name__)
 
 
+def start_log(settings: Settings) -> None:
+    """Sets up the log of a starting process, and says whether an allowlist is in force."""
+    set_up_logging(settings.log.level, settings.log.format)
+    _warn_of_allowlist(settings)
+    log.info(settings.allowlist.summary)
+
+
+def _warn_of_allowlist(settings: Settings) -> None:
+    for problem in settings.allowlist_warnings:
+        log.warning("allowlist is half-written", extra=event(problem=problem))
+
+
 def adopt_log(old: Settings, new: Settings) -> Settings:
     """Applies the new log level and format, which every process can change."""
     set_up_logging(new.log.level, new.log.format)
@@ -62,6 +74,7 @@ class Reloader:
 
     def _reload(self) -> str:
         before, new = self._settings, load_settings()
+        _warn_of_allowlist(new)
         if new.problems:
             log.error("part of the new configuration refused", extra=event(problems=new.problems))
         self._settings = with_rotated_files(self._adopt(before, new))

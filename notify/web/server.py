@@ -20,9 +20,9 @@ from notify.config.platform import require_shared_archive
 from notify.stores.clock import following_clock
 from notify.stores.sharing import announcing_archive
 from notify.telemetry.jobs import Jobs
-from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.logs import event
 from notify.telemetry.memory import release_large_buffers, tune_garbage_collector
-from notify.telemetry.reloading import Reloader, adopt_log
+from notify.telemetry.reloading import Reloader, adopt_log, start_log
 from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.web.api.app import build_api
 from notify.web.api.inbox_events import HeldStreams
@@ -47,7 +47,7 @@ def run_api(settings: Settings, extend_console: Callable[[FastAPI], None] | None
     It starts while RabbitMQ, Redis or the archive is away. ``extend_console`` may add pages.
     Raises ``ConfigError``.
     """
-    set_up_logging(settings.log.level, settings.log.format)
+    start_log(settings)
     stop = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())

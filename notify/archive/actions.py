@@ -23,6 +23,7 @@ from sqlalchemy import (
 from notify.archive.columns import clean
 from notify.archive.database import Database
 from notify.archive.schema import ACTIONS, BATCHES, ERASURES, REVEALS
+from notify.core.key_masking import without_api_keys
 from notify.core.pages import Page
 from notify.core.times import instant, micros
 
@@ -56,7 +57,7 @@ def note_action(
 ) -> None:
     """Record what somebody is about to do, or began ``at`` a time. Raises ``StoreUnavailable``."""
     texts = {"actor": actor, "action": action, "subject": subject, "detail": detail}
-    values = {name: clean(text, _MAX_TEXT) for name, text in texts.items()}
+    values = {name: clean(without_api_keys(text), _MAX_TEXT) for name, text in texts.items()}
     with archive.writing() as connection:
         connection.execute(insert(ACTIONS).values(at=micros(at or datetime.now(UTC)), **values))
 

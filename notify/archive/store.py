@@ -30,6 +30,7 @@ from notify.archive.records.writing import delete_records_of_letters, lock_recor
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
 from notify.archive.search import DeadLetterFilter, Search, count_by
 from notify.core.deadletter import DeadLetter
+from notify.core.key_masking import without_api_keys
 from notify.core.memories import DEFAULT_RETENTION
 from notify.core.times import instant, micros
 
@@ -215,6 +216,7 @@ class DeadLetterStore(Database):
     def note_reveal(self, actor: str, what: str, letters: int) -> None:
         """Record that personal data is about to be shown. ``what`` must not contain any."""
         now = micros(datetime.now(UTC))
+        what = without_api_keys(what)
         values = {"at": now, "actor": clean(actor), "what": clean(what), "letters": letters}
         with self.writing() as connection:
             connection.execute(insert(REVEALS).values(values))

@@ -26,6 +26,9 @@ _MASK: Final = "***"
 _MIN_LENGTH: Final = 3
 # A run of this many characters in common with a private text counts as a quotation.
 _RUN_LENGTH: Final = 12
+# For a secret, so does a shorter run with a digit, which is no ordinary word.
+_TOKEN_RUN: Final = 8
+_MAILBOX: Final = re.compile(r"[^@\s/:]+@[\w-]+\.[\w.-]+")
 # These limit all texts together, so that a huge notification cannot make redaction slow.
 _MAX_SEARCHED: Final = 20_000
 _MAX_LEAVES: Final = 100
@@ -46,8 +49,8 @@ support system team test unknown usenet user users webmaster welcome
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PrivateData:
-    """The values to redact: ``secrets`` where they appear in full, ``texts`` also where they are
-    quoted in part, and ``words`` only as whole words."""
+    """The values to redact: ``secrets`` and ``texts`` also where they are quoted in part, and
+    ``words`` only as whole words."""
 
     secrets: tuple[str, ...] = ()
     texts: tuple[str, ...] = ()
@@ -173,14 +176,17 @@ def _hide_truncated(text: str, forms: Iterable[str]) -> str:
 
 
 def _hide_runs(text: str, private: PrivateData) -> str:
-    """Mask partial quotations: the runs of characters shared with a private text."""
-    runs = dict.fromkeys(_runs(text), False)
-    for source in _limit_total(private.texts):
-        runs.update((run, True) for run in _runs(source) if run in runs)
+    """Mask partial quotations: the runs of characters shared with a private text or a secret."""
+    # Part of an email address is mostly its domain, which a reply may need to name.
+    secrets = (each for each in private.secrets if not _MAILBOX.fullmatch(each))
+    forms = [*_limit_total(dict.fromkeys(map(_folded, _encodings(secrets))))]
     shared = [False] * len(text)
-    for start, run in enumerate(_runs(text)):
-        if runs[run]:
-            shared[start : start + _RUN_LENGTH] = [True] * _RUN_LENGTH
+    for run in (
+        *_shared_runs(text, _limit_total(private.texts), _RUN_LENGTH),
+        *_shared_runs(_folded(text), forms, _RUN_LENGTH),
+        *(at for at in _shared_runs(_folded(text), forms, _TOKEN_RUN) if _DIGIT.search(text[at])),
+    ):
+        shared[run] = [True] * len(shared[run])
     pieces = [
         character if not hidden else "" if start and shared[start - 1] else _MASK
         for start, (character, hidden) in enumerate(zip(text, shared, strict=True))
@@ -188,8 +194,20 @@ def _hide_runs(text: str, private: PrivateData) -> str:
     return "".join(pieces)
 
 
-def _runs(text: str) -> Iterator[str]:
-    return (text[start : start + _RUN_LENGTH] for start in range(len(text) - _RUN_LENGTH + 1))
+def _shared_runs(text: str, sources: Iterable[str], length: int) -> list[slice]:
+    """The positions in a text of all runs of this length that a source has too."""
+    runs = [*_runs(text, length)]
+    shared = set(runs).intersection(run for each in sources for run in _runs(each, length))
+    return [slice(start, start + length) for start, run in enumerate(runs) if run in shared]
+
+
+def _runs(text: str, length: int) -> Iterator[str]:
+    return (text[start : start + length] for start in range(len(text) - length + 1))
+
+
+def _folded(text: str) -> str:
+    """The text with its ASCII letters in lower case. Unlike ``lower``, this keeps its length."""
+    return text.encode().lower().decode()
 
 
 def _limit_total(texts: Iterable[str]) -> Iterator[str]:

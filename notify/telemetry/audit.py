@@ -6,6 +6,8 @@ import sys
 import syslog
 from datetime import UTC, datetime
 
+from notify.core.key_masking import without_api_keys
+
 
 def log_action(destination: str, *, user: str, by: str, command: str) -> None:
     """Writes one line to where ``log.audit`` says. It must hold no personal data.
@@ -14,6 +16,7 @@ def log_action(destination: str, *, user: str, by: str, command: str) -> None:
     standard error if its file cannot be written.
     """
     entry = {"user": user, "by": by, "command": command}
+    entry = {name: without_api_keys(text) for name, text in entry.items()}
     if destination == "syslog":
         syslog.openlog("notify-audit", syslog.LOG_PID, syslog.LOG_AUTHPRIV)
         syslog.syslog(syslog.LOG_NOTICE, json.dumps(entry))

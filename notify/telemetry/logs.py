@@ -1,6 +1,6 @@
 """Logs: one line per event, as text for people and JSON for programs; recipients are masked.
 
-An event is logged as ``log.info("delivered", extra=event(id=…, outcome=…))``. What is not
+An event is logged as ``log.info("sent", extra=event(id=…, outcome=…))``. What is not
 given as an event field cannot reach the output, so personal data has no way in. A loop that meets
 the same failure again and again uses ``recurring`` in place of ``event``.
 
@@ -27,6 +27,7 @@ from threading import get_ident
 from time import monotonic
 from typing import Any, Final, TextIO
 
+from notify.core.key_masking import without_api_keys
 from notify.loop import Batcher, in_thread, on_loop
 
 _FIELDS: Final = "notify_event"
@@ -107,6 +108,7 @@ def recurring(**fields: Any) -> dict[str, Any]:
 
 def with_priority(level: int, text: str) -> str:
     """Prepares a text for stderr: if that is the journal, each line gets the level's prefix."""
+    text = without_api_keys(text)
     if not _is_journal(sys.stderr):
         return text
     return "\n".join(f"<{_PRIORITIES[level]}>{line}" for line in text.split("\n"))
@@ -266,7 +268,7 @@ class _JournalHandler(_UnlockedHandler):
     def emit(self, record: logging.LogRecord) -> None:
         try:
             values = _values(record)
-            message = legible(self._render(values))
+            message = without_api_keys(legible(self._render(values)))
             priority = _PRIORITIES.get(record.levelno, syslog.LOG_INFO)
             del values["time"], values["level"]
             entry = (
@@ -275,7 +277,7 @@ class _JournalHandler(_UnlockedHandler):
             for key, value in values.items():
                 entry += f"NOTIFY_{key.upper()}={_one_line(value)}\n"
             try:
-                self._send(entry.encode())
+                self._send(without_api_keys(entry).encode())
             except OSError:
                 in_thread(self._write, f"<{priority}>{message}\n")
         except Exception:
@@ -320,7 +322,7 @@ class _BatchingHandler(_UnlockedHandler):
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            self._queued.append(self.format(record) + "\n")
+            self._queued.append(without_api_keys(self.format(record)) + "\n")
             if on_loop():
                 self._batches.submit(record)
                 return

@@ -216,3 +216,14 @@ def test_what_opens_a_gateway_by_its_url() -> None:
         provider = HttpProvider(sms_settings(url, secrets={}))
         assert failure(provider, sms()).answer == "denied: ***, ***, ***"
         assert "k3y" not in provider.preview(sms())
+
+
+LONG_TOKEN = "k9Zq+Xw2/Lm8Rt4Vb7Nc1Hd5Jf3Gs6Py0Ae+Uo/IiKx"
+
+
+@pytest.mark.parametrize("secret", [LONG_TOKEN, f"https://example.com/hook?sig={LONG_TOKEN}"])
+@pytest.mark.parametrize("encode", [str, str.upper, quote, lambda text: text.replace("/", "\\/")])
+@pytest.mark.parametrize("part", [slice(40), slice(3, None), slice(10, 30), slice(8)])
+def test_part_of_a_secret_is_hidden_like_the_whole(secret, encode, part):
+    said = f"bad token [{encode(LONG_TOKEN[part])}]"
+    assert _plain(said, secret) == "bad token [***]"

@@ -1,10 +1,12 @@
 """``notify person import`` and ``export``: the stored people as a file."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import partial
 
 import click
 
+from notify.batches import Row
 from notify.cli.context import (
     PARTLY,
     Context,
@@ -25,6 +27,7 @@ from notify.cli.table_files import (
     valid_rows,
 )
 from notify.cli.table_options import TableOptions
+from notify.core.properties import property_warnings
 from notify.directory.people import PersonUpdate
 from notify.errors import LedgerUnavailable
 from notify.operations.directory.people import People
@@ -65,7 +68,7 @@ def import_(
     """
     with open_table(context, path, people_columns(), reading) as table:
         read = partial(read_people, table, context.settings)
-        kinds, invalid = check_rows(table, read(), on_error, lambda row: row.action)
+        kinds, invalid = check_rows(table, _with_warnings(read()), on_error, lambda row: row.action)
         rows, changed = valid_rows(read()), None
         contradicting: int | None
         if yes:
@@ -91,6 +94,17 @@ def import_(
     facts["against_opt_outs"] = contradicting
     show_import(table, facts, lines, as_json=as_json)
     click.get_current_context().exit(PARTLY if invalid else 0)
+
+
+def _with_warnings(rows: Iterable[PersonUpdate | Row]) -> Iterator[PersonUpdate | Row]:
+    """Passes the rows on, and then warns once of each property that may be misread."""
+    found = Counter[str]()
+    for row in rows:
+        if isinstance(row, PersonUpdate):
+            found.update(property_warnings(row.properties))
+        yield row
+    for warning, count in found.items():
+        warn(f"{warning} (rows: {count})")
 
 
 def _count_contradicting(context: Context, rows: Iterable[PersonUpdate]) -> int | None:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any, Final, TypeAlias
 
 from notify.core.email_fields import MAX_NAME, has_unsafe_characters
+from notify.core.truth_words import may_be_name, truth_of
 from notify.errors import InvalidNotification
 
 MAX_PROPERTIES: Final = 20
@@ -18,12 +19,14 @@ PropertyValue: TypeAlias = str | int | float | bool
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
 MAX_PROPERTY_NUMBER: Final = 10**15
-_TYPED_TEXTS: Final[Mapping[str, PropertyValue]] = {
-    "true": True,
-    "false": False,
-    "0": 0,
-    "0.0": 0.0,
-}
+_WHOLE_ZERO: Final = re.compile("[-+\u2212]?0")
+# Also as databases and spreadsheets write it with an exponent: 0E-8 and 0.00E+00.
+_DECIMAL_ZERO: Final = re.compile("[-+\u2212]?(?:0?[.,]0+|0)(?:[eE][-+][0-9]+)?")
+# "no" is also Norwegian, "f" a sex or a grade, and "0 %" needs its unit when it is printed.
+_MAY_MEAN_FALSE: Final = re.compile(
+    r"(?i:no|n|f|off|nein|non|nee|não)"
+    r"|(?:[A-Z]{3}\s|R(?=\$))?\W*0(?:[.,]0+)?\W*(?:\s[^\W\d]{2,3}\.?)?"
+)
 
 
 def read_name(name: Any) -> str | None:
@@ -60,7 +63,27 @@ def property_from_text(text: str) -> PropertyValue:
 
     Other numbers stay text, because they may be postcodes or ids.
     """
-    return _TYPED_TEXTS.get(text.strip().lower(), text)
+    word = text.strip()
+    if _WHOLE_ZERO.fullmatch(word):
+        return 0
+    if _DECIMAL_ZERO.fullmatch(word):
+        return 0.0
+    truth = truth_of(word)
+    return text if truth is None or may_be_name(word) else truth
+
+
+def property_warnings(properties: Mapping[str, Any]) -> list[str]:
+    """A warning for each property whose text may have been meant as false."""
+    return [
+        f"the property {name} has a text such as no, f, off or $0.00, which is true in a"
+        " condition; write false or 0 if you mean that"
+        for name, value in properties.items()
+        if isinstance(value, str) and _may_mean_false(value.strip()[:MAX_PROPERTY_LENGTH])
+    ]
+
+
+def _may_mean_false(text: str) -> bool:
+    return truth_of(text) is False or _MAY_MEAN_FALSE.fullmatch(text) is not None
 
 
 def _read_value(field: str, value: Any) -> PropertyValue | None:

@@ -12,6 +12,8 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal, InvalidOperation
 from typing import Any, Final
 
+from notify.core.truth_words import truth_of
+
 DECIMAL_MARKS: Final = {"point": ".", "comma": ","}
 DATE_ORDERS: Final = ("dmy", "mdy")
 _WHOLE_FLOAT: Final = re.compile(r"-?[0-9]+[.,]0")
@@ -37,21 +39,8 @@ _LIKE: Final = {
     "comma": "must be a number like 1234,50 or 1.234,50, without a unit (--decimal comma)",
 }
 
-# A CSV file has TRUE and FALSE in the language of the spreadsheet that saved it.
-_TRUE: Final = (
-    "true",
-    "1",
-    "1.0",
-    "yes",
-    "wahr",
-    "vrai",
-    "verdadero",
-    "verdadeiro",
-    "vero",
-    "waar",
-)
-_FALSE: Final = ("false", "0", "0.0", "no", "falsch", "faux", "falso", "onwaar")
-_BOOLEANS: Final = dict.fromkeys(_TRUE, "true") | dict.fromkeys(_FALSE, "false")
+_TRUE: Final = re.compile(r"yes|1(?:[.,]00?)?", re.IGNORECASE)
+_FALSE: Final = re.compile(r"no|0(?:[.,]0+)?", re.IGNORECASE)
 
 _MIDNIGHT: Final = re.compile(
     r"[ T](?:00?:00(?::00(?:\.0+)?)?(?:Z|[-+]00:?00)?|12:00(?::00)? ?AM)$", re.IGNORECASE
@@ -140,8 +129,11 @@ class Notation:
         return whole.removeprefix("+")
 
     def boolean(self, cell: Any) -> str:
-        if word := _BOOLEANS.get(cell_text(cell).lower()):
-            return word
+        text = cell_text(cell)
+        if truth_of(text) or _TRUE.fullmatch(text):
+            return "true"
+        if truth_of(text) is False or _FALSE.fullmatch(text):
+            return "false"
         raise ValueError("must be true or false")
 
     def day(self, cell: Any) -> str:

@@ -1,0 +1,22 @@
+"""TRUE and FALSE as spreadsheets write them into a CSV file, in the language of their user."""
+
+from typing import Final
+
+_PAIRS: Final = """
+true false  wahr falsch  vrai faux  verdadero falso  verdadeiro falso  vero falso  waar onwaar
+sant falskt  sand falsk  sann usann  tosi epätosi  prawda fałsz  pravda nepravda  igaz hamis
+doğru yanliş  истина ложь
+"""
+_WORDS: Final = {word.upper(): n % 2 == 0 for n, word in enumerate(_PAIRS.split())}
+# These are also names or ordinary words in other languages.
+_ALSO_NAMES: Final = frozenset(("VERO", "SANT", "SAND", "SANN", "TOSI", "PRAVDA", "DOĞRU", "HAMIS"))
+
+
+def truth_of(word: str) -> bool | None:
+    """The value of a spreadsheet's word for TRUE or FALSE, in any case. None for other text."""
+    return _WORDS.get(word.upper())
+
+
+def may_be_name(word: str) -> bool:
+    """Whether such a word is more likely a name, like Vero. Spreadsheets write capitals."""
+    return word.upper() in _ALSO_NAMES and not word.isupper()

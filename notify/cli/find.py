@@ -11,6 +11,7 @@ from notify.cli.context import FAILED, Context, echo, json_option, pass_context,
 from notify.cli.tables import show_rows
 from notify.core.kinds import PARENT_KINDS
 from notify.core.record import Result, State
+from notify.core.runs import PERSON
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.operations.lookup import find as finding
@@ -25,7 +26,7 @@ from notify.schedules.store import Schedules
 from notify.stores import Stores
 
 _COLUMNS: Final = ("created_at", "id", "recipient", "template", "state", "provider", "reason")
-_HELD: Final = ("held_until",)
+_WAITS: Final = ("send_at", "held_until")
 _RECEIPT: Final = ("receipt_at", "receipt_says")
 
 
@@ -114,17 +115,10 @@ def find(
         for each in people:
             echo(f"A stored person has this address: notify person show {each['id']}")
         if rows or unrecorded:
-            held = _HELD if any("held_until" in each for each in unrecorded) else ()
-            run = ("run",) if any(each["run"] for each in rows) else ()
-            planned = ("send_at",) if any(each["send_at"] for each in unrecorded) else ()
-            judged = ("result",) if any(each["result"] for each in (*unrecorded, *rows)) else ()
-            columns = _COLUMNS + judged + run + planned + held + (_RECEIPT if receipts else ())
-            blank = dict.fromkeys(columns)
-            shown = [blank | in_prose(each) for each in (*unrecorded, *rows)]
-            show_rows(shown, columns, as_json=False)
+            _show_table([*unrecorded, *rows], one_person=bool(finding.person_meant(text)))
             if lines := [*_explanations(rows)]:
                 echo(join_lines(lines))
-            if held:
+            if any("held_until" in each for each in unrecorded):
                 echo("The recipient's throttle holds those with a time under held_until.")
             echo("Times are UTC. notify status ID shows the history of one.")
         elif people:
@@ -138,6 +132,18 @@ def find(
             echo(f"There are more: repeat with --cursor {page.next}")
         echo(finding.how_long_kept(settings))
     command.exit(0 if rows or unrecorded or people or recurring or named else FAILED)
+
+
+def _show_table(rows: Sequence[Mapping[str, Any]], *, one_person: bool) -> None:
+    """Prints the columns that say something. A message's id begins with that of its run."""
+    columns = (*_COLUMNS, "result", *_WAITS, "receipt_says")
+    shown = [dict.fromkeys(columns) | in_prose(each) for each in rows]
+    for row in shown:
+        if row["channel"] == PERSON:
+            row |= {"provider": None, "recipient": None if one_person else row["recipient"]}
+        if row["receipt_says"] == row["state"]:
+            row["receipt_says"] = None
+    show_rows(shown, [name for name in columns if any(row[name] for row in shown)], as_json=False)
 
 
 def _directory_lines(named: DirectoryMatches) -> Iterator[str]:

@@ -563,7 +563,8 @@ class BasePipeline(ABC):
             trace_id=notification.trace and trace_id(notification.trace),
             **fields,
         )
-        log.info(name, extra=extra)
+        # The metric keeps its label, but "delivered" is also the state that only a receipt gives.
+        log.info(str(fields["outcome"]) if name == "delivered" else name, extra=extra)
 
 
 def _was_attempted(envelope: Envelope) -> bool:

@@ -76,7 +76,7 @@ def test_what_one_provider_fails_to_send_the_next_sends_at_once(
     assert [r.answered for r in sandbox.received()] == ["503"]
     assert accepted(second) == {notification.id: 1}
     assert worker.text().count('"event":"next provider"') == 1
-    assert worker.text().count('"event":"delivered"') == 1
+    assert worker.text().count('"event":"sent"') == 1
 
 
 def test_a_recipient_that_is_refused_is_refused_for_all(

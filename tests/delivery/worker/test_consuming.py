@@ -79,7 +79,7 @@ def test_one_line_is_logged_for_each_event_without_content(deployment: Deploymen
     failed = {"outcome": "temporary", "reason": "provider_busy", "code": "503", "retry_in": 1}
     assert events[fine.id] == [
         first | failed | {"event": "retry", "attempt": 1},
-        first | {"event": "delivered", "attempt": 2, "outcome": "sent", "code": "200"},
+        first | {"event": "sent", "attempt": 2, "outcome": "sent", "code": "200"},
     ]
     dead = {"outcome": "permanent", "reason": "refused", "code": "400", "dead_reason": "refused"}
     other = common | {"id": refused.id, "recipient": "+49***22"}

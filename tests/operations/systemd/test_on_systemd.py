@@ -238,7 +238,7 @@ def test_stopping_finishes_what_is_in_flight_and_hands_the_rest_back(host: Host)
     host.wait_delivered(*ids)
     assert {host.accepted()[each] for each in ids} == {1}
     fields = ("-t", "notify-worker@normal", "NOTIFY_ID=drain-0", "PRIORITY=6")
-    eventually(lambda: "delivered id=drain-0 " in host.journal(NORMAL, *fields), "its line")
+    eventually(lambda: "sent id=drain-0 " in host.journal(NORMAL, *fields), "its line")
 
 
 @contextmanager

@@ -82,8 +82,8 @@ def site(tmp_path_factory, servers):
 def test_a_run_its_message_the_retry_and_the_callback(site):
     _, trace = send_run_with_a_retry(site)
     assert callback(site, trace).headers["traceparent"] == f"00-{trace}-{PARENT}-01"
-    steps = {("person", "delivered"), ("sms", "retry"), ("sms", "delivered")}
-    eventually(lambda: logged(site, trace) == {*steps, ("webhook", "delivered")}, "the log")
+    steps = {("person", "routed"), ("sms", "retry"), ("sms", "sent")}
+    eventually(lambda: logged(site, trace) == {*steps, ("webhook", "sent")}, "the log")
 
 
 def test_a_scheduled_notification_its_dead_letter_and_its_replay(site):
@@ -94,7 +94,7 @@ def test_a_scheduled_notification_its_dead_letter_and_its_replay(site):
     trace = send(site, id=id, channel="sms", recipient=number, body="Hi", send_at=soon)
     assert json.loads(callback(site, trace).body)["type"] == "notification.failed"
     assert site.deployment.cli("dead", "replay", f"shop:{id}", "--yes").returncode == 0
-    eventually(lambda: ("sms", "delivered") in logged(site, trace), "the replay's log line")
+    eventually(lambda: ("sms", "sent") in logged(site, trace), "the replay's log line")
 
 
 @pytest.mark.parametrize("header", ["nonsense", f"00-{'0' * 32}-{PARENT}-01"])

@@ -97,5 +97,5 @@ def test_a_moved_ledger_sends_no_id_again(deploy, redis_cluster):
     eventually(lambda: "on the cluster" in deployment.cli(*move, "--yes").stdout, "the move")
     worker = deployment.worker()
     deployment.until_logged(worker, '"outcome":"duplicate"')
-    deployment.until_logged(worker, '"event":"delivered"')
+    deployment.until_logged(worker, '"event":"sent"')
     assert received(deployment) == ["before", "meanwhile"]

@@ -32,6 +32,7 @@ from notify.errors import (
     IdReused,
     InvalidNotification,
     LedgerUnavailable,
+    ManagementUnavailable,
     NotFound,
 )
 from notify.intake.permissions import checked_recipient
@@ -307,10 +308,9 @@ class Endpoints(DirectoryEditor):
         if not checked or self._dry_run:
             return checked
         if (hosts := old_worker_hosts(self._settings, ENDPOINT_HEADERS)) is None:
-            raise InvalidNotification(
-                "headers",
-                "cannot be set until RabbitMQ's management API shows that no worker of an"
-                " earlier release runs; check broker.management_url",
+            raise ManagementUnavailable(
+                "headers cannot be set until RabbitMQ's management API shows that no worker of an"
+                " earlier release runs; check broker.management_url"
             )
         if hosts:
             problem = "cannot be set while a worker of an earlier release runs, which omits them"

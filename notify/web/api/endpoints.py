@@ -68,7 +68,7 @@ def _summary(endpoint: Endpoint, key: ApiKey) -> EndpointSummary:
     "/endpoints",
     status_code=201,
     response_description="The endpoint, with its secret.",
-    responses=documented([*_WRITE, "id-reused"]),
+    responses=documented([*_WRITE, "id-reused", "broker-unavailable"]),
 )
 def create_endpoint(
     id: _Tenant, new: NewEndpoint, key: _Key, services: ServicesDep
@@ -95,7 +95,11 @@ def get_endpoint(
         return _summary(endpoints.get(id, endpoint), key)
 
 
-@router.patch(_ONE, response_description="The endpoint.", responses=documented(_WRITE))
+@router.patch(
+    _ONE,
+    response_description="The endpoint.",
+    responses=documented([*_WRITE, "broker-unavailable"]),
+)
 def update_endpoint(
     id: _Tenant, endpoint: _Endpoint, changes: EndpointChanges, key: _Key, services: ServicesDep
 ) -> EndpointSummary:

@@ -159,6 +159,7 @@ _OUTAGES: Final = {
     errors.Unroutable: "not-declared",
     errors.Unconfirmed: "unconfirmed",
     errors.BrokerUnavailable: "broker-unavailable",
+    errors.ManagementUnavailable: "broker-unavailable",
     errors.LedgerUnavailable: "ledger-unavailable",
     errors.StoreUnavailable: "archive-unavailable",
     errors.ConfigError: "misconfigured",
@@ -204,6 +205,8 @@ def problem_of(error: Exception) -> Problem:
             kind = next((name for cls, name in _OUTAGES.items() if isinstance(error, cls)), kind)
             if isinstance(error, errors.LedgerUnavailable):
                 detail = _NOT_DURABLE if error.not_durable else "Redis is not available"
+            elif isinstance(error, errors.ManagementUnavailable):
+                detail = "RabbitMQ's management API is not available"
             log.warning("request not served", extra=recurring(type=kind, problem=str(error)))
     for each in fields[:1]:
         detail = f"{each.parameter or (each.pointer or '')[2:] or 'The body'}: {each.detail}"

@@ -13,11 +13,12 @@ from notify.core.endpoints import MISSED_WINDOW, TEST_EVENT
 from notify.core.message import Envelope
 from notify.core.placeholders import address_of
 from notify.directory.suppressions import SuppressionList
-from notify.errors import InvalidNotification
+from notify.errors import InvalidNotification, ManagementUnavailable
 from notify.operations.api_keys import create_key
 from notify.operations.resending import example_delivery
 from notify.stores import retry_copies
 from notify.testing.sandbox import Answer
+from notify.web.api.problems import problem_of
 from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import endpoints_site, verifies
 from tests.support.workflows.light_calls import listed
@@ -236,8 +237,9 @@ def test_headers_are_refused_if_old_workers_cannot_be_ruled_out(site, customer):
     wrong = re.sub("//.*@", "//nobody:wrong@", site.settings.broker.management_url)
     environ = site.deployment.environ | {"NOTIFY_MANAGEMENT_URL": wrong}
     with Endpoints(load_settings(environ=environ)) as endpoints:
-        with pytest.raises(InvalidNotification, match="management_url"):
+        with pytest.raises(ManagementUnavailable, match="management_url") as refused:
             endpoints.update(customer.id, "main", headers={"A": "b"})
+        assert problem_of(refused.value).status == 503
         assert endpoints.rotate(customer.id, "main").header_names == (*LOGIN,)
         assert endpoints.update(customer.id, "main", headers={}).header_names == ()
 

@@ -4,23 +4,24 @@ Lengths and patterns are enforced where a notification is built, with the same m
 way of sending. Here they are only described; a test checks that both agree.
 """
 
+import re
 from typing import Any, Final
 
 from fastapi import FastAPI
 
 from notify.core.attachments import MAX_ATTACHMENTS
-from notify.core.email_fields import MAX_COPIES, MAX_HEADER_VALUE, MAX_HEADERS, MAX_NAME
+from notify.core.email_fields import MAX_COPIES, MAX_HEADERS, MAX_NAME
 from notify.core.notification import CALLBACK_NAME, MAX_LABELS
 from notify.core.provider_templates import MAX_PROVIDER_VARIABLES, TEMPLATE_NAME
 from notify.core.push import COLLAPSE_KEY, MAX_LINK
 
 _ONE_LINE: Final = r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$"
 _RECIPIENT: Final = {"minLength": 1, "maxLength": 2048}
+_MAIN_ENUMS: Final = ("Channel", "Priority", "State")
 _CONSTRAINTS: Final[dict[str, dict[str, dict[str, Any]]]] = {
     "NewNotification": {
         "id": {"minLength": 1, "maxLength": 128, "pattern": "^[A-Za-z0-9_:-]+$"},
         "recipient": _RECIPIENT,
-        "subject": {"pattern": _ONE_LINE},
         "link": {"minLength": 1, "maxLength": MAX_LINK},
         "collapse_key": {"pattern": f"^{COLLAPSE_KEY.pattern}$"},
         "template": {"maxLength": 64, "pattern": "^[a-z][a-z0-9_-]*$"},
@@ -32,13 +33,7 @@ _CONSTRAINTS: Final[dict[str, dict[str, dict[str, Any]]]] = {
         "bcc": {"maxItems": MAX_COPIES},
         "headers": {
             "maxProperties": MAX_HEADERS,
-            "propertyNames": {"maxLength": 64, "pattern": "^[Xx]-[A-Za-z0-9][A-Za-z0-9_-]*$"},
-            "additionalProperties": {
-                "type": "string",
-                "minLength": 1,
-                "maxLength": MAX_HEADER_VALUE,
-                "pattern": _ONE_LINE,
-            },
+            "propertyNames": {"maxLength": 64, "pattern": "^[A-Za-z][A-Za-z0-9_-]*$"},
         },
         "attachments": {"maxItems": MAX_ATTACHMENTS},
         "callback": {"maxLength": 23, "pattern": f"^{CALLBACK_NAME.pattern}$"},
@@ -73,13 +68,10 @@ def _complete(document: dict[str, Any]) -> None:
             field = schemas[model]["properties"][name]
             field.get("anyOf", [field])[0].update(constraints)
 
-    for parameter in document["paths"]["/v1/notifications"]["get"]["parameters"]:
-        schema = parameter["schema"]
-        if parameter["name"] == "state":
-            several = {name: schema.pop(name) for name in ("type", "items")}
-            schema["anyOf"] = [several["items"], several]
-        elif parameter["name"] in ("since", "until"):
-            schema["anyOf"].insert(1, {"type": "string", "format": "date"})
+    # A batch's items are validated one by one, so pydantic describes them with a copy.
+    items = {"$ref": "#/components/schemas/NewNotification"}
+    schemas["NewBatch"]["properties"]["notifications"]["items"] = items
+    _name_constants(schemas)
 
     # One of a route's scopes is enough. In one requirement, OpenAPI would ask for all of them.
     for methods in document["paths"].values():
@@ -92,3 +84,11 @@ def _complete(document: dict[str, Any]) -> None:
     for webhook in document["webhooks"].values():
         del webhook["post"]["responses"]["422"]
     del schemas["HTTPValidationError"], schemas["ValidationError"]
+
+
+def _name_constants(schemas: dict[str, Any]) -> None:
+    """Prefixes the constants of the lesser enums: in Go, all constants share one namespace."""
+    for name, schema in schemas.items():
+        if "enum" in schema and name not in _MAIN_ENUMS:
+            prefix = re.sub("(?<=.)(?=[A-Z])", "_", name)
+            schema["x-enum-varnames"] = [f"{prefix}_{each}".upper() for each in schema["enum"]]

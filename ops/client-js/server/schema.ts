@@ -16,8 +16,9 @@ export interface paths {
          * @description Lists the application's notifications that have had an outcome, newest first.
          *
          *     `state=waiting` lists those that wait for a retry, a step, a digest or the end of quiet hours.
-         *     `state=scheduled` lists those with a `send_at`, soonest first and before any others; such a page
-         *     can be short or empty although `next` is set. Queued notifications cannot be listed.
+         *     `state=scheduled` lists those with a `send_at`, soonest first and before any others. With a
+         *     `state`, a page can be short or empty although `next` is set. Queued notifications cannot be
+         *     listed.
          *
          *     With `changed_after` no change is ever missed, so polling can replace callbacks.
          */
@@ -893,8 +894,8 @@ export interface components {
              */
             id: string;
             /**
-             * @description `queued` or `scheduled`. A duplicate gets the same state, or `cancelled`. After a store was
-             *     lost, it gets `routed`, `failed` or `unknown` if repeating it does not send what is missing.
+             * @description `queued` or `scheduled`. A duplicate gets the notification's current state, such as
+             *     `delivered` or `cancelled`.
              */
             state: components["schemas"]["State"];
             /**
@@ -1655,194 +1656,7 @@ export interface components {
          */
         NewBatch: {
             /** Notifications */
-            notifications: {
-                channel: components["schemas"]["Channel"];
-                /**
-                 * Recipient
-                 * @description A phone number, email address, URL, device such as `android:TOKEN`, or a person's id.
-                 */
-                recipient: string;
-                /**
-                 * Id
-                 * @description The idempotency key: letters, digits, `_`, `:` and `-`. It is prefixed with the
-                 *     application's name if necessary: `order-7` becomes `shop:order-7`. The prefix counts towards the
-                 *     128 characters.
-                 */
-                id?: string | null;
-                /** @description By default `normal`; for a key that may not use that, the first of its priorities. */
-                priority?: components["schemas"]["Priority"] | null;
-                /**
-                 * Subject
-                 * @description Required for an email. For push, it is the title.
-                 */
-                subject?: string | null;
-                /**
-                 * Body
-                 * @description Plain text. By default, a whole notification may have 16 KB for SMS, 1 MB for email and
-                 *     256 KB for webhooks.
-                 */
-                body?: string | null;
-                /**
-                 * Html
-                 * @description For an email, in addition to `body` or instead of it.
-                 */
-                html?: string | null;
-                /**
-                 * Link
-                 * @description For push and the inbox: the URL or path that opens when the person selects it.
-                 * @example https://example.com/orders/7
-                 */
-                link?: string | null;
-                /**
-                 * Data
-                 * @description The JSON that a webhook posts, or a JSON object for the app that receives a push
-                 *     notification. A push notification's content may have about 3,900 bytes in all.
-                 */
-                data?: unknown;
-                /**
-                 * Collapse Key
-                 * @description For push, and a run's push: the notification replaces an earlier one with the same key.
-                 */
-                collapse_key?: string | null;
-                /**
-                 * Template
-                 * @description The name of a template, instead of `subject`, `body`, `html`, `link` and `data`.
-                 */
-                template?: string | null;
-                /**
-                 * Variables
-                 * @description The template's values.
-                 */
-                variables?: {
-                    [key: string]: unknown;
-                };
-                /**
-                 * Language
-                 * @description The recipient's language. The template's nearest translation is used, or its own text.
-                 * @example de
-                 * @example pt-BR
-                 */
-                language?: string | null;
-                /**
-                 * To
-                 * @description For the channel `person`: `email`, `sms`, `webhook`, `push` (a list), `language`, `zone` or
-                 *     `quiet`, which replace the person's stored ones for this notification. Needs the scope
-                 *     `people`.
-                 * @example {
-                 *       "email": "bo@example.com",
-                 *       "language": "de"
-                 *     }
-                 */
-                to?: {
-                    [key: string]: unknown;
-                };
-                /**
-                 * Tenant
-                 * @description For the channel `person`: a stored tenant, which gives the run its branding, its sender and
-                 *     its default preferences. For `inbox`: the stored tenant whose inbox shows the item.
-                 * @example acme
-                 */
-                tenant?: string | null;
-                /**
-                 * Provider Template
-                 * @description For an SMS: a template that is stored at the provider, by its id there or by a name from the
-                 *     provider's configuration. `body` is then optional, and is sent by providers that lack it.
-                 */
-                provider_template?: string | null;
-                /**
-                 * Provider Variables
-                 * @description Up to 50 strings or integers for that template, by name or as a list.
-                 * @example {
-                 *       "code": "0552"
-                 *     }
-                 */
-                provider_variables?: {
-                    [key: string]: unknown;
-                } | unknown[];
-                /**
-                 * Provider Language
-                 * @description That template's language, if the provider needs one.
-                 * @example en_US
-                 */
-                provider_language?: string | null;
-                /**
-                 * Unsubscribe
-                 * @description An email's https link for unsubscribing. Such an email cannot have copies.
-                 */
-                unsubscribe?: string | null;
-                /**
-                 * Recipient Name
-                 * @description The display name of an email's recipient.
-                 */
-                recipient_name?: string | null;
-                /**
-                 * Sender
-                 * @description An email's From address. Both the key and the configuration must allow it.
-                 * @example Shop <shop@example.com>
-                 */
-                sender?: string | null;
-                /**
-                 * Reply To
-                 * @example Support <help@example.com>
-                 */
-                reply_to?: string | null;
-                /**
-                 * Cc
-                 * @description Addresses that get a copy, each with or without a display name. `cc` and `bcc` may have 49
-                 *     together. A suppressed or refused copy is left out.
-                 */
-                cc?: string[];
-                /**
-                 * Bcc
-                 * @description Like `cc`, but hidden from the other readers.
-                 */
-                bcc?: string[];
-                /**
-                 * Headers
-                 * @description Up to 20 headers of an email, such as `In-Reply-To`, `References` or `X-Order`.
-                 * @example {
-                 *       "X-Order": "7"
-                 *     }
-                 */
-                headers?: {
-                    [key: string]: string;
-                };
-                /**
-                 * Attachments
-                 * @description Up to 20 files, by default with 2 MiB together before encoding. With `send_at`, they count
-                 *     towards the email's 1 MB.
-                 */
-                attachments?: components["schemas"]["NewAttachment"][];
-                /**
-                 * Labels
-                 * @description Up to 20 names with values, for filtering. They should contain no personal data.
-                 */
-                labels?: {
-                    [key: string]: string;
-                };
-                /**
-                 * Expires At
-                 * @description It is never sent after this time, which needs an offset.
-                 */
-                expires_at?: string | null;
-                /**
-                 * Send At
-                 * @description When to send it: with an offset, or as a local time of `zone`.
-                 */
-                send_at?: string | null;
-                /**
-                 * Zone
-                 * @description A time zone. For a run, `person` stands for the zone that the person has when it is due.
-                 * @example Europe/Berlin
-                 * @example person
-                 */
-                zone?: string | null;
-                /**
-                 * Callback
-                 * @description The key's callback, which is the default, or the one that is named like the application.
-                 */
-                callback?: string | null;
-            }[];
+            notifications: components["schemas"]["NewNotification"][];
         };
         /**
          * NewBroadcast
@@ -3408,7 +3222,7 @@ export interface operations {
                 /** @description The previous page's `next`. */
                 cursor?: string | null;
                 /** @description Repeat the parameter to list notifications in any of several states. */
-                state?: components["schemas"]["State"] | components["schemas"]["State"][];
+                state?: components["schemas"]["State"][];
                 channel?: components["schemas"]["Channel"] | null;
                 template?: string | null;
                 tenant?: string | null;
@@ -6184,7 +5998,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            /** @description `/problems/broker-unavailable`: RabbitMQ is not accepting messages. `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -6441,7 +6255,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            /** @description `/problems/broker-unavailable`: RabbitMQ is not accepting messages. `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
             503: {
                 headers: {
                     [name: string]: unknown;

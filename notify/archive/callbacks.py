@@ -1,4 +1,4 @@
-"""The transactional outbox for status callbacks.
+"""The transactional outboxes for status callbacks.
 
 The transaction that changes a record also stores the webhook that reports the change. The archiver
 publishes these rows and then marks them. So a RabbitMQ outage delays no record, and a crash loses
@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from sqlalchemy import Connection, delete, func, select, update
+from sqlalchemy import Connection, Table, delete, func, select, update
 
 from notify.archive.database import Database, among, insert_rows
-from notify.archive.schema import CALLBACKS, NOTIFICATIONS
+from notify.archive.schema import CALLBACKS, NOTIFICATIONS, RESULT_CALLBACKS
 from notify.core.callbacks import OptOutReason, callback_for, is_reported, opt_out_callback_for
 from notify.core.consent import OPTED_OUT
 from notify.core.notification import Notification
@@ -23,7 +23,9 @@ from notify.core.record import NotificationRecord
 from notify.core.times import instant, micros
 from notify.errors import InvalidNotification
 
-_WAITING: Final = CALLBACKS.c.published_at.is_(None)
+Outbox = Table
+OUTBOXES: Final = (CALLBACKS, RESULT_CALLBACKS)
+"""Both have the same columns. ``records.result_callbacks`` fills the second."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -44,7 +46,9 @@ def insert_callbacks(connection: Connection, changes: Iterable[NotificationRecor
     for record in filter(is_reported, changes):
         # The dead letter of an invalid message may hold what no webhook can.
         with suppress(InvalidNotification):
-            rows.append(_row(record, record.state.value, record.changed_at, callback_for(record)))
+            rows.append(
+                outbox_row(record, record.state.value, record.changed_at, callback_for(record))
+            )
     insert_rows(connection, CALLBACKS, rows)
 
 
@@ -63,10 +67,10 @@ def add_opt_out_callback(
         webhook = opt_out_callback_for(record, reason, at, identity)
         earlier = select(columns.webhook).where(columns.id == record.id, columns.state == OPTED_OUT)
         if all(json.loads(each)["id"] != webhook.id for each in connection.scalars(earlier).all()):
-            insert_rows(connection, CALLBACKS, [_row(record, OPTED_OUT, at, webhook)])
+            insert_rows(connection, CALLBACKS, [outbox_row(record, OPTED_OUT, at, webhook)])
 
 
-def _row(
+def outbox_row(
     record: NotificationRecord, state: str, at: datetime, webhook: Notification
 ) -> dict[str, Any]:
     return {
@@ -81,33 +85,42 @@ def _row(
 
 
 def waiting_callbacks(
-    database: Database, names: Collection[str], limit: int
+    database: Database, names: Collection[str], limit: int, outbox: Outbox = CALLBACKS
 ) -> list[WaitingCallback]:
     """Return the unpublished callbacks with these names, by name and then oldest first."""
-    columns, record = CALLBACKS.c, NOTIFICATIONS.c
+    columns, record = outbox.c, NOTIFICATIONS.c
     same = record.id == columns.id, record.generation == columns.generation
     trace = select(record.trace).where(*same).scalar_subquery().label("trace")
     query = select(*columns["seq", "name", "channel", "state", "webhook"], trace)
-    query = query.where(_WAITING, columns.name.in_(names)).order_by(columns.name, columns.seq)
+    query = query.where(columns.published_at.is_(None), columns.name.in_(names)).order_by(
+        columns.name, columns.seq
+    )
     with database.reading() as connection:
         return [WaitingCallback(**row._asdict()) for row in connection.execute(query.limit(limit))]
 
 
 def finish_callbacks(
-    database: Database, *, published: Collection[int], dropped: Collection[int], now: datetime
+    database: Database,
+    *,
+    published: Collection[int],
+    dropped: Collection[int],
+    now: datetime,
+    outbox: Outbox = CALLBACKS,
 ) -> None:
     """Mark the ``published`` rows and delete the ``dropped`` ones, in one transaction."""
-    seq = CALLBACKS.c.seq
+    seq = outbox.c.seq
     with database.writing() as connection:
-        mark = update(CALLBACKS).where(among(connection, seq, published))
+        mark = update(outbox).where(among(connection, seq, published))
         connection.execute(mark.values(published_at=micros(now)))
         if dropped:
-            connection.execute(delete(CALLBACKS).where(among(connection, seq, dropped)))
+            connection.execute(delete(outbox).where(among(connection, seq, dropped)))
 
 
-def published_callbacks(database: Database) -> Iterator[dict[str, tuple[int, str, datetime]]]:
+def published_callbacks(
+    database: Database, outbox: Outbox
+) -> Iterator[dict[str, tuple[int, str, datetime]]]:
     """Yield pages of the published rows: each one's number, name and time, by its webhook's id."""
-    columns, after = CALLBACKS.c, 0
+    columns, after = outbox.c, 0
     query = (
         select(*columns["seq", "name", "webhook", "published_at"]).order_by(columns.seq).limit(500)
     )
@@ -124,16 +137,20 @@ def published_callbacks(database: Database) -> Iterator[dict[str, tuple[int, str
         after = rows[-1].seq
 
 
-def requeue_callbacks(database: Database, seqs: Collection[int]) -> None:
+def requeue_callbacks(database: Database, outbox: Outbox, seqs: Collection[int]) -> None:
     """Make the archiver publish these rows again."""
     with database.writing() as connection:
-        rows = update(CALLBACKS).where(among(connection, CALLBACKS.c.seq, seqs))
+        rows = update(outbox).where(among(connection, outbox.c.seq, seqs))
         connection.execute(rows.values(published_at=None))
 
 
-def oldest_waiting_callbacks(database: Database) -> dict[str, datetime]:
+def oldest_waiting_callbacks(database: Database, outbox: Outbox) -> dict[str, datetime]:
     """Return, for each name that has unpublished callbacks, the time of the oldest."""
-    columns = CALLBACKS.c
-    query = select(columns.name, func.min(columns.at)).where(_WAITING).group_by(columns.name)
+    columns = outbox.c
+    query = (
+        select(columns.name, func.min(columns.at))
+        .where(columns.published_at.is_(None))
+        .group_by(columns.name)
+    )
     with database.reading() as connection:
         return {name: instant(int(at)) for name, at in connection.execute(query)}

@@ -345,6 +345,30 @@ CALLBACKS: Final = Table(
     sqlite_autoincrement=True,
 )
 
+# The outbox for runs' results, which earlier releases could not read in ``callbacks``. ``state`` is
+# the result, and ``seq`` is the number of that change.
+RESULT_CALLBACKS: Final = Table(
+    "result_callbacks",
+    METADATA,
+    Column("seq", BigInteger, primary_key=True, autoincrement=False),
+    Column("id", Text, nullable=False),
+    Column("generation", Integer, nullable=False),
+    Column("name", Text, nullable=False),
+    Column("channel", Text, nullable=False),
+    Column("state", Text, nullable=False),
+    Column("at", BigInteger, nullable=False),
+    Column("webhook", Text, nullable=False),
+    Column("published_at", BigInteger),
+    Index("result_callbacks_id", "id"),
+    Index(
+        "result_callbacks_waiting",
+        "name",
+        "seq",
+        sqlite_where=_UNPUBLISHED,
+        postgresql_where=_UNPUBLISHED,
+    ),
+)
+
 
 def _inbox_indexes(name: str, where: ColumnElement[bool]) -> Iterator[Index]:
     """Yield the indexes that hold one list of each person's items, in the order of the list: one

@@ -16,8 +16,9 @@ class Subscriptions:
     def __init__(self) -> None:
         self.configured: Callable[[], Mapping[str, CallbackSettings]] = dict
 
-    def include(self, record: NotificationRecord) -> bool:
+    def include(self, record: NotificationRecord, event: str | None = None) -> bool:
+        """By default, the event is the record's state."""
         if not record.callback:
             return False
         settings = self.configured().get(record.callback)
-        return settings is None or settings.reports(record.state, record.channel)
+        return settings is None or settings.reports(event or record.state, record.channel)

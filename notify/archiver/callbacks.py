@@ -6,10 +6,18 @@ A callback that is published twice has the same id and content, so it is sent on
 import json
 import logging
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Final
 
-from notify.archive.callbacks import finish_callbacks, oldest_waiting_callbacks, waiting_callbacks
+from notify.archive.callbacks import (
+    OUTBOXES,
+    Outbox,
+    finish_callbacks,
+    oldest_waiting_callbacks,
+    waiting_callbacks,
+)
 from notify.archive.database import Database
+from notify.archive.records.result_callbacks import delete_orphans
 from notify.broker import Outgoing, Publisher
 from notify.broker.topology import direct_to_queue
 from notify.config.callbacks import CallbackSettings
@@ -31,15 +39,21 @@ class CallbackRelay:
         self._database = database
         self._publisher = publisher
         self._metrics = metrics
+        self._swept = 0
 
     def publish(self, callbacks: Mapping[str, CallbackSettings]) -> bool:
-        """Publish one batch, and return whether more may wait.
+        """Publish one batch of each outbox, and return whether more may wait.
 
         Events that their application has not asked for are deleted. Those for a name that is not
         configured wait until it is. Raises ``Unavailable`` and ``PublishError``.
         """
+        return max(self._publish_from(each, callbacks) for each in OUTBOXES)
+
+    def _publish_from(self, outbox: Outbox, callbacks: Mapping[str, CallbackSettings]) -> bool:
         now = site_now()
-        rows = waiting_callbacks(self._database, callbacks, _BATCH_SIZE) if callbacks else []
+        rows = (
+            waiting_callbacks(self._database, callbacks, _BATCH_SIZE, outbox) if callbacks else []
+        )
         if not rows:
             return False
         outgoing, unwanted = [], []
@@ -57,15 +71,21 @@ class CallbackRelay:
                 outgoing.append(Outgoing(key=row.seq, exchange=exchange, message=message))
         results = list(self._publisher.publish_many(outgoing))
         confirmed = [each.key for each in results if each.error is None]
-        finish_callbacks(self._database, published=confirmed, dropped=unwanted, now=now)
+        finish_callbacks(
+            self._database, published=confirmed, dropped=unwanted, now=now, outbox=outbox
+        )
         for result in results:
             if result.error is not None:
                 raise result.error
         return len(rows) == _BATCH_SIZE
 
     def watch(self, callbacks: Mapping[str, CallbackSettings]) -> None:
-        """Measure how long callbacks have waited, and log the names that are not configured."""
-        now, oldest = site_now(), oldest_waiting_callbacks(self._database)
+        """Delete orphans, measure how long callbacks have waited, and log unconfigured names."""
+        self._swept = delete_orphans(self._database, self._swept)
+        now, oldest = site_now(), dict[str, datetime]()
+        for outbox in OUTBOXES:
+            for name, at in oldest_waiting_callbacks(self._database, outbox).items():
+                oldest[name] = min(at, oldest.get(name, at))
         self._metrics.callback_seconds.set((now - min([now, *oldest.values()])).total_seconds())
         if unknown := sorted(oldest.keys() - callbacks.keys()):
             log.error("callbacks wait for a name in callbacks.toml", extra=recurring(names=unknown))

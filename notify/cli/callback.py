@@ -1,5 +1,6 @@
 """``notify callback``: tries an application's endpoint for callbacks."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import get_args
 
@@ -8,10 +9,17 @@ import click
 from notify.cli.context import FAILED, Context, echo, pass_context
 from notify.cli.provider_trial import send_directly
 from notify.config.callbacks import EventName
-from notify.core.callbacks import callback_for
-from notify.core.notification import new_id
-from notify.core.outcomes import DeliveryFailure
-from notify.core.record import NotificationRecord, State
+from notify.core.callbacks import (
+    RESULT_EVENTS,
+    callback_for,
+    opt_out_callback_for,
+    result_callback_for,
+)
+from notify.core.consent import OPTED_OUT
+from notify.core.notification import Notification, new_id
+from notify.core.outcomes import DeliveryFailure, Reason
+from notify.core.record import NotificationRecord, Result, State
+from notify.core.runs import PERSON
 from notify.errors import NotFound
 
 
@@ -27,7 +35,7 @@ def callback() -> None:
     type=click.Choice(get_args(EventName)),
     default="delivered",
     show_default=True,
-    help="Report this state.",
+    help="Report this state or result.",
 )
 @pass_context
 @click.pass_context
@@ -44,7 +52,7 @@ def test(command: click.Context, context: Context, /, name: str, state: str) -> 
     example = NotificationRecord(
         id=f"test-{new_id()}",
         generation=1,
-        state=State(state),
+        state=State.SENT,
         channel="sms",
         priority="normal",
         recipient="",
@@ -56,8 +64,18 @@ def test(command: click.Context, context: Context, /, name: str, state: str) -> 
         provider="example",
     )
     provider, webhook = settings.callbacks[name].provider(name), settings.channel("webhook")
-    outcome = send_directly(provider, callback_for(example), webhook.send.deadline)
+    outcome = send_directly(provider, _event(example, state), webhook.send.deadline)
     if isinstance(outcome, DeliveryFailure):
         echo(f"{name} did not accept it: {outcome}")
         command.exit(FAILED)
     echo(f"{name} has taken it")
+
+
+def _event(example: NotificationRecord, name: str) -> Notification:
+    if name in RESULT_EVENTS:
+        cause = Reason.UNREACHABLE.value if name == Result.MISSED else None
+        run = replace(example, channel=PERSON, result=Result(name), result_cause=cause)
+        return result_callback_for(run, 1, example.changed_at)
+    if name == OPTED_OUT:
+        return opt_out_callback_for(example, "stop", example.changed_at)
+    return callback_for(replace(example, state=State(name)))

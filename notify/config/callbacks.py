@@ -7,7 +7,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, SecretStr
 
 from notify.config.providers import CallbackProvider
 from notify.config.types import CertificateFile, HttpUrl, ProxyUrl, Strict, read_signing_secret
-from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
+from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX, RESULT_EVENTS
 from notify.core.channels import CHANNELS, ChannelName
 from notify.core.placeholders import callback_host
 
@@ -23,6 +23,8 @@ EventName = Literal[
     "routed",
     "skipped",
     "opted_out",
+    "reached",
+    "missed",
 ]
 
 
@@ -45,7 +47,8 @@ class CallbackSettings(Strict):
     events: tuple[EventName, ...] = ("delivered", "undelivered", "failed", "unknown")
     """The statuses to report. You can also add "cancelled", "skipped", "routed" and "sent"; the
     last two cost one webhook per notification.
-    "opted_out" reports that a recipient has unsubscribed, complained or replied STOP."""
+    "opted_out" reports that a recipient has unsubscribed, complained or replied STOP.
+    "reached" and "missed" report the result of a run, whatever channels says."""
     channels: tuple[ChannelName, ...] = CHANNELS
     """The channels whose notifications are reported."""
     proxy: ProxyUrl = Field(default=None, repr=False)
@@ -54,7 +57,7 @@ class CallbackSettings(Strict):
     """CA certificates (PEM) to trust instead of the system's."""
 
     def reports(self, event: str, channel: str) -> bool:
-        return event in self.events and channel in self.channels
+        return event in self.events and (channel in self.channels or event in RESULT_EVENTS)
 
     def provider(self, name: str) -> CallbackProvider:
         """The provider of channel webhook that signs this callback's events and posts them."""

@@ -10,12 +10,14 @@ from notify.core.endpoints import endpoint_of
 from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.notification import CALLBACK_NAME, Notification
 from notify.core.placeholders import callback_host
-from notify.core.record import NotificationRecord, State
+from notify.core.record import NotificationRecord, Result, State
 
 OptOutReason = Literal["unsubscribe", "complaint", "stop"]
 
 CALLBACK_PROVIDER_PREFIX: Final = "callback-"
 """Each callback has a provider of its own, with this before its name."""
+RESULT_EVENTS: Final = (Result.REACHED, Result.MISSED)
+"""The results of a run to which a callback can subscribe."""
 # The order in which the states of one generation can follow each other.
 _RANKS: Final = {
     State.FAILED: 1,
@@ -40,13 +42,13 @@ class CallbackEvent:
     id: str
     name: str
     generation: int
-    state: State
+    state: State | Result
     at: datetime
     published_at: datetime | None
 
 
 def is_reported(record: NotificationRecord) -> bool:
-    """Whether the record names a callback and has a result. A callback never causes another."""
+    """Whether the record names a callback and has an outcome. A callback never causes another."""
     named = record.callback is not None and CALLBACK_NAME.fullmatch(record.callback) is not None
     return named and record.state in _RANKS and not record.id.startswith(CALLBACK_PREFIX)
 
@@ -68,6 +70,25 @@ def callback_for(record: NotificationRecord) -> Notification:
         "labels": dict(record.labels),
     }
     return _webhook(record, event, f"notification.{record.state}", record.changed_at, data)
+
+
+def result_callback_for(run: NotificationRecord, sequence: int, at: datetime) -> Notification:
+    """The webhook that reports a run's result. A later result has a higher ``sequence``."""
+    event = f"{run.id} {run.created_at.timestamp()} {run.result} {sequence}"
+    data = {
+        "id": run.id,
+        "state": str(run.result),
+        "sequence": 0,
+        "result": str(run.result),
+        "result_cause": run.result_cause,
+        "result_sequence": sequence,
+        "at": at.isoformat(),
+        "channel": run.channel,
+        "reason": run.result_cause,
+        "generation": run.generation,
+        "labels": dict(run.labels),
+    }
+    return _webhook(run, event, f"run.{run.result}", at, data)
 
 
 def opt_out_callback_for(

@@ -169,6 +169,20 @@ ADDITIONS: Final = (
             (22, "result_concerns", "result_broadcast, seq"),
         )
     ),
+    Addition(
+        number=23,
+        table="result_callbacks",
+        kind="table",
+        statement="CREATE TABLE result_callbacks (seq BIGINT NOT NULL, id TEXT NOT NULL,"
+        " generation INTEGER NOT NULL, name TEXT NOT NULL, channel TEXT NOT NULL,"
+        " state TEXT NOT NULL, at BIGINT NOT NULL, webhook TEXT NOT NULL, published_at BIGINT,"
+        " PRIMARY KEY (seq))",
+        then=(
+            "CREATE INDEX result_callbacks_id ON result_callbacks (id)",
+            "CREATE INDEX result_callbacks_waiting ON result_callbacks (name, seq)"
+            " WHERE published_at IS NULL",
+        ),
+    ),
 )
 
 

@@ -19,6 +19,7 @@ from notify.archive.columns import clean
 from notify.archive.database import Database, among, update_rows
 from notify.archive.meta import meta_rows
 from notify.archive.records.digest_items import any_unlinked
+from notify.archive.records.result_callbacks import insert_result_callbacks
 from notify.archive.records.rows import CHANGES, label_key
 from notify.archive.records.run_facts import Member, judge_changes
 from notify.archive.records.writing import lock_records
@@ -86,7 +87,8 @@ def _follow(archive: Database, after: int, counter: int, kept_since: datetime) -
         if not after and _FOLLOWED not in meta_rows(connection):
             connection.execute(insert(META).values(name=_FOLLOWED, value=0))
         if _move(connection, _FOLLOWED, after, last):
-            _store(connection, judged, is_backfill=False)
+            changed = _store(connection, judged, is_backfill=False)
+            insert_result_callbacks(connection, changed, archive.subscriptions)
     return last < counter
 
 
@@ -115,11 +117,14 @@ def _move(connection: Connection, cursor: str, old: int, new: int) -> bool:
 
 def _store(
     connection: Connection, judged: Sequence[tuple[Member, Judgment]], *, is_backfill: bool
-) -> None:
-    """Write the judgments that differ, unless their records have changed since they were read."""
+) -> list[int]:
+    """Write the judgments that differ, unless their records have changed since they were read.
+
+    Return the ``seq`` of each record with a new result.
+    """
     differing = {run.seq: (run, new) for run, new in judged if new != run.stored}
     if not differing:
-        return
+        return []
     query = select(_RECORDS.seq, _RECORDS.change, _RECORDS.latest, _RECORDS.result)
     silent: list[dict[str, Any]] = []
     news: list[dict[str, Any]] = []
@@ -133,6 +138,7 @@ def _store(
         row.update(change=number, result_change=number)
     update_rows(connection, NOTIFICATIONS, silent)
     update_rows(connection, NOTIFICATIONS, news)
+    return [row["seq"] for row in news]
 
 
 def _columns(run: Member, judgment: Judgment) -> dict[str, Any]:

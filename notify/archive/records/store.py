@@ -15,6 +15,7 @@ from sqlalchemy import (
     update,
 )
 
+from notify.archive.callbacks import OUTBOXES
 from notify.archive.columns import clean
 from notify.archive.database import Database, among
 from notify.archive.receipts import (
@@ -155,21 +156,24 @@ class RecordStore(Database):
         return providers, deleted
 
     def callbacks(self, id: str) -> list[CallbackEvent]:
-        """Return the states that are reported to a notification's application, oldest first."""
-        own = CALLBACKS.c.id == clean(id), CALLBACKS.c.state != OPTED_OUT
-        query = select(CALLBACKS).where(*own).order_by(CALLBACKS.c.seq)
+        """Return the states, and then the results, that are reported to a notification's
+        application, each oldest first."""
+        found: list[CallbackEvent] = []
         with self.reading() as connection:
-            return [
-                CallbackEvent(
-                    id=json.loads(row.webhook)["id"],
-                    name=row.name,
-                    generation=row.generation,
-                    state=State(row.state),
-                    at=instant(row.at),
-                    published_at=instant(row.published_at),
+            for outbox in OUTBOXES:
+                own = outbox.c.id == clean(id), outbox.c.state != OPTED_OUT
+                found += (
+                    CallbackEvent(
+                        id=json.loads(row.webhook)["id"],
+                        name=row.name,
+                        generation=row.generation,
+                        state=State(row.state) if outbox is CALLBACKS else Result(row.state),
+                        at=instant(row.at),
+                        published_at=instant(row.published_at),
+                    )
+                    for row in connection.execute(select(outbox).where(*own).order_by(outbox.c.seq))
                 )
-                for row in connection.execute(query)
-            ]
+        return found
 
     def get(self, id: str) -> list[NotificationRecord]:
         """Return the generations of a notification, oldest first."""

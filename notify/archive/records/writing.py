@@ -24,7 +24,7 @@ from sqlalchemy import (
     update,
 )
 
-from notify.archive.callbacks import insert_callbacks
+from notify.archive.callbacks import OUTBOXES, insert_callbacks
 from notify.archive.columns import clean
 from notify.archive.database import among, insert_rows, update_rows
 from notify.archive.receipts import (
@@ -55,7 +55,6 @@ from notify.archive.records.turns import (
     exclude_turns,
 )
 from notify.archive.schema import (
-    CALLBACKS,
     DEAD_LETTERS,
     META,
     NOTIFICATION_LABELS,
@@ -306,7 +305,7 @@ def delete_records(
     columns = NOTIFICATIONS.c
     query = select(columns.seq).where(among(connection, columns.id, ids), *conditions)
     seqs = connection.scalars(query).all()
-    for table, own in ((RECEIPTS, [~RECEIPTS.c.unmatched]), (CALLBACKS, [])):
+    for table, own in ((RECEIPTS, [~RECEIPTS.c.unmatched]), *((each, []) for each in OUTBOXES)):
         same = columns.id == table.c.id, columns.generation == table.c.generation
         # PostgreSQL would turn EXISTS into a join, for which it may read all records.
         theirs = select(func.count()).where(*same, *conditions).scalar_subquery() > 0

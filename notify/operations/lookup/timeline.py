@@ -9,6 +9,7 @@ from datetime import datetime
 from heapq import merge
 from typing import Any, Final, Literal
 
+from notify.core.callbacks import RESULT_EVENTS
 from notify.core.family import parent_kind
 from notify.core.kinds import PARENT_KINDS
 from notify.core.outcomes import Reason
@@ -155,7 +156,7 @@ def _generation(story: Story, generation: int) -> Iterator[Event]:
     yield from _acceptance(story, generation)
     yield from _callbacks(story, generation, State.SENT)
     yield from _receipts(story, generation)
-    yield from _callbacks(story, generation, State.DELIVERED, State.UNDELIVERED)
+    yield from _callbacks(story, generation, State.DELIVERED, State.UNDELIVERED, *RESULT_EVENTS)
 
     for letter in letters:
         if letter not in own:
@@ -324,7 +325,7 @@ def _receipts(story: Story, generation: int) -> Iterator[Event]:
             )
 
 
-def _callbacks(story: Story, generation: int, *states: State) -> Iterator[Event]:
+def _callbacks(story: Story, generation: int, *states: str) -> Iterator[Event]:
     for each in story.callbacks:
         if each.generation == generation and each.state in states:
             yield Event(

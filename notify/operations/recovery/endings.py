@@ -7,7 +7,7 @@ from dataclasses import asdict, replace
 from datetime import UTC
 from typing import Final
 
-from notify.archive.callbacks import published_callbacks, requeue_callbacks
+from notify.archive.callbacks import OUTBOXES, published_callbacks, requeue_callbacks
 from notify.archiver.mover import move_waiting
 from notify.core.family import ancestor_ids, digest_in_family, parent_id
 from notify.core.kinds import PARENT_KINDS, Kind
@@ -205,7 +205,8 @@ def resend_callbacks(
 ) -> Iterator[Repair]:
     """The archive has a callback's content, so one that was certainly not sent needs no repeat."""
     stores, oldest = evidence.stores, evidence.now - evidence.retention("webhook")
-    for page in published_callbacks(stores.database) if evidence.queues else ():
+    pages = ((e, page) for e in OUTBOXES for page in published_callbacks(stores.database, e))
+    for outbox, page in pages if evidence.queues else ():
         entries, lost = stores.ledger.records(page), {}
         for id, (_, name, at) in page.items():
             if entry := entries.get(id):
@@ -218,6 +219,6 @@ def resend_callbacks(
         cancellations = covering_each([*lost.values()], stores)
         wanted = [id for id, each in zip(lost, cancellations, strict=True) if not each]
         if apply and wanted:
-            requeue_callbacks(stores.database, [page[id][0] for id in wanted])
+            requeue_callbacks(stores.database, outbox, [page[id][0] for id in wanted])
         yield from (Repair(RepairAction.RESEND_CALLBACK, id) for id in wanted)
         examined(len(page))

@@ -59,6 +59,47 @@ def notification_changed(
     """Posted to the application's URL in `callbacks.toml`. Events may repeat, in any order."""
 
 
+class ResultChange(BaseModel):
+    """A run has reached or missed its person. The event does not name the person."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    id: str = Field(examples=["shop:order-7"])
+    state: Literal["reached", "missed"]
+    """The same as `result`."""
+    sequence: Literal[0]
+    """The run's own state has not changed."""
+    result: Literal["reached", "missed"]
+    result_cause: str | None
+    """Why the person was missed."""
+    result_sequence: int = Field(json_schema_extra={"format": "int64"})
+    """A late receipt or a replay can change a result. Keep the highest for each `id`."""
+    at: datetime
+    channel: str
+    reason: str | None
+    """The same as `result_cause`."""
+    generation: int
+    labels: dict[str, str]
+
+
+class ResultChangeBody(BaseModel):
+    """An event in the format of Standard Webhooks."""
+
+    type: Literal["run.reached", "run.missed"]
+    timestamp: datetime
+    data: ResultChange
+
+
+@router.post("run-result", response_class=Response, response_description=_ACKNOWLEDGED)
+def run_result(
+    body: ResultChangeBody,
+    webhook_id: _Id,
+    webhook_timestamp: _Timestamp,
+    webhook_signature: _Signature,
+) -> None:
+    """Posted to the application that sent the run, if its `events` has `reached` or `missed`."""
+
+
 class OptOut(BaseModel):
     """The recipient of a notification has opted out. The event has no recipient."""
 

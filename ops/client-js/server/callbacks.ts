@@ -13,6 +13,7 @@ const NAMES = ["webhook-id", "webhook-timestamp", "webhook-signature"];
 /**
  * Returns the event in a raw request body, or throws `InvalidCallback`. The request's timestamp may
  * be off by five minutes. Ignore an event unless its `sequence` is the highest seen for its `id`.
+ * For the states "reached" and "missed", compare `result_sequence` instead.
  */
 export function verifyCallback(
   body: string | Uint8Array | ArrayBuffer,

@@ -20,11 +20,13 @@ import type {
   Id,
   InboxPart,
   Links,
+  MissedRun,
   OfTenant,
   Paging,
   Person,
   Preview,
   PreviewFields,
+  RunResult,
   Schemas,
   State,
   Status,
@@ -34,6 +36,8 @@ import type {
 
 export interface NotificationFilter extends Paging, OfTenant {
   state?: State | readonly State[];
+  /** Lists only the runs with this result. */
+  result?: RunResult;
   channel?: Channel;
   template?: string;
   labels?: Record<string, string>;
@@ -106,6 +110,14 @@ export class Client {
   /** Returns a broadcast's progress, and counts its runs and messages. Rejects with `NotFound`. */
   async broadcastStatus(id: Id): Promise<BroadcastStatus> {
     return this.#transport.call("GET", `/broadcasts/${segment(id)}`);
+  }
+
+  /** Iterates over a broadcast's missed runs. Needs the scopes `read` and `people`. */
+  missedRuns(id: Id, { pageSize: limit = PAGE_SIZE }: Paging = {}): AsyncGenerator<MissedRun, void> {
+    return paged<Schemas["MissedPage"], MissedRun>(
+      (cursor) => this.#transport.call("GET", `/broadcasts/${segment(id)}/missed`, { query: { limit, cursor } }),
+      (page) => page.runs,
+    );
   }
 
   /**

@@ -9,6 +9,8 @@ export type Schemas = components["schemas"];
 export type Id = string | number | bigint;
 export type Channel = Schemas["Channel"];
 export type State = Schemas["State"];
+/** Whether a run has reached its person. */
+export type RunResult = Schemas["Result"];
 
 export interface Paging {
   pageSize?: number;
@@ -58,10 +60,11 @@ export type BroadcastFields = Omit<Schemas["NewBroadcast"], "template" | "variab
   Audience;
 
 export type BroadcastStatus = Schemas["BroadcastSummary"];
+export type MissedRun = Schemas["MissedRun"];
 export type Accepted = Schemas["AcceptedNotification"];
 export type Status = Schemas["NotificationStatus"];
 export type StatusSummary = Schemas["NotificationSummary"];
-export type CallbackEvent = Schemas["NotificationChange"] | Schemas["OptOut"] | Schemas["DisabledEndpoint"];
+export type CallbackEvent = Schemas["NotificationChange"] | Schemas["ResultChange"] | Schemas["OptOut"] | Schemas["DisabledEndpoint"];
 export type Suppression = Schemas["SuppressionEntry"];
 export type Person = Schemas["StoredPerson"];
 export type Links = Schemas["PersonLinks"];

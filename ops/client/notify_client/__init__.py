@@ -21,7 +21,7 @@ from notify_client.previews import Preview
 from notify_client.request import Attachment, Fields, Notification
 from notify_client.results import Accepted, CallbackEvent, Status, Suppression
 from notify_client.tenants import Tenant
-from notify_client.topics import BroadcastStatus
+from notify_client.topics import BroadcastStatus, MissedRun
 
 __all__ = [
     "Accepted",
@@ -42,6 +42,7 @@ __all__ = [
     "InvalidCallback",
     "InvalidRequest",
     "Links",
+    "MissedRun",
     "NotAllowed",
     "NotFound",
     "Notification",

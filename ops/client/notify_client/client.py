@@ -23,7 +23,7 @@ from notify_client.previews import Preview, PreviewFields
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, Status, Suppression
 from notify_client.tenants import Tenants
-from notify_client.topics import BroadcastFields, BroadcastStatus, Topics, as_list
+from notify_client.topics import BroadcastFields, BroadcastStatus, MissedRun, Topics, as_list
 from notify_client.transport import Transport, all_items
 
 
@@ -115,6 +115,11 @@ class Client:
         """Returns a broadcast's progress, and counts its runs and messages. Raises ``NotFound``."""
         return BroadcastStatus.from_json(self._call("GET", _path(id, "broadcasts")))
 
+    def missed_runs(self, id: str, *, page_size: int = 250) -> Iterator[MissedRun]:
+        """Iterates over a broadcast's missed runs. Needs the scopes ``read`` and ``people``."""
+        runs = self._transport.items(f"{_path(id, 'broadcasts')}/missed", "runs", limit=page_size)
+        return map(MissedRun.from_json, runs)
+
     def cancel_broadcast(self, id: str, *, withdraw: bool = False) -> None:
         """Stops a broadcast, and whatever of it has not been sent. Raises ``NotFound``.
 
@@ -173,6 +178,7 @@ class Client:
         self,
         *,
         state: str | Sequence[str] = (),
+        result: str | None = None,
         channel: str | None = None,
         template: str | None = None,
         tenant: str | int | None = None,
@@ -184,6 +190,7 @@ class Client:
         """Iterates over the matching notifications, newest first, and fetches pages as needed."""
         query = {
             "state": state,
+            "result": result,
             "channel": channel,
             "template": template,
             "tenant": tenant,

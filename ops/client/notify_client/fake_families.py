@@ -6,14 +6,17 @@ from typing import Any, Final
 
 _FAILED: Final = ("failed", "unknown", "undelivered")
 _INTENDED: Final = ("cancelled", "suppressed", "endpoint_disabled")
+_RESULTS: Final = ("pending", "reached", "unknown", "not_wanted", "missed")
 _MAX_ATTENTION: Final = 20
 
 
 def with_family(status: Mapping[str, Any], stored: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     children = [each for each in stored if each.get("parent") == status["id"]]
     failed = [] if status["state"] == "cancelled" else [*filter(_has_failed, children)]
+    results = Counter(each.get("result") for each in children)
     return {
         **status,
+        "results": {e: results[e] for e in _RESULTS} if status.get("kind") == "broadcast" else {},
         "descendants": dict(Counter(each["state"] for each in children)),
         "attention": [
             {name: each.get(name) for name in ("id", "kind", "state", "reason")}
@@ -29,4 +32,6 @@ def without_family(status: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _has_failed(status: Mapping[str, Any]) -> bool:
+    if status.get("result") in ("missed", "unknown"):
+        return True
     return status["state"] in _FAILED and status.get("reason") not in _INTENDED

@@ -46,6 +46,10 @@ class _Outcome(_Result):
     labels: Mapping[str, str] = field(default_factory=dict)
     generation: int = 1
     """Increases when an operator replays the notification."""
+    result: str | None = None
+    """Of a run: "pending", "reached", "unknown", "not_wanted" or "missed"."""
+    result_cause: str | None = None
+    """Why a run has not reached its person."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,6 +61,8 @@ class FamilyStatus(JsonValue):
     parent: str | None = None
     descendants: Mapping[str, int] = field(default_factory=dict)
     """Its runs, digests, messages or deliveries, counted by state."""
+    results: Mapping[str, int] = field(default_factory=dict)
+    """A broadcast's runs, counted by result."""
     attention: list[dict[str, Any]] = field(default_factory=list)
     """The ``id``, ``kind``, ``state`` and ``reason`` of up to 20 descendants that need it."""
     needs_attention: bool = False
@@ -104,12 +110,15 @@ class CallbackEvent(_Outcome):
     The ``state`` "opted_out" is about the recipient, has the ``sequence`` 0, and is posted only to
     an application that asks for it. Its ``reason`` is "unsubscribe", "complaint" or "stop".
     The ``state`` "endpoint_disabled" is about the ``endpoint`` of a ``tenant``, and also has 0.
+    So do "reached" and "missed", which are a run's ``result``: keep the event with the highest
+    ``result_sequence``.
     """
 
     sequence: int
     at: datetime
     tenant: str | None = None
     endpoint: str | None = None
+    result_sequence: int | None = None
 
 
 @dataclass(frozen=True, kw_only=True)

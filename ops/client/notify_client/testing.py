@@ -101,12 +101,24 @@ class FakeClient(Client):
         """Sets what ``status`` and lists report, such as ``delivered`` or ``failed``."""
         self._server.change(self._server.find(id)["id"], state=state, reason=reason)
 
-    def callback(self, id: str, secret: str) -> tuple[bytes, dict[str, str]]:
-        """Returns the body and headers of a signed callback with a notification's state."""
+    def set_result(self, id: str, result: str, *, cause: str | None = None) -> None:
+        """Ends a run as ``routed``, with a result such as ``reached`` or ``missed``."""
+        run = self._server.find(id)["id"]
+        self._server.change(run, state="routed", result=result, result_cause=cause)
+
+    def callback(
+        self, id: str, secret: str, *, result: bool = False
+    ) -> tuple[bytes, dict[str, str]]:
+        """Returns the body and headers of a signed callback with a state, or a run's ``result``."""
         status = without_family(self._server.find(id))
         at, event_id, now = status["changed_at"], uuid4().hex, int(time.time())
-        data = {name: value for name, value in status.items() if name != "recipient"} | {"at": at}
-        event = {"type": f"notification.{status['state']}", "timestamp": at, "data": data}
+        hidden = ("recipient",) if result else ("recipient", "result", "result_cause")
+        data = {name: value for name, value in status.items() if name not in hidden} | {"at": at}
+        if result:
+            data |= {"state": data["result"], "reason": data.get("result_cause")}
+            data |= {"sequence": 0, "result_sequence": data["sequence"]}
+        kind = "run" if result else "notification"
+        event = {"type": f"{kind}.{data['state']}", "timestamp": at, "data": data}
         body = json.dumps(event).encode()
         return body, {
             "webhook-id": event_id,
@@ -172,6 +184,8 @@ class _FakeServer(Transport):
                 self._cancel_labelled((query or {})["label"])
             case "POST", ["broadcasts"]:
                 result = self._broadcast(content)
+            case "GET", ["broadcasts", id, "missed"]:
+                result = self._missed(self._summary(self._full(unquote(id)), cancel=False)["id"])
             case _, ["broadcasts", id]:
                 result = self._summary(self._full(unquote(id)), cancel=method == "DELETE")
             case _, ["topics", topic, *_]:
@@ -203,6 +217,8 @@ class _FakeServer(Transport):
             case _, ["tenants", id, *below] if below:
                 self._require_tenant(unquote(id), to_send=below == ["events"])
                 result = self.endpoints.respond(method, unquote(id), below, content)
+                if below == ["events"] and result and result["duplicate"]:
+                    result["state"] = self.find(result["id"])["state"]
             case _, ["tenants", *below]:
                 if method == "DELETE":
                     self.endpoints.forget(unquote(below[0]))
@@ -226,6 +242,8 @@ class _FakeServer(Transport):
         now = datetime.now(UTC).isoformat()
         status = self._statuses.setdefault(id, {"id": id, "created_at": now})
         status.update(values, sequence=self._sequence, changed_at=now)
+        if status["state"] == "cancelled" and status.get("result") == "pending":
+            status.update(result="not_wanted", result_cause="cancelled")
         if status["state"] != "scheduled":
             status["send_at"] = None
 
@@ -292,11 +310,10 @@ class _FakeServer(Transport):
             shown = {name: new.get(name) for name in ("channel", "recipient", "template", "labels")}
             shown |= {"send_at": new.get("send_at"), "tenant": tenant}
             shown["kind"] = "run" if new["channel"] == "person" else "plain"
+            shown["result"] = "pending" if shown["kind"] == "run" else None
             shown["parent"] = (new.get("labels") or {}).get(_BROADCAST)
             self.change(id, state=state, priority=new.get("priority", "normal"), **shown)
-        elif self._statuses[id]["state"] == "cancelled":
-            state = "cancelled"
-        return {"id": id, "state": state, "duplicate": earlier is not None}
+        return {"id": id, "state": self._statuses[id]["state"], "duplicate": earlier is not None}
 
     def _broadcast(self, new: dict[str, Any]) -> dict[str, Any]:
         id, tenant = self._full(new["id"]), new.get("tenant")
@@ -306,8 +323,7 @@ class _FakeServer(Transport):
         if earlier := self.broadcasts.get(id):
             if earlier | {"id": id} != new | {"id": id}:
                 raise from_problem(_problem(422, "id-reused", "The id has another broadcast"))
-            cancelled = self._summaries[id]["state"] == "cancelled"
-            return {"id": id, "state": "cancelled" if cancelled else state, "duplicate": True}
+            return {"id": id, "state": self._summaries[id]["state"], "duplicate": True}
         if tenant is not None:
             self._require_tenant(str(tenant))
         audience = self._topics.audience(new)
@@ -338,6 +354,10 @@ class _FakeServer(Transport):
             self._cancel_labelled(f"{_BROADCAST}={id}")
         summary = with_family(self._summaries[id], self._statuses.values())
         return summary | {"runs": summary["descendants"]}
+
+    def _missed(self, id: str) -> dict[str, Any]:
+        runs = (e for e in self._labelled(f"{_BROADCAST}={id}") if e.get("result") == "missed")
+        return {"runs": [each | {"person": each["recipient"]} for each in runs], "next": None}
 
     def _labelled(self, label: str) -> list[dict[str, Any]]:
         return [each for each in self._statuses.values() if _matches(each, {"label": [label]})]
@@ -412,7 +432,7 @@ def _matches(status: Mapping[str, Any], wanted: Mapping[str, Any]) -> bool:
         status["state"] in ([states] if isinstance(states, str) else states)
         and all(
             wanted.get(key) in (None, status.get(key))
-            for key in ("channel", "recipient", "template")
+            for key in ("channel", "recipient", "template", "result")
         )
         and (wanted.get("tenant") is None or str(wanted["tenant"]) == status["tenant"])
         and labels >= set(wanted.get("label", ()))

@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Any, Final, Literal, TypedDict
 
 from notify_client.people import path_segment, person_id, person_path
-from notify_client.results import FamilyStatus
+from notify_client.results import FamilyStatus, JsonValue
 from notify_client.transport import Transport
 
 _IDS_PER_REQUEST: Final = 1000
@@ -53,6 +53,17 @@ class BroadcastStatus(FamilyStatus):
     runs: Mapping[str, int] = field(default_factory=dict)
     digests: Mapping[str, int] = field(default_factory=dict)
     messages: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, kw_only=True)
+class MissedRun(JsonValue):
+    """A broadcast's run that has missed its person."""
+
+    id: str
+    person: str | None = None
+    """The person's id, or None if they are not stored."""
+    result_cause: str | None = None
+    explanation: str | None = None
 
 
 class Topics:

@@ -314,6 +314,17 @@ const cases: Record<string, () => Promise<void>> = {
     assert.equal((await client.broadcastStatus(later.id)).state, "cancelled");
   },
 
+  async saysWhomABroadcastHasMissed() {
+    const [people, labels] = [[unique(), unique()], { case: unique() }];
+    for (const each of people) await client.putPerson(each, { language: "en" });
+    const { id } = await client.broadcast("shipped", { order: "7" }, { people, labels });
+    await eventually(async () => (await all(client.notifications({ result: "missed", labels }))).length === 2);
+    assert.equal((await client.broadcastStatus(id)).results?.missed, 2);
+    const missed = await all(client.missedRuns(id, { pageSize: 1 }));
+    assert.deepEqual(missed.map((each) => each.person).sort(), people.sort());
+    for (const each of missed) assert.equal((await client.status(each.id)).result, "missed");
+  },
+
   async sendsEventsToEndpoints() {
     const [{ endpoints }, tenant, path] = [client, unique(), `/hook/${unique()}`];
     await client.tenants.put(tenant);

@@ -14,6 +14,7 @@ from notify_client import (
     NotAllowed,
     NotFound,
     TooLate,
+    verify_callback,
 )
 from notify_client.testing import FakeClient
 
@@ -503,3 +504,24 @@ def test_a_broadcast_reaches_a_topics_subscribers(client):
     assert [*client.topics.of_person(ada)] == []
     if isinstance(client, FakeClient):
         assert [each["recipient"] for each in client.sent] == [ada, ada]
+
+
+def test_a_broadcast_says_whom_it_has_missed(client):
+    people, labels = [Someone().id, Someone().id], {"case": uuid4().hex}
+    for each in people:
+        client.put_person(each, language="en")
+    id = client.broadcast("news", CODE, people=people, labels=labels).id
+    if isinstance(client, FakeClient):
+        for run in client.notifications(result="pending"):
+            client.set_result(run.id, "missed", cause="no_address")
+            event = verify_callback(*client.callback(run.id, "c2VjcmV0", result=True), "c2VjcmV0")
+            assert (event.state, event.sequence, event.result_sequence > 0) == ("missed", 0, True)
+    eventually(lambda: len([*client.notifications(result="missed", labels=labels)]) == 2, "results")
+    assert not [*client.notifications(result="reached", labels=labels)]
+    results = client.broadcast_status(id).results
+    assert (results["missed"], results["reached"]) == (2, 0)
+    missed = [*client.missed_runs(id, page_size=1)]
+    assert sorted(each.person for each in missed) == sorted(people)
+    status = client.status(missed[0].id)
+    assert (status.result, status.result_cause) == ("missed", "no_address")
+    assert status.needs_attention

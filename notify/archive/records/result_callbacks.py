@@ -1,0 +1,69 @@
+"""Fills the outbox of the callbacks that report whether a run has reached its person."""
+
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Final
+
+from sqlalchemy import Connection, delete, func, select
+
+from notify.archive.callbacks import outbox_row
+from notify.archive.database import Database, among, insert_rows
+from notify.archive.records.rows import record_from_row
+from notify.archive.schema import NOTIFICATIONS, RESULT_CALLBACKS
+from notify.archive.subscriptions import Subscriptions
+from notify.core.callbacks import RESULT_EVENTS, is_reported, result_callback_for
+from notify.core.clock import site_now
+from notify.core.times import micros
+from notify.errors import InvalidNotification
+
+_PAGE: Final = 5000
+_OUTBOX: Final = RESULT_CALLBACKS.c
+_RECORDS: Final = NOTIFICATIONS.c
+
+
+def insert_result_callbacks(
+    connection: Connection, seqs: Collection[int], subscriptions: Subscriptions
+) -> None:
+    """Store the webhooks for these records, whose results this transaction has just changed."""
+    if not seqs:
+        return
+    own = among(connection, _RECORDS.seq, seqs), _RECORDS.callback.is_not(None)
+    runs = {
+        row.change: run
+        for row in connection.execute(select(NOTIFICATIONS).where(*own))
+        if row.result in RESULT_EVENTS
+        and is_reported(run := record_from_row(row))
+        and subscriptions.include(run, run.result)
+    }
+    if not runs:
+        return
+    # A process of an earlier release drops the result when it writes the record again.
+    query = select(*_OUTBOX["id", "generation", "state", "at"]).order_by(_OUTBOX.seq)
+    query = query.where(among(connection, _OUTBOX.id, [each.id for each in runs.values()]))
+    reported = {(row.id, row.generation): row for row in connection.execute(query)}
+    rows, now = [], site_now()
+    for change, run in runs.items():
+        last = reported.get((run.id, run.generation))
+        if last is None or last.state != run.result or last.at < micros(run.created_at):
+            with suppress(InvalidNotification):  # an invalid run may hold what no webhook can
+                webhook = result_callback_for(run, change, now)
+                rows.append(outbox_row(run, str(run.result), now, webhook) | {"seq": change})
+    insert_rows(connection, RESULT_CALLBACKS, rows)
+
+
+def delete_orphans(archive: Database, after: int) -> int:
+    """Delete, in one page, the rows whose records an earlier release has pruned or erased.
+
+    Return the ``after`` of the next page, which is 0 after the last.
+    """
+    same = _RECORDS.id == _OUTBOX.id, _RECORDS.generation == _OUTBOX.generation
+    records = select(func.count()).where(*same).scalar_subquery()
+    query = select(_OUTBOX.seq, records).where(_OUTBOX.seq > after).order_by(_OUTBOX.seq)
+    with archive.reading() as connection:
+        rows = connection.execute(query.limit(_PAGE)).all()
+    if orphans := [seq for seq, count in rows if not count]:
+        with archive.writing() as connection:
+            connection.execute(
+                delete(RESULT_CALLBACKS).where(among(connection, _OUTBOX.seq, orphans))
+            )
+    return int(rows[-1].seq) if len(rows) == _PAGE else 0

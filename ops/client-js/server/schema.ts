@@ -670,6 +670,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/broadcasts/{id}/missed": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List Missed Runs
+         * @description Lists the people whom a broadcast has missed. The key needs both `read` and `people`.
+         *
+         *     The list can grow while the broadcast has `pending` runs, and after a late receipt.
+         */
+        get: operations["list_missed_runs"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/broadcasts/{id}": {
         parameters: {
             query?: never;
@@ -679,7 +701,7 @@ export interface paths {
         };
         /**
          * Get Broadcast
-         * @description Returns a broadcast's progress, and counts its runs and messages by state.
+         * @description Returns a broadcast's progress, and counts its runs by result and its messages by state.
          */
         get: operations["get_broadcast"];
         put?: never;
@@ -834,6 +856,26 @@ export interface webhooks {
          * @description Posted to the application's URL in `callbacks.toml`. Events may repeat, in any order.
          */
         post: operations["notification_changednotification_changed_post"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "run-result": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Run Result
+         * @description Posted to the application that sent the run, if its `events` has `reached` or `missed`.
+         */
+        post: operations["run_resultrun_result_post"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1045,13 +1087,25 @@ export interface components {
                 [key: string]: number;
             };
             /**
+             * Results
+             * @description For a broadcast: its runs, with a count for each result.
+             * @example {
+             *       "missed": 8,
+             *       "reached": 52
+             *     }
+             */
+            results?: {
+                [key: string]: number;
+            };
+            /**
              * Attention
              * @description Up to 20 descendants that have failed, and were not cancelled, dismissed or replayed.
              */
             attention?: components["schemas"]["DescendantSummary"][];
             /**
              * Needs Attention
-             * @description Whether it or a descendant has failed, and nobody has dealt with that.
+             * @description Whether it or a descendant has failed, and nobody has dealt with that. A step's failure does
+             *     not count if another message has reached the person.
              * @default false
              */
             needs_attention?: boolean;
@@ -1622,6 +1676,39 @@ export interface components {
             /** Archived At */
             archived_at: string | null;
         };
+        /** MissedPage */
+        MissedPage: {
+            /** Runs */
+            runs: components["schemas"]["MissedRun"][];
+            /**
+             * Next
+             * @description The `cursor` of the next page, or null on the last one.
+             */
+            next: string | null;
+        };
+        /**
+         * MissedRun
+         * @description A run that has not reached its person.
+         */
+        MissedRun: {
+            /** Id */
+            id: string;
+            /**
+             * Person
+             * @description The person's id, or null if the directory lacks it.
+             */
+            person: string | null;
+            /**
+             * Result Cause
+             * @example no_address
+             */
+            result_cause: string | null;
+            /**
+             * Explanation
+             * @description A human-readable explanation of the cause.
+             */
+            explanation: string;
+        };
         /**
          * NewAttachment
          * @description A file to attach to an email.
@@ -2103,6 +2190,15 @@ export interface components {
             id: string;
             /** @description `sent` means that a provider has accepted it; only a receipt makes it `delivered`. */
             state: components["schemas"]["State"];
+            /** @description For a run: whether it has reached the person. A list can lag by a few seconds. */
+            result?: components["schemas"]["Result"] | null;
+            /**
+             * Result Cause
+             * @description Why the run has not reached the person: a `reason`, or `no_address`, `blocked`, `undelivered`
+             *     or `not_confirmed`. Later versions may add causes.
+             * @example no_address
+             */
+            result_cause?: string | null;
             /** Channel */
             channel?: string | null;
             /** Priority */
@@ -2181,13 +2277,25 @@ export interface components {
                 [key: string]: number;
             };
             /**
+             * Results
+             * @description For a broadcast: its runs, with a count for each result.
+             * @example {
+             *       "missed": 8,
+             *       "reached": 52
+             *     }
+             */
+            results?: {
+                [key: string]: number;
+            };
+            /**
              * Attention
              * @description Up to 20 descendants that have failed, and were not cancelled, dismissed or replayed.
              */
             attention?: components["schemas"]["DescendantSummary"][];
             /**
              * Needs Attention
-             * @description Whether it or a descendant has failed, and nobody has dealt with that.
+             * @description Whether it or a descendant has failed, and nobody has dealt with that. A step's failure does
+             *     not count if another message has reached the person.
              * @default false
              */
             needs_attention?: boolean;
@@ -2235,6 +2343,15 @@ export interface components {
             id: string;
             /** @description `sent` means that a provider has accepted it; only a receipt makes it `delivered`. */
             state: components["schemas"]["State"];
+            /** @description For a run: whether it has reached the person. A list can lag by a few seconds. */
+            result?: components["schemas"]["Result"] | null;
+            /**
+             * Result Cause
+             * @description Why the run has not reached the person: a `reason`, or `no_address`, `blocked`, `undelivered`
+             *     or `not_confirmed`. Later versions may add causes.
+             * @example no_address
+             */
+            result_cause?: string | null;
             /** Channel */
             channel?: string | null;
             /** Priority */
@@ -2656,6 +2773,86 @@ export interface components {
             hastened: number;
         };
         /**
+         * Result
+         * @description Whether a run has reached its person. A late receipt or a replay can change it.
+         * @enum {string}
+         */
+        Result: "pending" | "reached" | "unknown" | "not_wanted" | "missed";
+        /**
+         * ResultChange
+         * @description A run has reached or missed its person. The event does not name the person.
+         */
+        ResultChange: {
+            /**
+             * Id
+             * @example shop:order-7
+             */
+            id: string;
+            /**
+             * State
+             * @description The same as `result`.
+             * @enum {string}
+             */
+            state: "reached" | "missed";
+            /**
+             * Sequence
+             * @description The run's own state has not changed.
+             * @constant
+             */
+            sequence: 0;
+            /**
+             * Result
+             * @enum {string}
+             */
+            result: "reached" | "missed";
+            /**
+             * Result Cause
+             * @description Why the person was missed.
+             */
+            result_cause: string | null;
+            /**
+             * Result Sequence
+             * Format: int64
+             * @description A late receipt or a replay can change a result. Keep the highest for each `id`.
+             */
+            result_sequence: number;
+            /**
+             * At
+             * Format: date-time
+             */
+            at: string;
+            /** Channel */
+            channel: string;
+            /**
+             * Reason
+             * @description The same as `result_cause`.
+             */
+            reason: string | null;
+            /** Generation */
+            generation: number;
+            /** Labels */
+            labels: {
+                [key: string]: string;
+            };
+        };
+        /**
+         * ResultChangeBody
+         * @description An event in the format of Standard Webhooks.
+         */
+        ResultChangeBody: {
+            /**
+             * Type
+             * @enum {string}
+             */
+            type: "run.reached" | "run.missed";
+            /**
+             * Timestamp
+             * Format: date-time
+             */
+            timestamp: string;
+            data: components["schemas"]["ResultChange"];
+        };
+        /**
          * Rotation
          * @description For the defaults, send `{}`.
          */
@@ -2721,6 +2918,19 @@ export interface components {
              * @description The number of its dead letter, which an operator can replay.
              */
             dead_letter?: number | null;
+            /**
+             * Step
+             * @description The index of the workflow's step, from 0, or -1 for `always`.
+             */
+            step?: number | null;
+            /**
+             * Cause
+             * @description Why a channel was skipped, a step ended or the run was held. More causes may be added.
+             * @example no_address
+             * @example not_delivered
+             * @example quiet_hours
+             */
+            cause?: string | null;
         };
         /**
          * State
@@ -3223,6 +3433,8 @@ export interface operations {
                 cursor?: string | null;
                 /** @description Repeat the parameter to list notifications in any of several states. */
                 state?: components["schemas"]["State"][];
+                /** @description Lists only the runs with this result. */
+                result?: components["schemas"]["Result"] | null;
                 channel?: components["schemas"]["Channel"] | null;
                 template?: string | null;
                 tenant?: string | null;
@@ -7227,6 +7439,87 @@ export interface operations {
             };
         };
     };
+    list_missed_runs: {
+        parameters: {
+            query?: {
+                limit?: number;
+                /** @description The previous page's `next`. */
+                cursor?: string | null;
+            };
+            header?: never;
+            path: {
+                /** @description The id, with or without the application's name, or the `Idempotency-Key`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page of the missed runs. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MissedPage"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     get_broadcast: {
         parameters: {
             query?: never;
@@ -7931,6 +8224,35 @@ export interface operations {
         requestBody: {
             content: {
                 "application/json": components["schemas"]["CallbackBody"];
+            };
+        };
+        responses: {
+            /** @description Any 2xx status acknowledges the event, and 410 disables the callback. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    run_resultrun_result_post: {
+        parameters: {
+            query?: never;
+            header: {
+                /** @description The same for every retry of an event. */
+                "webhook-id": string;
+                /** @description Seconds since 1970. */
+                "webhook-timestamp": number;
+                /** @description As defined by Standard Webhooks. */
+                "webhook-signature": string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ResultChangeBody"];
             };
         };
         responses: {

@@ -136,12 +136,10 @@ def free_address() -> str:
     return f"{LOOPBACK}:{choose(['port'])['port']}"
 
 
-def replies_url(settings: Settings) -> str:
-    """Returns the receipt URL of the first SMS provider, which takes its replies too."""
-    address = settings.receipts.address(
-        ReceiptScope("sms", settings.channel("sms").providers[0].name)
-    )
-    return (address and address.url) or ""
+def replies_urls(settings: Settings) -> list[str]:
+    """Returns the receipt URL of each SMS provider, which takes its replies too."""
+    scopes = (ReceiptScope("sms", each.name) for each in settings.channel("sms").providers)
+    return [(each and each.url) or "" for each in map(settings.receipts.address, scopes)]
 
 
 def callback_events(received: Iterable[Received]) -> list[dict[str, Any]]:

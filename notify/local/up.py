@@ -21,7 +21,7 @@ from notify.config.load import WEBHOOK_SANDBOX
 from notify.config.provider_warnings import provider_warnings
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import ConfigError
-from notify.local.application import SampleApplication, replies_url
+from notify.local.application import SampleApplication, replies_urls
 from notify.local.changed_files import ChangedFiles
 from notify.local.linked_config import LINKED_CONFIG, follow_channels, link_config, sync_api_keys
 from notify.local.processes import (
@@ -107,7 +107,7 @@ def run_up(
         environ |= application.environ
         running = load_settings(config, environ)
         if "NOTIFY_RECEIPTS_URL" in application.environ:
-            sandbox.post_replies_to(replies_url(running))
+            sandbox.post_replies_to(*replies_urls(running))
         console = settings.console.listen or _CONSOLE
         environ["NOTIFY_CONSOLE_LISTEN"] = _reserve_address(console, stack)
         if first_port := settings.metrics.first_port:

@@ -1,7 +1,6 @@
 """What a provider says after it has taken a message: receipts for texts, bounces for mails."""
 
 import json
-import sys
 import time
 from base64 import b64decode
 from collections.abc import Mapping
@@ -72,15 +71,17 @@ class ReceiptSender:
     def __init__(self, stopping: Event) -> None:
         self._stopping = stopping
         self.posted: list[PostedReceipt] = []
-        self.replies_url = ""
+        self.replies_urls: tuple[str, ...] = ()
         self._latest_urls: dict[str, str] = {}
 
     def reply(self, sender: str, text: str) -> None:
-        """Post a reply through the provider of the number's latest SMS, or to ``replies_url``.
+        """Post a reply through the provider of the number's latest SMS, or else through the first.
 
         Raises ``InvalidInput`` unless it is taken.
         """
-        url = self._latest_urls.get(sender, self.replies_url)
+        url = self._latest_urls.get(sender)
+        if url is None or url not in self.replies_urls:
+            url = next(iter(self.replies_urls), "")
         if not url.startswith("http://"):
             raise InvalidInput("no URL for replies is set; notify up sets it for its SMS provider")
         body = {"type": "reply", "id": uuid4().hex, "from": sender, "text": text}
@@ -94,7 +95,9 @@ class ReceiptSender:
         """
         if not url.startswith("http://"):
             return
-        self._latest_urls[text.recipient] = sys.intern(url.partition("?")[0])
+        for each in self.replies_urls:  # a provider's URLs differ only in their last part
+            if each.rpartition("/")[0] == url.rpartition("/")[0]:
+                self._latest_urls[text.recipient] = each
         tried = Event()
 
         def post_all() -> None:

@@ -75,12 +75,12 @@ class Sandbox:
         """Return each attempt to post a receipt, for one notification or for all."""
         return [each for each in self._gateway.receipts.posted if id in (None, each.id)]
 
-    def post_replies_to(self, url: str) -> None:
-        """Set where ``reply`` posts for a number that has had no SMS with a receipt URL.
+    def post_replies_to(self, url: str, *others: str) -> None:
+        """Set where ``reply`` posts: the URLs that ``notify providers receipts`` prints.
 
-        ``notify providers receipts`` prints the URL.
+        A reply goes to the provider of the number's latest SMS, or else to the first.
         """
-        self._gateway.receipts.replies_url = url
+        self._gateway.receipts.replies_urls = (url, *others)
 
     def reply(self, sender: str, text: str) -> None:
         """Answer an SMS as the number ``sender``. Returns when Notify has taken the reply."""

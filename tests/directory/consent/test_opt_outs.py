@@ -105,7 +105,8 @@ def site(tmp_path_factory, servers):
             site.start("worker", kind)
         site.archiver()
         site.api()
-        sandbox.post_replies_to(url_of(site, "texts"))
+        # A reply must go through the provider of the SMS, and not through the first.
+        sandbox.post_replies_to(url_of(site, "twilio"), url_of(site, "texts"))
         with Stores(site.settings) as site.stores:
             yield site
 

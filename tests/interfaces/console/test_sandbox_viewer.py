@@ -12,7 +12,7 @@ import pytest
 from playwright.sync_api import expect
 
 from notify import Attachment, Notification, load_settings
-from notify.local.application import replies_url
+from notify.local.application import replies_urls
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
 from notify.testing.sandbox.push import example_device
@@ -50,7 +50,7 @@ def site(servers, tmp_path_factory):
                 "NOTIFY_RECEIPTS_SECRET_FILE": secret,
             }
             site.settings = load_settings(environ=site.environ)
-            sandbox.post_replies_to(replies_url(site.settings))
+            sandbox.post_replies_to(*replies_urls(site.settings))
             api = site.start("api", "--sandbox-viewer", sandbox.http_url)
             worker = site.start("worker", "normal")
             site.archiver()

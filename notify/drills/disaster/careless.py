@@ -92,6 +92,7 @@ class CarelessRound(Round):
         self._operator.replay_refused()
         new = self._new_cases([WaitsIn.QUEUE, *RETRIED], Phase.RECOVERED)
         self._application.send(new + self._opted_out)
+        self._awaited = new
         if not self._until_quiet():
             self._wrong["site has messages that never left"] = [incident.loss]
         erased = (e for e in earlier if e.fate is Fate.ERASED and self._loss is not Loss.HOST)

@@ -52,6 +52,7 @@ class Round:
         self._api = site.application
         self._application = DisasterApplication(site.application, site.gateways.sandbox)
         self._operator = Operator(site)
+        self._awaited: Sequence[Case] = ()
         self._cases = disaster_cases()
         self._before, self._after, self._recovered = (
             [each for each in self._cases if each.phase is phase] for phase in Phase
@@ -187,7 +188,9 @@ class Round:
         sent = count - len(self._unsent(self._cases))
         self._screen.show(count, published=published, sent=sent, archived=0)
         # Many are not meant to arrive, so only the queues tell when the round is over.
-        return DrillProgress(count=sent, published=sent, sent=sent)
+        # Their statistics lag on a busy machine, so whatever is still to arrive extends the wait.
+        count = sent + len(self._unsent(self._awaited))
+        return DrillProgress(count=count, published=count, sent=sent)
 
     def _take_account(
         self, lost_at: float, due: Collection[str], *, careless: bool = False

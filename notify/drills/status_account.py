@@ -2,7 +2,8 @@
 
 - **What is ``sent`` has arrived,** and a parent counts no more as sent than has arrived.
 - **What is ``cancelled`` or ``skipped`` has not arrived.**
-- **A family that needs no attention has no unsent member,** unless that was held back on purpose.
+- **A family that needs no attention has no unsent member,** unless that was held back on purpose,
+  or another step has reached its person.
 
 The drills ``people`` and ``broadcast`` apply these rules, and so do the tests' random histories.
 """
@@ -34,11 +35,13 @@ class ObservedStatus:
     """Whether it is an item that has arrived in a digest's message."""
     in_doubt: bool = False
     """Whether Notify cannot know of an arrival: no response came, or Redis has lost the claim."""
+    replaced: bool = False
+    """Whether it is a message whose fallback has arrived."""
 
     @property
     def is_accounted_for(self) -> bool:
         """Whether it has arrived, has left the rest to its children, or was stopped on purpose."""
-        if self.arrived or self.state in (State.ROUTED, State.CANCELLED):
+        if self.arrived or self.replaced or self.state in (State.ROUTED, State.CANCELLED):
             return True
         if self.state is State.SKIPPED:
             return self.reason not in (None, Reason.UNREACHABLE)

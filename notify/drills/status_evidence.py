@@ -1,24 +1,26 @@
-"""Collects what Notify reports at the end of a drill, for ``status_account``.
+"""Collects what Notify reports after a drill, for ``status_account`` and ``result_account``.
 
 A lookup takes several queries, so most states come from the archive's records, as in a list. The
 real lookup is used for the families, and for whatever has no final record.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from math import inf
 from random import Random
 from typing import Final
 
 from notify.core.family import message_id, message_ids, parent_id
+from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord, State
+from notify.core.record import NotificationRecord, Result, State
 from notify.core.runs import HistoryKind
 from notify.core.status import PENDING_STATES, SENT_STATES
 from notify.drills.account import LATE_LOG, RecordAccount
 from notify.drills.people_account import LEASE, PeopleEvidence
 from notify.drills.people_traffic import RunCase
+from notify.drills.result_account import ObservedResult, take_result_account
 from notify.drills.status_account import ObservedFamily, ObservedStatus, take_status_account
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.status_report import status_facts
@@ -44,7 +46,36 @@ def compare_statuses(
             for id in parents
             if id in sample or not all(each.is_accounted_for for each in members[id])
         ]
-    return take_status_account(statuses, families)
+        stored = evidence.records.values()
+        broadcasts = {e.id: count_reached(read(e.id)) for e in stored if e.kind is Kind.BROADCAST}
+    results = take_result_account([*_observe_results(statuses, evidence)], broadcasts)
+    return take_status_account(statuses, families) | results
+
+
+def count_reached(broadcast: Story) -> int:
+    """The number of people whom a broadcast's status counts as reached."""
+    return broadcast.descendants.results.get(Result.REACHED, 0)
+
+
+def _observe_results(
+    statuses: Collection[ObservedStatus], evidence: PeopleEvidence
+) -> Iterator[ObservedResult]:
+    """Yields the stored result of each run. In the drills, only an SMS waits for a receipt."""
+    by_id, children = {each.id: each for each in statuses}, _children(evidence)
+    undelivered = {run.id for run in evidence.runs if run.run_case is RunCase.UNDELIVERED}
+    for id, record in evidence.records.items():
+        if record.kind is not Kind.RUN:
+            continue
+        family = [by_id[each] for each in family_ids(id, children)]
+        has_lost_an_end = any(each.state in _UNFINISHED for each in family)
+        yield ObservedResult(
+            id=id,
+            result=record.result,
+            received=by_id[id].listed or message_id(id, "email") in evidence.deliveries,
+            may_count=message_id(id, "sms") in evidence.deliveries and id not in undelivered,
+            in_doubt=any(each.in_doubt for each in family)
+            or (has_lost_an_end and bool(evidence.redis_kills)),
+        )
 
 
 def observe_family(parent: Story, members: Collection[ObservedStatus]) -> ObservedFamily:
@@ -80,6 +111,7 @@ def observe_members(
             reason=source.reason or (Reason.ERASED if id in erased else None),
             arrived=id in evidence.deliveries,
             listed=id in listed,
+            replaced=message_id(id.rpartition(":")[0], "email") in evidence.deliveries,
             in_doubt=id in erased or _is_in_doubt(source, evidence),
         )
     members = {}

@@ -4,13 +4,15 @@ from collections import Counter, defaultdict
 
 from notify.core.family import parent_id
 from notify.core.kinds import Kind
+from notify.core.labels import UNTIL_LABEL
 from notify.core.outcomes import Reason
 from notify.core.person import person_key
 from notify.core.record import State
 from notify.core.runs import HistoryKind
 from notify.core.status import SENT_STATES
+from notify.drills.result_account import ObservedResult, take_result_account
 from notify.drills.status_account import ObservedStatus, take_status_account
-from notify.drills.status_evidence import family_ids, observe_family
+from notify.drills.status_evidence import count_reached, family_ids, observe_family
 from notify.operations.lookup.status import look_up
 
 UNSENT = {State.SKIPPED, State.CANCELLED, State.FAILED}
@@ -62,7 +64,32 @@ class Comparison:
         for family in families:
             self._check_count(family)
         wrong = take_status_account(self.statuses.values(), families).wrong
+        wrong |= self._compare_results()
         return self.model.problems + [f"{what}: {id}" for what, ids in wrong.items() for id in ids]
+
+    def _compare_results(self):
+        own = {id: e for id, e in self.model.published.items() if id not in self.model.taken}
+        runs = [
+            ObservedResult(
+                id=id,
+                result=self.stories[id].result,
+                received=self._was_reached(id),
+                may_count=bool(self.arrivals[id]),
+            )
+            for id, each in own.items()
+            if each.kind is Kind.RUN
+        ]
+        broadcasts = (id for id, each in own.items() if each.kind is Kind.BROADCAST)
+        counted = {id: count_reached(self.stories[id]) for id in broadcasts}
+        return take_result_account(runs, counted).wrong
+
+    def _was_reached(self, run):
+        """Whether a step's message has arrived, and needed no receipt."""
+        return any(
+            each.channel != "inbox"
+            and self.model.published[each.id].labels.get(UNTIL_LABEL) != "delivered"
+            for each in self.arrivals[run]
+        )
 
     def _observe(self, id):
         story, arrived = self.stories[id], id in self.arrived
@@ -91,10 +118,17 @@ class Comparison:
             for id in family_ids(parent, self.children)
             if id in self.arrived
             or any(
-                each in own and not self._is_given_up(id, each, parent)
+                each in own
+                and not self._is_given_up(id, each, parent)
+                and not self._is_replaced(id, each)
                 for each in self._targets(id)
             )
         ]
+
+    def _is_replaced(self, id, target):
+        """Whether another step has reached the person. No step replaces an inbox item."""
+        own = self.model.published[id]
+        return own.channel not in ("inbox", "webhook") and self._was_reached(target.id)
 
     def _is_given_up(self, id, target, parent):
         """A cancellation that came too late to stop anything still says that it is not wanted."""

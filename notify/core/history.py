@@ -53,6 +53,12 @@ class Cause(StrEnum):
     SPLIT = "split"
     ITEMS_READ = "items_read"
     ITEMS_UNWANTED = "items_unwanted"
+    # An attempt has failed, and its reason has several causes.
+    THROTTLE = "throttle"
+    UNKNOWN_CATEGORY = "unknown_category"
+    ITEMS_LOST = "items_lost"
+    NO_STEP_LEFT = "no_step_left"
+    WAITED_TOO_LONG = "waited_too_long"
 
 
 class HistoryEvent(NamedTuple):
@@ -166,6 +172,20 @@ _OLD_SENTENCES: Final[Mapping[str, Mapping[str, Cause]]] = {
         "continues without the items": Cause.ITEMS_UNWANTED,
     },
 }
+_OLD_FAILURES: Final = {
+    ("capped", "[throttle]"): Cause.THROTTLE,
+    ("invalid", "is not in categories.toml"): Cause.UNKNOWN_CATEGORY,
+    ("invalid", "no longer has the items"): Cause.ITEMS_LOST,
+    ("unreachable", "no step is left"): Cause.NO_STEP_LEFT,
+    ("retries_exhausted", "waited past retry.give_up_after"): Cause.WAITED_TOO_LONG,
+}
+
+
+def failure_cause(attempt: Mapping[str, Any]) -> str:
+    """Returns the ``Cause`` of a failed attempt of any release, or "" if its reason says it all."""
+    reason, detail = attempt.get("reason"), str(attempt.get("detail"))
+    old = (v for (own, words), v in _OLD_FAILURES.items() if own == reason and words in detail)
+    return str(attempt.get("cause") or next(old, ""))
 
 
 def _from_sentence(kind: str, detail: str, code: str) -> HistoryEvent:

@@ -132,7 +132,8 @@ class DeliveryFailure(Exception):
 
     ``retry_after`` is in seconds. ``slow_down`` means that we send faster than the provider allows.
     ``suppress`` puts the recipient on this channel's suppression list. ``answer`` is the start of
-    the provider's response, and is kept in the attempt's record only.
+    the provider's response, and is kept in the attempt's record only. Notify sets ``cause`` for
+    its own failures; see ``history.Cause``.
     """
 
     kind = "failure"
@@ -152,6 +153,7 @@ class DeliveryFailure(Exception):
         slow_down: bool = False,
         suppress: bool = False,
         answer: str = "",
+        cause: str = "",
     ) -> None:
         super().__init__(f"{reason}: {detail}" if detail else str(reason))
         self.reason = reason
@@ -161,6 +163,7 @@ class DeliveryFailure(Exception):
         self.slow_down = slow_down
         self.suppress = suppress
         self.answer = answer
+        self.cause = cause
 
     def detached(self) -> Self:
         """Returns this failure without its traceback and causes, for use as a value."""

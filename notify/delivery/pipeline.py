@@ -414,4 +414,5 @@ def history_entry(claim: Claimed, attempt: Attempt) -> HistoryEntry:
         code=failure.code,
         ms=attempt.ms,
         answer=failure.answer,
+        event_fields={"cause": failure.cause} if failure.cause else {},
     )

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from notify.config.categories import Category, effective_choice, unknown_category_text
 from notify.config.zonenames import zone
 from notify.core.conditions import Conditions
+from notify.core.history import Cause
 from notify.core.labels import (
     InternalLabels,
 )
@@ -41,7 +42,9 @@ def objection(
     if choice.enabled:
         return None
     if category is None and choice.at is None:
-        return PermanentFailure(Reason.INVALID, unknown_category_text(name))
+        return PermanentFailure(
+            Reason.INVALID, unknown_category_text(name), cause=Cause.UNKNOWN_CATEGORY
+        )
     return Skipped(Reason.OPTED_OUT, opted_out_text(name, choice.at, choice.tenant))
 
 

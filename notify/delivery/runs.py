@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from notify.config import ChannelSettings
 from notify.core.family import message_ids
+from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.local_time import ALL_ZONES
 from notify.core.memories import Memory
@@ -45,6 +46,9 @@ from notify.workflows.fan_out import Continuing, Copy
 from notify.workflows.router import Reads, Router, RunOutcome
 
 _WAIT_FOR_SHARD: Final = timedelta(seconds=5)
+_OVERDUE: Final = PermanentFailure(
+    Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after", cause=Cause.WAITED_TOO_LONG
+)
 
 
 class RunPipeline(EvaluatingPipeline):
@@ -96,7 +100,7 @@ class RunPipeline(EvaluatingPipeline):
         else:
             outcome, events = Waiting(started), ()
         if isinstance(outcome, Waiting) and self._is_overdue(envelope, started):
-            outcome = PermanentFailure(Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after")
+            outcome = _OVERDUE
         seconds = time.monotonic() - begun
         self.metrics.attempt_seconds.labels(self.name, ROUTER).observe(seconds)
         if span:

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple, assert_never
 from notify.config.categories import Category
 from notify.core.broadcasts import LEFT_TEXT
 from notify.core.family import emptied_text
+from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.memories import MEMORIES, Memory, Retentions, outlived
 from notify.core.message import Envelope
@@ -37,7 +38,10 @@ LEFT_ADDRESS: Final = PermanentFailure(
     Reason.UNREACHABLE, "the address no longer belongs to the person"
 )
 FLOODED: Final = PermanentFailure(
-    Reason.CAPPED, "its recipient has had as many messages as [throttle] allows", code=FLOOD
+    Reason.CAPPED,
+    "its recipient has had as many messages as [throttle] allows",
+    code=FLOOD,
+    cause=Cause.THROTTLE,
 )
 NOT_ON_ALLOWLIST: Final = Skipped(Reason.NOT_ON_ALLOWLIST, "its recipient is not on the allowlist")
 _ERASED: Final = Skipped(Reason.ERASED, ERASED_TEXT)

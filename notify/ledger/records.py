@@ -67,7 +67,7 @@ class HistoryEntry:
     answer: str = ""
     """The start of what the provider said, escaped and redacted."""
     event_fields: Mapping[str, Any] = field(default_factory=dict)
-    """An event's ``HistoryEvent.stored_fields``, which are stored beside the other keys."""
+    """An event's ``stored_fields``, or a failure's ``cause``. They are stored as further keys."""
 
     def to_json(self) -> str:
         values = {name: getattr(self, name) for name in _ATTEMPT_FIELDS}

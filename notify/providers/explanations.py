@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from notify.config import Settings
 from notify.config.profiles import ResponseSpec
 from notify.config.providers import ProfileProvider
+from notify.core.history import Cause
 from notify.core.outcomes import Reason
 from notify.core.runs import PERSON
 
@@ -21,14 +22,13 @@ class Explanation(NamedTuple):
     runbook: str = "dead-letters"
 
 
-def explain(reason: str, detail: str = "", channel: str | None = None) -> Explanation:
+def explain(reason: str, cause: str = "", channel: str | None = None) -> Explanation:
     """Explain a reason, which may have been archived by a later version of Notify.
 
-    Some reasons have several causes, which the failure's ``detail`` and ``channel`` tell apart.
+    Some reasons have several causes, which ``history.failure_cause`` and ``channel`` tell apart.
     """
-    for (own, words), explanation in _CAUSES.items():
-        if own == reason and words in detail:
-            return explanation
+    if explanation := _CAUSES.get((reason, cause)):
+        return explanation
     if channel == PERSON and reason == Reason.INVALID:
         return UNRENDERABLE
     if channel not in (None, PERSON) and reason == Reason.UNREACHABLE:
@@ -345,25 +345,25 @@ UNKNOWN_CATEGORY: Final = Explanation(
     _NOT_DELIVERED,
 )
 # By a reason and some words of the detail.
-_CAUSES: Final = {
-    (Reason.CAPPED, "[throttle]"): Explanation(
+_CAUSES: Final[dict[tuple[str, str], Explanation]] = {
+    (Reason.CAPPED, Cause.THROTTLE): Explanation(
         "its recipient had already had as many messages as the channel's throttle allows",
         "find out why there were so many. If this one is still wanted, replay it",
         "flood-capped",
     ),
-    (Reason.INVALID, "is not in categories.toml"): UNKNOWN_CATEGORY,
-    (Reason.INVALID, "no longer has the items"): Explanation(
+    (Reason.INVALID, Cause.UNKNOWN_CATEGORY): UNKNOWN_CATEGORY,
+    (Reason.INVALID, Cause.ITEMS_LOST): Explanation(
         "Redis no longer has the items of this digest",
         "run notify recover, and have the application repeat the items with their ids. A replay"
         " cannot restore them",
         _UNEXPECTED,
     ),
-    (Reason.UNREACHABLE, "no step is left"): Explanation(
+    (Reason.UNREACHABLE, Cause.NO_STEP_LEFT): Explanation(
         "the workflow has no step left that the run has not tried",
         "add a step with another channel to the workflow, then replay it",
         _NOT_DELIVERED,
     ),
-    (Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after"): Explanation(
+    (Reason.RETRIES_EXHAUSTED, Cause.WAITED_TOO_LONG): Explanation(
         "the run waited longer than its channel allows",
         "raise retry.give_up_after in channels/person.toml, then replay it",
         _NOT_DELIVERED,

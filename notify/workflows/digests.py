@@ -56,7 +56,9 @@ from notify.workflows.rendering import Renderer
 from notify.workflows.routing import held
 
 SETTLED: Final = timedelta(seconds=4)
-_LOST: Final = PermanentFailure(Reason.INVALID, "Redis no longer has the items of this digest")
+_LOST: Final = PermanentFailure(
+    Reason.INVALID, "Redis no longer has the items of this digest", cause=Cause.ITEMS_LOST
+)
 
 DigestOutcome = Waiting | Routed | PermanentFailure | None
 

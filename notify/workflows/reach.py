@@ -34,7 +34,7 @@ def reach_on(
     choice = effective_choice(category, name, channel, person, tenant, optional=optional)
     if not choice.enabled:
         if category is None and choice.at is None:
-            return Reach((), Cause.INVALID, unknown_category_text(name))
+            return Reach((), Cause.INVALID, unknown_category_text(name), Cause.UNKNOWN_CATEGORY)
         obstacle = Cause.OPTED_OUT if recipients else Cause.SWITCHED_OFF
         return Reach((), obstacle, opted_out_text(name, choice.at, choice.tenant))
     usable, blocked = [], Reach()

@@ -38,6 +38,8 @@ class Reach(NamedTuple):
     recipients: Sequence[str] = ()
     obstacle: Cause = Cause.NO_ADDRESS
     why: str = "no address"
+    failure_cause: str = ""
+    """The ``cause`` of the run's failure, if this obstacle ends it."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -120,7 +122,7 @@ def passed_over(
 ) -> Iterator[HistoryEvent]:
     """Yields an event for each of the channels that cannot be used."""
     for channel in channels:
-        recipients, cause, why = reach[channel]
+        recipients, cause, why, _ = reach[channel]
         if not recipients:
             detail = f"{channel} skipped: {why}"
             yield HistoryEvent(HistoryKind.PASSED, detail, channel, cause, step, channel, why=why)
@@ -216,7 +218,8 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
     obstacles = {each.obstacle: each.why for each in reversed(blocked.values())}
     detail = "; ".join(f"{channel}: {each.why}" for channel, each in blocked.items())
     if Cause.INVALID in obstacles:
-        return PermanentFailure(Reason.INVALID, detail)
+        cause = max(each.failure_cause for each in blocked.values())
+        return PermanentFailure(Reason.INVALID, detail, cause=cause)
     opt_out = obstacles.get(Cause.OPTED_OUT) or obstacles.get(Cause.BLOCKED)
     if opt_out or obstacles.keys() == {Cause.SWITCHED_OFF}:
         why = opt_out or obstacles[Cause.SWITCHED_OFF]
@@ -226,4 +229,6 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
         return Routed() if situation.state.always else skipped
     if Cause.SUPPRESSED in obstacles and situation.state.current is None:
         return PermanentFailure(Reason.SUPPRESSED, detail)
-    return PermanentFailure(Reason.UNREACHABLE, detail or "no step is left")
+    if not blocked:
+        return PermanentFailure(Reason.UNREACHABLE, "no step is left", cause=Cause.NO_STEP_LEFT)
+    return PermanentFailure(Reason.UNREACHABLE, detail)

@@ -29,9 +29,11 @@ from notify.archive.columns import clean
 from notify.archive.database import Database, among
 from notify.archive.letters import OPEN, REPLAYED, from_row
 from notify.archive.records.digest_items import select_links
+from notify.archive.records.listing import table_of_names
 from notify.archive.records.results import preview_results
-from notify.archive.records.rows import label_key, record_from_row
+from notify.archive.records.rows import STATES, label_key, record_from_row
 from notify.archive.schema import DEAD_LETTERS, ERASURES, LABELS, NOTIFICATION_LABELS, NOTIFICATIONS
+from notify.core.channels import CHANNELS
 from notify.core.deadletter import DeadLetter
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
 from notify.core.outcomes import Reason
@@ -59,18 +61,55 @@ SELECT set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin'
 
 def count_descendants(archive: Database, id: str) -> StateCounts:
     """Count all but the digests. One whose id was taken has no record, and counts as failed."""
-    counts, keys = StateCounts(), (_INDEX.state, _INDEX.channel)
+    keys = _INDEX.state, _INDEX.channel
     letter = select(_letter_state()).select_from(NOTIFICATIONS).where(_RECORDS.seq == _INDEX.seq)
     of_dead = case((_INDEX.state.in_(DEAD_STATES), letter.scalar_subquery()))
     numbers = func.count(), func.count().filter(of_dead == REPLAYED)
     with _reading(archive) as connection:
-        for members in _labelled(id), _digests_messages(id):
-            query = members.add_columns(*keys, *numbers).group_by(*keys)
-            for state, channel, number, replayed in connection.execute(query):
-                counts.update({(channel, state): number - replayed, (channel, None): replayed})
+        counts = _count_labelled(connection, id)
+        query = _digests_messages(id).add_columns(*keys, *numbers).group_by(*keys)
+        for state, channel, number, replayed in connection.execute(query):
+            counts.update({(channel, state): number - replayed, (channel, None): replayed})
     for channel, number in count_taken(archive, id).items():
         counts[channel, State.FAILED.value] += number
     return +counts
+
+
+def _count_labelled(connection: Connection, id: str) -> StateCounts:
+    """Count each state and channel as a range of the index, which is much faster than grouping."""
+    rows = connection.execute(_count_ranges(id))
+    counts = +StateCounts({(channel, state): number for channel, state, number in rows})
+    if any(state in DEAD_STATES for _, state in counts):
+        replayed = select(_RECORDS.channel, _RECORDS.state, func.count(_RECORDS.seq.distinct()))
+        replayed = replayed.select_from(LABELS).join(
+            DEAD_LETTERS, _LETTERS.seq == LABELS.c.dead_seq
+        )
+        replayed = replayed.join(NOTIFICATIONS, _RECORDS.id == _LETTERS.id + "").where(
+            *(LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == clean(id)),
+            *(_LETTERS.state + "" == REPLAYED, ~_IS_CONFLICT, _LETTERS.id != clean(id)),
+            *(_LATEST, _RECORDS.generation == _LETTERS.generation, _STATE.in_(DEAD_STATES)),
+        )
+        for channel, state, number in connection.execute(
+            replayed.group_by(_RECORDS.channel, _RECORDS.state)
+        ):
+            counts.update({(channel, state): -number, (channel, None): number})
+    return counts
+
+
+def _count_ranges(id: str) -> Select[Any]:
+    """Select each channel and state, with the number of records that have the parent's label."""
+    states, channels = table_of_names(STATES), table_of_names(CHANNELS)
+    state, channel = states.c.name, channels.c.name
+    entries = select(func.count()).where(
+        _INDEX.label == label_key(BROADCAST_LABEL, id),
+        _INDEX.state == state,
+        _INDEX.channel == channel,
+    )
+    parent = select(func.count()).where(
+        _RECORDS.id == clean(id), _LATEST, state == _STATE, _RECORDS.channel == channel
+    )
+    number = entries.scalar_subquery() - parent.scalar_subquery()
+    return select(channel, state, number).select_from(states.join(channels, true()))
 
 
 def count_taken(archive: Database, id: str) -> Counter[str]:

@@ -17,6 +17,7 @@ from sqlalchemy import (
     ColumnElement,
     Connection,
     Select,
+    Subquery,
     Text,
     func,
     literal,
@@ -139,12 +140,14 @@ def _ranges(connection: Connection, listing: Listing) -> Iterator[_Range]:
             yield whole
 
 
+def table_of_names(names: Collection[str]) -> Subquery:
+    """Returns a table with these values in its column ``name``."""
+    return union_all(*(select(literal(str(each), Text).label("name")) for each in names)).subquery()
+
+
 def _occupied(connection: Connection, listing: Listing) -> list[tuple[str, str]]:
     """Returns the wanted pairs of state and channel that have any record."""
-    states, channels = (
-        union_all(*(select(literal(str(each), Text).label("name")) for each in names)).subquery()
-        for names in (listing.states, listing.channels)
-    )
+    states, channels = table_of_names(listing.states), table_of_names(listing.channels)
     columns = NOTIFICATIONS.c
     newest = select(columns.created_at).order_by(columns.created_at.desc()).limit(1)
     newest = newest.where(

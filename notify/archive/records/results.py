@@ -17,7 +17,6 @@ from sqlalchemy import Connection, insert, select, update
 
 from notify.archive.columns import clean
 from notify.archive.database import Database, among, update_rows
-from notify.archive.meta import meta_rows
 from notify.archive.records.digest_items import any_unlinked
 from notify.archive.records.result_callbacks import insert_result_callbacks
 from notify.archive.records.rows import CHANGES, label_key
@@ -42,7 +41,7 @@ _RECORDS: Final = NOTIFICATIONS.c
 def update_results(archive: Database, keep_sent: float) -> bool:
     """Judge a page of new changes, and one of earlier records. Return whether more remain."""
     with archive.reading() as connection:
-        meta = meta_rows(connection)
+        meta = _read_cursors(connection)
     followed, unfilled, counter = meta.get(_FOLLOWED, 0), meta.get(_UNFILLED, 0), meta[LAST_RECORD]
     # A digest's changes lead to its items only through their links.
     if (followed >= counter and not unfilled) or any_unlinked(archive):
@@ -59,7 +58,7 @@ def preview_results(
 
     Also return whether records from before the upgrade still lack their results.
     """
-    meta, judged = meta_rows(connection), []
+    meta, judged = _read_cursors(connection), []
     if (followed := meta.get(_FOLLOWED, 0)) < (last := meta[LAST_RECORD]):
         after = max(followed, _before_page(connection, last, _PREVIEWED))
         judged = judge_changes(connection, after, last, _kept_since(keep_sent))
@@ -84,7 +83,7 @@ def _follow(archive: Database, after: int, counter: int, kept_since: datetime) -
     with archive.writing() as connection:
         if judged or not after:
             lock_records(connection)
-        if not after and _FOLLOWED not in meta_rows(connection):
+        if not after and _FOLLOWED not in _read_cursors(connection):
             connection.execute(insert(META).values(name=_FOLLOWED, value=0))
         if _move(connection, _FOLLOWED, after, last):
             changed = _store(connection, judged, is_backfill=False)
@@ -101,6 +100,11 @@ def _fill(archive: Database, last: int, kept_since: datetime) -> bool:
         if _move(connection, _UNFILLED, last, after):
             _store(connection, judged, is_backfill=True)
     return after > 0
+
+
+def _read_cursors(connection: Connection) -> dict[str, int]:
+    query = select(META).where(META.c.name.in_((_FOLLOWED, _UNFILLED, LAST_RECORD)))
+    return {row.name: row.value for row in connection.execute(query)}
 
 
 def _before_page(connection: Connection, last: int, size: int) -> int:

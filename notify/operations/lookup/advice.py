@@ -10,7 +10,7 @@ from notify.archive.letters import DELIVERED, DISMISSED, ERASED, OPEN, REPLAYED
 from notify.archive.records.expired_digests import lacks_its_items
 from notify.core.deadletter import DeadLetter
 from notify.core.family import ancestor_ids, digest_in_family, parent_id
-from notify.core.history import Cause
+from notify.core.history import Cause, failure_cause
 from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
 from notify.core.outcomes import Reason
 from notify.core.record import Result, State
@@ -325,7 +325,9 @@ def _advise_pending(story: Story, now: datetime) -> Advice:
 def explain_letter(letter: DeadLetter) -> Explanation:
     """A letter without attempts was refused as it came, and has never reached the router."""
     channel = letter.channel if letter.attempts else None
-    return explain_for(letter.kind, letter.reason, letter.detail, channel)
+    last = letter.attempts[-1] if letter.attempts else {}
+    cause = failure_cause(last | {"reason": letter.reason, "detail": letter.detail})
+    return explain_for(letter.kind, letter.reason, cause, channel)
 
 
 def advise_letter(

@@ -43,10 +43,10 @@ def cause_text(cause: str | None) -> str:
 
 
 def explain_for(
-    kind: Kind, reason: str, detail: str = "", channel: str | None = None
+    kind: Kind, reason: str, cause: str = "", channel: str | None = None
 ) -> Explanation:
     """Like ``explain``."""
-    general = explain(reason, detail, channel)
+    general = explain(reason, cause, channel)
     if kind is not Kind.DELIVERY:
         return general
     means, advice, runbook = general

@@ -29,6 +29,7 @@ from notify.core.exact_json import parse_json, readable_json
 from notify.core.family import parent_id
 from notify.core.history import (
     Cause,
+    failure_cause,
 )
 from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
@@ -250,7 +251,7 @@ def explain_attempt(
         "enhanced_means": enhanced_meaning(enhanced),
         "code": code,
         "code_means": meaning(settings, channel, str(facts["provider"]), code) if code else "",
-        "means": explain_for(kind, reason, str(facts["detail"]), channel).means if reason else "",
+        "means": explain_for(kind, reason, failure_cause(attempt), channel).means if reason else "",
     }
 
 

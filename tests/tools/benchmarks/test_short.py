@@ -16,7 +16,7 @@ GROUPS = {
     "shipped": ("shipped",),
     "publishing": ("publish", "api", "email"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
-    "broadcasting": ("broadcast", "events"),
+    "broadcasting": ("broadcast", "status", "events"),
     "storing": ("schedules", "console", "inbox", "people"),
     "mailing": ("signed", "render", "recover"),
     "settling": ("receipts", "archive", "scale"),

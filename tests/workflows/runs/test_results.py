@@ -1,0 +1,232 @@
+"""Whether the person was reached: a status, the stored result and the broadcast all agree."""
+
+import json
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
+
+import pytest
+
+from notify.core.family import run_id
+from notify.core.person import person_key
+from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.ledger import HistoryEntry
+from notify.ledger.runs import FixedStep
+from notify.testing.sandbox import Answer
+from tests.support.web.api_client import Application, problem
+from tests.support.workflows.families_site import families_site
+from tests.support.workflows.people_site import sms_then_email
+from tests.support.workflows.stepping import stepped_notify
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("results")]
+
+EMAIL = 'steps = [{ send = ["email"] }]'
+FALLBACK, CONFIRMED = sms_then_email("sent", "5m"), sms_then_email("delivered", "5m")
+WITH_SMS, DIGEST = 'always = ["sms"]\n', 'digest = { wait = "1m" }\n'
+TO_WEBHOOK = """steps = [
+  { send = ["email"], until = "delivered", wait = "5m" }, { send = ["webhook"] }]"""
+FILES = {"webhook.json": "{}"}
+REFUSED = Answer(status=400, smtp_stage="dot", smtp_reply="554 5.6.0 Content refused")
+
+
+class Case(NamedTuple):
+    workflow: str
+    result: str
+    cause: str | None = None
+    attention: bool = False
+    has: tuple[str, ...] = ("sms", "email")
+    refused: tuple[str, ...] = ()
+    off: tuple[str, ...] = ()
+    receipt: str = ""
+    """For the SMS, after the run has ended."""
+    stop: bool = False
+    category: str = "news"
+    is_slow: bool = False
+    """Whether messages stay queued until the run has ended."""
+
+
+BACKWARDS = 'steps = [{ send = ["email"], until = "sent", wait = "5m" }, { send = ["sms"] }]'
+WITH_EMAIL = 'always = ["email"]\n' + FALLBACK.replace("email", "webhook")
+SMS, MAIL = ("sms",), ("email",)
+CASES = {
+    "first step": Case(FALLBACK, "reached"),
+    "fallback": Case(BACKWARDS, "reached", refused=MAIL),
+    "no fallback": Case(BACKWARDS, "missed", "refused", True, has=MAIL, refused=MAIL),
+    "no address": Case(EMAIL, "missed", "no_address", True, has=SMS),
+    "opted out": Case(FALLBACK, "not_wanted", "opted_out", off=("*",)),
+    "stop": Case(FALLBACK, "not_wanted", "opted_out", has=SMS, stop=True),
+    "stop, required": Case(FALLBACK, "missed", "blocked", True, SMS, stop=True, category="account"),
+    "no receipt": Case(CONFIRMED, "unknown", "not_confirmed", True, has=SMS),
+    "late receipt": Case(CONFIRMED, "reached", has=SMS, receipt="delivered"),
+    "late bounce": Case(FALLBACK, "missed", "undelivered", True, receipt="undelivered"),
+    "late success": Case(FALLBACK, "reached", has=SMS, is_slow=True),
+    "always excuses no step": Case(
+        WITH_SMS + TO_WEBHOOK, "unknown", "not_confirmed", True, receipt="delivered"
+    ),
+    "always, steps off": Case(WITH_SMS + EMAIL, "reached", off=MAIL),
+    "always, no steps": Case(WITH_SMS, "reached"),
+    "always fails": Case(WITH_EMAIL, "reached", None, True, refused=MAIL),
+    "digest": Case(DIGEST + BACKWARDS, "reached", refused=MAIL),
+    "digest fails": Case(DIGEST + WITH_SMS + EMAIL, "missed", "refused", True, refused=MAIL),
+}
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory, servers):
+    options = {"retry_delays": [1, 60, 600], "give_up_after": "3d"}
+    with families_site(tmp_path_factory.mktemp("results"), servers, **options) as site:
+        deployment = site.deployment
+        site.apps = {
+            name: Application(deployment.api_url, deployment.api_key(name, *scopes.split()))
+            for name, scopes in {
+                "reader": "--scope read",
+                "editor": "--scope people",
+                "other": "--scope read --scope people --scope broadcast",
+            }.items()
+        }
+        deployment.api()
+        yield site
+
+
+@pytest.fixture(scope="module")
+def notify(site):
+    with stepped_notify(site) as notify:
+        yield notify
+
+
+@pytest.fixture(params=["reworded", "as in 0.5"])
+def wording(request, monkeypatch):
+    """Stores every history either without its sentences, or with nothing but its sentences."""
+    entry_json, step_json = HistoryEntry.to_json, FixedStep.to_json
+
+    def entry(own):
+        if request.param == "as in 0.5":
+            return entry_json(replace(own, event_fields={}))
+        fields = {**own.event_fields, "why": "other words"}
+        return entry_json(replace(own, detail="other words", event_fields=fields))
+
+    def step(own):
+        if request.param == "as in 0.5":
+            return step_json(replace(own, event_fields=[]))
+        return step_json(replace(own, events=[[e[0], "other words", e[2]] for e in own.events]))
+
+    monkeypatch.setattr(HistoryEntry, "to_json", entry)
+    monkeypatch.setattr(FixedStep, "to_json", step)
+    return request.param
+
+
+def work(notify, refused=(), channel=None):
+    """Delivers all that waits, or that of one channel, and archives after each delivery."""
+    queues = notify.queues
+    while due := [e for e in queues.waiting if channel in (None, e[1].notification.channel)]:
+        queues.waiting.remove(first := min(due, key=lambda each: each[0]))
+        queues.time = max(queues.time, first[0])
+        for recipient in refused:
+            notify.site.sandbox.script(recipient, then=REFUSED)
+        notify.deliver(first[1])
+        notify.archive()
+
+
+def broadcast(notify, workflow, people, **fields):
+    id = f"shop:to-{people[0]}"
+    notify.client().broadcast(workflow, {"code": "7"}, people=people, id=id, **fields)
+    return id
+
+
+def get(site, path):
+    response = site.shop.call("GET", path)
+    assert response.ok, response.text
+    return response.json()
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("name", CASES)
+def test_the_result_does_not_depend_on_the_wording(site, notify, wording, name):
+    case = CASES[name]
+    if case.cause == "blocked" and wording == "as in 0.5":  # which did not note the category
+        case = case._replace(result="not_wanted", cause="opted_out", attention=False)
+    who = site.someone(*case.has)
+    if case.off:
+        site.people.set_preferences(who.id, {"news": dict.fromkeys(case.off, False)})
+    if case.stop:
+        added = site.deployment.cli("suppression", "add", "sms", who.sms, "--reason", "opted_out")
+        assert added.returncode == 0, added.stderr
+    id = broadcast(notify, site.workflow(case.workflow, case.category, FILES), [who.id])
+    run = run_id(id, person_key(who.id))
+    if case.is_slow:
+        work(notify, channel="person")
+        waiting = get(site, f"broadcasts/{id}")
+        assert (waiting["results"]["pending"], waiting["needs_attention"]) == (1, False)
+        assert "reached 0 of 1; pending: 1" in waiting["explanation"]
+    work(notify, [getattr(who, each) for each in case.refused])
+    if case.receipt:
+        sms, now = site.stores.records.get(f"{run}:sms")[0], datetime.now(UTC)
+        about = {"id": sms.id, "channel": "sms", "provider": sms.provider}
+        receipt = DeliveryReceipt(
+            **about, state=ReceiptState(case.receipt), at=now, received_at=now
+        )
+        site.stores.records.add_receipts([receipt])
+        assert get(site, f"broadcasts/{id}")["needs_attention"] == case.attention
+        notify.archive()
+
+    status, whole = get(site, f"notifications/{run}"), get(site, f"broadcasts/{id}")
+    printed = json.loads(site.deployment.cli("status", run, "--json").stdout)
+    listed = get(site, f"notifications?result={case.result}&label=notify.broadcast={id}")
+    assert [
+        (e["result"], e["result_cause"]) for e in (status, printed, *listed["notifications"])
+    ] == [(case.result, case.cause)] * 3
+    assert {name: n for name, n in whole["results"].items() if n} == {case.result: 1}
+    flags = (
+        status["needs_attention"],
+        whole["needs_attention"],
+        printed["advice"]["calls_for_action"],
+    )
+    assert flags == (case.attention,) * 3
+
+
+def test_a_wait_and_a_failure_are_explained_whatever_their_wording(site, notify, wording):
+    who = site.someone()
+    notify.client().send_to(
+        who.id, site.workflow(DIGEST + EMAIL), {"code": "7"}, id=f"shop:{who.run}"
+    )
+    for _ in ("item", "digest"):
+        notify.deliver(notify.queues.waiting.pop()[1])
+    status = get(site, f"notifications/{who.run}")
+    assert (status["result"], status["waiting"]["reason"]) == ("pending", "digest")
+    notify.archive()
+    site.stores.records.purge(datetime.now(UTC) + timedelta(days=1))
+    redis = site.stores.redis.client
+    redis.delete(*redis.keys(f"{site.settings.redis.prefix}:digest*{status['digest']}*"))
+    work(notify)
+    assert site.stores.records.get(status["id"])[0].result == "missed"
+    assert (
+        "no longer has the items" in get(site, f"notifications/{status['digest']}")["explanation"]
+    )
+
+
+def test_an_application_pages_through_the_people_whom_it_has_missed(site, notify):
+    reached, missed = site.someone(), site.someone("sms")
+    workflow = site.workflow(EMAIL)
+    id = broadcast(notify, workflow, [reached.id, missed.id, "stranger"])
+    work(notify)
+    path = f"broadcasts/{id}/missed"
+    first = get(site, f"{path}?limit=1")
+    second = get(site, f"{path}?limit=1&cursor={first['next']}")
+    runs = first["runs"] + second["runs"]
+    assert {(e["person"], e["result_cause"]) for e in runs} == {
+        (missed.id, "no_address"),
+        (None, "no_address"),
+    }
+    assert second["next"] is None
+    found = site.deployment.cli("find", f"notify.broadcast={id}", "--result", "missed", "--json")
+    assert {e["id"] for e in json.loads(found.stdout)["notifications"]} == {e["id"] for e in runs}
+
+    for name, status in ("reader", 403), ("editor", 403), ("other", 404):
+        assert problem(site.apps[name].call("GET", path))[0] == status
+    for wrong in f"{path}?cursor=x", f"{path}?limit=0", "notifications?result=lost":
+        assert problem(site.shop.call("GET", wrong))[0] == 422
+    assert "no broadcast" in site.apps["reader"].call("GET", "broadcasts/calls%2Fmissed").text
+
+    site.deployment.cli("dead", "dismiss", *(each["id"] for each in runs), "--yes")
+    whole = get(site, f"broadcasts/{id}")
+    assert (whole["results"]["missed"], whole["needs_attention"]) == (2, False)

@@ -96,7 +96,8 @@ def fan_out_remarks(parent: Story) -> Iterator[str]:
         )
     if parent.state is State.SKIPPED and (resent := found.by_state.get(State.SENT)):
         yield f"resent since: {resent}"
-    if any(results := found.results.values()):
+    # A purge leaves only the runs with dead letters, which would look like a total failure.
+    if any(results := found.results.values()) and UNRECORDED not in found.by_state:
         yield f"reached {found.results[Result.REACHED]} of {sum(results)}"
         others = ((name, n) for name, n in found.results.items() if n and name != Result.REACHED)
         yield from (f"{name.replace('_', ' ')}: {number}" for name, number in others)

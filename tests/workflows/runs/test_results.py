@@ -25,7 +25,7 @@ FALLBACK, CONFIRMED = sms_then_email("sent", "5m"), sms_then_email("delivered", 
 WITH_SMS, DIGEST = 'always = ["sms"]\n', 'digest = { wait = "1m" }\n'
 TO_WEBHOOK = """steps = [
   { send = ["email"], until = "delivered", wait = "5m" }, { send = ["webhook"] }]"""
-FILES = {"webhook.json": "{}"}
+FILES = {"json.json": "{}"}
 REFUSED = Answer(status=400, smtp_stage="dot", smtp_reply="554 5.6.0 Content refused")
 
 

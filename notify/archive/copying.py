@@ -8,7 +8,7 @@ numbers of deleted rows are not reused, because people may have noted them.
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from sqlalchemy import Connection, Table, delete, func, select, text
+from sqlalchemy import Connection, Table, delete, func, inspect, select, text
 
 from notify.archive.columns import clean
 from notify.archive.database import Database, disable_timeouts, insert_rows, translated
@@ -43,7 +43,7 @@ def copy_archive(source: Database, target: Database, on_progress: OnProgress) ->
             table.name: _copy_table(reading, writing, table, on_progress)
             for table in _tables(reading)
         }
-        for table in METADATA.sorted_tables:
+        for table in _tables(reading):
             _copy_sequence(reading, writing, table)
         counted = _count_rows(writing)
         if incomplete := [name for name, number in copied.items() if counted[name] != number]:
@@ -71,7 +71,10 @@ def check_target(database: Database) -> None:
 
 
 def _tables(connection: Connection) -> list[Table]:
-    return [*METADATA.sorted_tables, *kept_tables(connection).values()]
+    """An archive that an earlier release has made lacks the tables of later additions."""
+    names = inspect(connection).get_table_names()
+    own = (each for each in METADATA.sorted_tables if each.name in names)
+    return [*own, *kept_tables(connection).values()]
 
 
 def _count_rows(connection: Connection) -> dict[str, int]:

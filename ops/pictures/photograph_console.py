@@ -1,6 +1,6 @@
-"""Runs a site with the sandbox, and photographs four pages of its console in Chromium.
+"""Runs a site with the sandbox, and photographs five pages of its console in Chromium.
 
-The notifications, queues and findings are real. The day before them, in the charts, is made up.
+The notifications, queues and findings are real. The time before them, in the charts, is made up.
 """
 
 import io
@@ -19,7 +19,7 @@ from playwright.sync_api import Page, sync_playwright
 from sqlalchemy import insert
 
 from notify import Client, Notification, People, Tenants, load_settings
-from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, PROVIDER_ERRORS
+from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, DELIVERY_SUMS, PROVIDER_ERRORS
 from notify.config import Settings
 from notify.config.folders import private_file
 from notify.core.times import micros
@@ -62,6 +62,7 @@ def main() -> None:
         with Stores(settings) as stores:
             stores.redis.client.config_set("maxmemory", "1gb")
         make_up_a_day(settings)
+        make_up_receipts(settings)
         programs = {"api": notify("api"), **commands()}
         stack.enter_context(Supervisor(programs, logs=folder, environ=environ, announce=print))
         wait_until_consumed(settings)
@@ -79,8 +80,9 @@ def main() -> None:
         browser = chromium.launch(executable_path=shutil.which("chromium"))
         page = browser.new_page(base_url=f"http://{console}")
         photograph(page, "/notifications/shop:order-4711", ".answer .badge.good", "notification")
-        photograph(page, "/notifications/news:march", "progress[value='6']", "broadcast")
+        photograph(page, "/notifications/news:march", "h2:text('Reached 2 of 4')", "broadcast")
         photograph(page, "/activity", "tbody tr:nth-child(9)", "activity")
+        photograph(page, "/delivery", "#problems", "delivery")
         photograph(page, "/overview", "h2 time", "overview")
 
 
@@ -105,6 +107,21 @@ def make_up_a_day(settings: Settings) -> None:
                     insert(APPLICATION_ACTIVITY).values((at, application, state, count))
                 )
             connection.execute(insert(PROVIDER_ERRORS).values((at, channel, provider, 2 * failed)))
+
+
+def make_up_receipts(settings: Settings) -> None:
+    """Writes the sums of two weeks. For the last four days, carriers have filtered one template."""
+    now, chance = datetime.now(UTC).replace(minute=0, second=0, microsecond=0), random.Random(1)
+    templates = ("sms", "code", 1900), ("sms", "reminder", 300), ("email", "welcome", 900)
+    with Stores(settings) as stores, stores.database.writing() as connection:
+        for ago, (channel, template, usual) in product(range(1, 348), templates):
+            sent = round(usual * chance.uniform(0.7, 1.3))
+            share = 0.3 if template == "reminder" and ago < 96 else 0.015
+            lost = round(sent * share * chance.uniform(0.6, 1.4))
+            provider = settings.channel(channel).providers[0].name
+            key = micros(now - timedelta(hours=ago)), channel, provider, template
+            counts = sent, round(0.99 * sent) - lost, lost, ago % 2 if channel == "email" else 0
+            connection.execute(insert(DELIVERY_SUMS).values((*key, *counts)))
 
 
 def send_some_more(client: Client, sandbox: Sandbox) -> None:

@@ -14,7 +14,6 @@ from sqlalchemy import (
     JSON,
     ColumnElement,
     Connection,
-    Row,
     Select,
     case,
     cast,
@@ -37,7 +36,6 @@ from notify.core.channels import CHANNELS
 from notify.core.deadletter import DeadLetter
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
 from notify.core.outcomes import Reason
-from notify.core.pages import Page
 from notify.core.record import NotificationRecord, State
 from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS
 from notify.core.times import micros
@@ -155,34 +153,6 @@ def open_failures(
     if cancelled_at:
         sources = [own.where(_INDEX.created_at >= micros(cancelled_at), _RECORDS.generation > 1)]
     return _first_records(archive, [each.where(*is_open) for each in sources], limit)
-
-
-def missed(
-    archive: Database, id: str, states: Collection[State], *, limit: int
-) -> list[NotificationRecord]:
-    """Return descendants in these states, unless they were replayed, or read in the inbox."""
-    sources = [each.where(_is_missed()) for each in _in_states(id, states)]
-    return _first_records(archive, sources, limit)
-
-
-def missed_in_digests(
-    archive: Database, id: str, states: Collection[State], *, after: int, limit: int
-) -> Page[NotificationRecord, int]:
-    """Return a page of the ``missed`` digests and their messages, and the next ``after``."""
-    _, *sources = _in_states(id, states)
-    seq = _RECORDS.seq + 0
-    rows: list[Row[Any]] = []
-    with _reading(archive) as connection:
-        for source in sources:
-            query = source.add_columns(NOTIFICATIONS).where(_is_missed(), seq > after)
-            rows += connection.execute(query.order_by(seq).limit(limit + 1))
-    page = sorted(rows, key=lambda row: row.seq)[:limit]
-    return Page([*map(record_from_row, page)], page[-1].seq if len(rows) > limit else None)
-
-
-def _is_missed() -> ColumnElement[bool]:
-    is_unread = func.coalesce(_RECORDS.reason, "") != str(Reason.ALREADY_READ)
-    return is_unread & (func.coalesce(_letter_state(), OPEN) != REPLAYED)
 
 
 def _in_states(id: str, states: Collection[State]) -> list[Select[Any]]:

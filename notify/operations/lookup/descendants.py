@@ -5,11 +5,11 @@ Functions raise ``LedgerUnavailable`` and ``StoreUnavailable``.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import Final, assert_never
+from typing import Any, Final, assert_never
 
 from notify.archive import DeadLetterFilter
 from notify.archive.records import descendants as archived
@@ -42,7 +42,7 @@ def with_descendants(story: Story, stores: Stores) -> Story:
         case Kind.RUN | Kind.DIGEST:
             return replace(story, descendants=_of_small_family(story, None, stores))
         case Kind.EVENT:
-            found = _of_small_family(story, _recorded_progress(story), stores)
+            found = _of_small_family(story, recorded_progress(story.history), stores)
         case Kind.BROADCAST:
             found = _of_broadcast(story, stores)
         case Kind.PLAIN | Kind.MESSAGE | Kind.DELIVERY | Kind.CALLBACK | Kind.HEARTBEAT:
@@ -71,7 +71,7 @@ def _of_small_family(parent: Story, progress: FanOutProgress | None, stores: Sto
 
 
 def _of_broadcast(parent: Story, stores: Stores) -> Descendants:
-    progress = stores.fan_outs.get(parent.id) or _recorded_progress(parent)
+    progress = stores.fan_outs.get(parent.id) or recorded_progress(parent.history)
     if not (progress or parent.ledger or parent.record):  # no worker has begun it
         return Descendants(results={str(each): 0 for each in Result})
     counts = archived.count_descendants(stores.database, parent.id)
@@ -136,9 +136,9 @@ def _without_record(parent: Story, kept: float) -> str:
     return State.QUEUED if is_recent else UNRECORDED
 
 
-def _recorded_progress(story: Story) -> FanOutProgress | None:
+def recorded_progress(history: Sequence[Mapping[str, Any]]) -> FanOutProgress | None:
     """What the parent's last event says, which outlasts Redis's copy."""
-    for entry in reversed(story.history):
+    for entry in reversed(history):
         if entry.get("reason") == HistoryKind.BROADCAST:
             with suppress(ValueError):
                 published, excluded, audience = map(int, str(entry.get("code")).split(","))

@@ -7,23 +7,16 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from notify.archive.records.descendants import missed, missed_in_digests
 from notify.core.kinds import Kind
-from notify.core.outcomes import Reason
-from notify.core.pages import Page
-from notify.core.record import NotificationRecord, State
+from notify.core.record import Result, State
 from notify.core.status import FAILED_STATES, PENDING_STATES
-from notify.operations.lookup.causes import explain_for
 from notify.operations.lookup.family import ITEM
-from notify.operations.lookup.folding import omissions
-from notify.operations.lookup.naming import person_of
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Details, Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 
-MISSED_STATES: Final = (*sorted(FAILED_STATES), State.SKIPPED, State.CANCELLED)
-_MAX_MISSED: Final = 20
+_UNSENT: Final = (*sorted(FAILED_STATES), State.SKIPPED, State.CANCELLED)
 _MAX_ITEMS: Final = 5
 
 
@@ -35,6 +28,7 @@ class Relative:
     kind: Kind
     details: Details
     state: State | None
+    result: Result | None = None
     note: str = ""
     person: str | None = None
     id_is_taken: bool = False
@@ -51,11 +45,8 @@ class Relative:
 def family_tree(story: Story, stores: Stores, schedules: Schedules) -> Relative | None:
     """Returns the root, or None for a notification without relatives.
 
-    Below a broadcast are only the run that leads to ``story`` or, in its own tree, what it missed.
+    Below a broadcast is only the run that leads to ``story``, so a broadcast itself has no tree.
     """
-    if story.kind is Kind.BROADCAST:
-        root = _with_missed(story, stores)
-        return root if root.children else None
     if story.kind in (Kind.MESSAGE, Kind.DELIVERY) and story.parent:
         parent = look_up(story.parent, stores, schedules)
         story = parent if any(each.id == story.id for each in parent.messages) else story
@@ -71,16 +62,6 @@ def family_tree(story: Story, stores: Stores, schedules: Schedules) -> Relative 
     return root if root.children else None
 
 
-def digest_misses(
-    broadcast_id: str, stores: Stores, *, after: int, limit: int
-) -> Page[Relative, int]:
-    """A page of what a broadcast missed in digests, and the next ``after``."""
-    records, next = missed_in_digests(
-        stores.database, broadcast_id, MISSED_STATES, after=after, limit=limit
-    )
-    return Page([*map(_of_record, records)], next)
-
-
 def _of_story(story: Story) -> Relative:
     of_digests = {each.channel for digest in story.digests for each in digest.passed}
     skipped = (
@@ -89,7 +70,7 @@ def _of_story(story: Story) -> Relative:
             kind=Kind.MESSAGE,
             details=Details(channel=each.channel),
             state=State.SKIPPED,
-            note=each.text.partition(" skipped: ")[2],
+            note=each.why,
         )
         for each in story.passed
         if each.channel not in of_digests
@@ -99,6 +80,7 @@ def _of_story(story: Story) -> Relative:
         kind=story.kind,
         details=story.details,
         state=story.state,
+        result=story.result,
         note=_note(story),
         person=story.person_key,
         id_is_taken=story.id_is_taken,
@@ -125,51 +107,9 @@ def _with_items(node: Relative, digest: Story) -> Relative:
     return replace(node, children=children, has_more=len(items) > _MAX_ITEMS)
 
 
-def _with_missed(broadcast: Story, stores: Stores) -> Relative:
-    """What needs attention, and then what else did not arrive, also in digests."""
-    attention, nodes = broadcast.descendants.attention, {}
-    records = stores.records.get_many([each.id for each in attention]) if attention else {}
-    for each in attention:
-        is_taken = each.reason == Reason.CONFLICT
-        if records[each.id] and not is_taken:
-            nodes[each.id] = _of_record(records[each.id][-1])
-        else:
-            nodes[each.id] = Relative(
-                id=each.id,
-                kind=each.kind,
-                details=Details(),
-                state=each.state,
-                note=explain_for(each.kind, each.reason).means if each.reason else "",
-                id_is_taken=is_taken,
-            )
-    for states in FAILED_STATES, {State.SKIPPED}, {State.CANCELLED}:
-        if len(nodes) <= _MAX_MISSED and broadcast.descendants.by_state.keys() & states:
-            for record in missed(stores.database, broadcast.id, states, limit=_MAX_MISSED + 1):
-                nodes.setdefault(record.id, _of_record(record))
-    children = _worst_first([*nodes.values()][:_MAX_MISSED])
-    failed = sum(broadcast.descendants.by_state.get(each, 0) for each in FAILED_STATES)
-    has_more = max(len(nodes), failed) > len(children)
-    return replace(_of_story(broadcast), state=None, note="", children=children, has_more=has_more)
-
-
-def _of_record(record: NotificationRecord) -> Relative:
-    notes = omissions(record)
-    if record.reason and not notes:
-        detail = str(record.attempts[-1].get("detail")) if record.attempts else ""
-        notes = [explain_for(record.kind, record.reason, detail, record.channel).means]
-    return Relative(
-        id=record.id,
-        kind=record.kind,
-        details=Details(channel=record.channel, recipient=record.recipient, labels=record.labels),
-        state=record.state,
-        note="; ".join(notes),
-        person=person_of(record),
-    )
-
-
 def _worst_first(nodes: Iterable[Relative]) -> tuple[Relative, ...]:
     def rank(node: Relative) -> list[bool]:
         states = {each.state for each in node.walk()}
-        return [states.isdisjoint(each) for each in (FAILED_STATES, MISSED_STATES, PENDING_STATES)]
+        return [states.isdisjoint(each) for each in (FAILED_STATES, _UNSENT, PENDING_STATES)]
 
     return tuple(sorted(nodes, key=rank))

@@ -11,7 +11,7 @@ from notify.archive import RecordFilter
 from notify.core.channels import CHANNELS, channel_title
 from notify.core.labels import TENANT_LABEL
 from notify.core.notification import MAX_LABELS
-from notify.core.record import State
+from notify.core.record import Result, State
 from notify.errors import InvalidInput, StoreUnavailable
 from notify.operations.lookup.folding import list_folded
 from notify.operations.lookup.listing import UNLISTED_STATES, list_notifications
@@ -48,6 +48,7 @@ class ActivityQuery(BaseModel):
     ``runs`` the runs and digests whose messages are listed."""
 
     state: list[str] = Field(default=[], max_length=len(State))
+    result: str = ""
     channel: str = ""
     application: str = ""
     period: str = ""
@@ -77,6 +78,8 @@ class ActivityQuery(BaseModel):
             states = [State(name) for each in self.state for name in each.split(",")]
         except ValueError:
             raise InvalidInput(f"state: must be one of {', '.join(_listed_states())}") from None
+        if self.result and self.result not in [*Result]:
+            raise InvalidInput(f"result: must be one of {', '.join(Result)}")
         if self.channel and self.channel not in CHANNELS:
             raise InvalidInput(f"channel: must be one of {', '.join(CHANNELS)}")
         if not all("=" in each for each in self.label):
@@ -89,6 +92,7 @@ class ActivityQuery(BaseModel):
         asks_for_internal = self.internal or self.application or self.provider
         return RecordFilter(
             state=states,
+            result=Result(self.result) if self.result else None,
             channel=self.channel or None,
             application=self.application or None,
             template=self.template or None,
@@ -147,6 +151,7 @@ def filter_choices(services: Services, query: ActivityQuery) -> dict[str, dict[s
         "state": {ANY_FAILURE: "Any failure", **states},
         "channel": {each: channel_title(each) for each in settings.channels},
         "application": {each: each for each in application_names(services)},
+        "result": {each: upper_first(each.replace("_", " ")) for each in Result},
         "period": _PERIODS,
         "template": {each: each for each in services.templates.names()},
         "provider": {each: each for each in sorted(providers)},

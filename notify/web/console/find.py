@@ -6,23 +6,27 @@ text stays in a cookie that the browser sends to that path only.
 """
 
 import secrets
+from dataclasses import replace
 from typing import Annotated, Final
 from urllib.parse import quote, unquote
 
 from fastapi import APIRouter, Form, Request, Response
 
 from notify.archive import RecordFilter, RecordPage
+from notify.core.person import Person
+from notify.core.runs import PERSON
 from notify.errors import InvalidInput, LedgerUnavailable
 from notify.operations.lookup import find as finding
 from notify.operations.lookup.find import Found, how_long_kept, person_meant, recipients_meant
 from notify.operations.lookup.folding import list_folded
+from notify.operations.lookup.naming import person_of
 from notify.recipients import channel_of
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ActivityQuery, filter_choices
 from notify.web.console.names import row_values
 from notify.web.console.pages import PAGE_SIZE, redirect, render, set_cookie, url
 from notify.web.console.person_paths import person_path
-from notify.web.services import ServicesDep
+from notify.web.services import Services, ServicesDep
 
 router = APIRouter()
 
@@ -75,6 +79,12 @@ def results(
         found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)
     except InvalidInput as error:
         errors["text"] = str(error).replace("recipient:", "This")
+    if after is None and (named := _person_with_id(text, services)):
+        others = [each for each in found.page.records if person_of(each) != named.key]
+        people = [named, *(each for each in found.people if each.key != named.key)]
+        if not (others or found.unrecorded or found.directory or found.people):
+            return redirect(person_path(services, named.key))
+        found, errors = replace(found, people=people), {}
     only_the_id = all(each.id in found.ids for each in found.page.records) and not found.people
     if len(found.ids) == 1 and only_the_id and not found.directory:
         return redirect(url("/notifications", *found.ids))
@@ -97,3 +107,17 @@ def results(
         suppressions=None if found.without_redis else suppressions,
         kept=how_long_kept(settings),
     )
+
+
+def _person_with_id(text: str, services: Services) -> Person | None:
+    """The person with exactly this id, if they are stored, were erased, or have a run."""
+    if not (key := person_meant(f"{PERSON}:{text}")):
+        return None
+    try:
+        found = services.stores.people.get_by_key(key)
+    except LedgerUnavailable:
+        return None
+    if found.exists or found.erased_at:
+        return found
+    runs = RecordFilter(recipient_key=key, channel=PERSON, limit=1)
+    return found if finding.addressed_records(services.stores.records, runs).records else None

@@ -5,7 +5,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
-from fastapi import APIRouter, Form, Query, Request, Response
+from fastapi import APIRouter, Form, Request, Response
 from pydantic import BaseModel
 
 from notify.archive import ArchivedLetter
@@ -19,9 +19,9 @@ from notify.batches.replay_rules import (
     ReplayRequest,
     describe_change,
 )
+from notify.core.kinds import Kind
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
-from notify.core.status import PENDING_STATES
 from notify.errors import (
     BrokerUnavailable,
     InvalidNotification,
@@ -33,16 +33,22 @@ from notify.operations.broadcasts import BroadcastStatus, describe_fan_out, fans
 from notify.operations.cancel_family import cancel_family
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import how_long_kept
-from notify.operations.lookup.run_outcome import failures, fan_out_remarks, unwanted_remarks
+from notify.operations.lookup.run_outcome import (
+    concerning_failures,
+    fan_out_remarks,
+    unwanted_remarks,
+)
 from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.timeline import timeline
-from notify.operations.lookup.tree import MISSED_STATES, digest_misses, family_tree
+from notify.operations.lookup.tree import family_tree
 from notify.recipients import read_recipient
 from notify.web.console.access import Support, User, Viewer
+from notify.web.console.broadcasts import reach_values
 from notify.web.console.names import read_names
-from notify.web.console.pages import PAGE_SIZE, record_action, record_reveal, redirect, render, url
+from notify.web.console.pages import record_action, record_reveal, redirect, render, url
+from notify.web.console.unused_steps import unused_steps
 from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/notifications/{id}")
@@ -90,7 +96,11 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         return redirect(url("/notifications", *ids))
     record, stored = story.record, services.stores.suppressions
     broadcast, tree = _broadcast(story), family_tree(story, services.stores, services.schedules)
-    people = [story.person_key, *(each.person for each in (tree.walk() if tree else ()))]
+    if story.kind is Kind.BROADCAST:
+        values = reach_values(story, services.stores)
+    else:
+        people = [story.person_key, *(each.person for each in (tree.walk() if tree else ()))]
+        values = {"names": read_names(services.stores, people, [story.details.labels])}
     return render(
         request,
         "notification.html",
@@ -100,29 +110,18 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         advice=advise(story, datetime.now(UTC)),
         suppression=record and stored.get_by_key(record.channel, record.recipient_key),
         interrupted=_interrupted_replay(services, story),
-        failed=failures(story),
+        failed=concerning_failures(story),
         remarks=[*(fan_out_remarks(story) if broadcast else unwanted_remarks(story))],
         broadcast=broadcast,
-        progress=broadcast and _progress(broadcast),
         tree=tree,
-        missed_states=",".join(MISSED_STATES),
-        names=read_names(services.stores, people, [story.details.labels]),
+        unused=[
+            step
+            for each in (story, *story.digests)
+            for step in unused_steps(each, services.templates)
+        ],
         cancellable=_is_cancellable(story, broadcast),
+        **values,
     )
-
-
-@router.get("/missed")
-def missed_in_digests(
-    request: Request,
-    services: ServicesDep,
-    user: Viewer,
-    id: str,
-    after: Annotated[int, Query(ge=0, lt=2**63)] = 0,
-) -> Response:
-    """Activity cannot list these, because a digest lacks the labels of its items' broadcasts."""
-    nodes, next = digest_misses(id, services.stores, after=after, limit=PAGE_SIZE)
-    names = read_names(services.stores, [each.person for each in nodes], [])
-    return render(request, "missed.html", id=id, nodes=nodes, next=next, names=names)
 
 
 @router.post("/letters/{seq}/reveal")
@@ -229,16 +228,6 @@ def _story(services: Services, id: str) -> Story:
 
 def _broadcast(story: Story) -> BroadcastStatus | None:
     return describe_fan_out(story) if fans_out(story) else None
-
-
-def _progress(broadcast: BroadcastStatus) -> tuple[int, int]:
-    """How many of its descendants have ended, and how many are known or still to be published."""
-    counts = broadcast.descendants
-    total = sum(counts.values())
-    ended = total - sum(counts.get(each, 0) for each in {*PENDING_STATES, State.SENDING})
-    if broadcast.state is State.SENDING and broadcast.audience:
-        total += max(0, broadcast.audience - broadcast.published - broadcast.excluded)
-    return ended, total
 
 
 def _is_cancellable(story: Story, broadcast: BroadcastStatus | None) -> bool:

@@ -20,7 +20,7 @@ from notify.core.labels import (
 )
 from notify.core.runs import ROUTER
 from notify.core.times import micros
-from notify.operations.lookup.causes import explain_for
+from notify.operations.lookup.causes import cause_text, explain_for
 from notify.operations.lookup.folding import omissions
 from notify.operations.lookup.naming import addressee, masked_in_prose, person_of, shown_labels
 from notify.telemetry.audit import log_action
@@ -140,6 +140,7 @@ _TEMPLATES.filters.update(
     addressed=wording.addressed,
     addressee=addressee,
     ago=times.ago,
+    cause_text=cause_text,
     channel=channel_title,
     day_and_time=lambda time: times.local(time, "%-d %B %Y at %H:%M %Z"),
     duration=times.duration,
@@ -155,8 +156,10 @@ _TEMPLATES.filters.update(
     person_name=wording.person_name,
     rate=wording.rate,
     reason=wording.reason_title,
+    remedy=wording.remedy,
     sentence=wording.sentence,
     short_ids=wording.short_ids,
+    shown_id=wording.shown_id,
     shown_labels=shown_labels,
     upper_first=wording.upper_first,
 )

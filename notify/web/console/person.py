@@ -1,10 +1,11 @@
 """The page of one person: masked addresses, devices, preferences, topics, and runs.
 
-A person is found by the hash of their id, which the records of runs have too. The id itself is not
-shown, because an application may use an address as the id.
+A person is found by the hash of their id, which the records of runs have too. An id that looks
+like an address is masked.
 """
 
 from datetime import UTC, datetime
+from functools import partial
 from typing import Annotated, Final, Literal
 
 from fastapi import APIRouter, Form, Path, Query, Request, Response
@@ -17,15 +18,16 @@ from notify.core.runs import PERSON
 from notify.directory.people import Choices, PersonUpdate
 from notify.errors import NotFound
 from notify.intake.person_changes import read_choices
-from notify.operations.lookup.advice import advise
+from notify.operations.lookup.advice import advise, needs_attention
 from notify.operations.lookup.find import addressed_records, how_long_kept
 from notify.operations.lookup.listing import recurring_for, scheduled_for
-from notify.operations.lookup.run_outcome import failures
+from notify.operations.lookup.run_outcome import concerning_failures, needs_action
 from notify.operations.lookup.status import look_up_many, look_up_scheduled
 from notify.web.console.access import Support, Viewer
 from notify.web.console.names import read_names
-from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render
+from notify.web.console.pages import PAGE_SIZE, record_action, record_reveal, redirect, render
 from notify.web.console.person_paths import key_in_path, person_path
+from notify.web.console.unused_steps import unused_steps
 from notify.web.console.wording import person_name
 from notify.web.services import Services, ServicesDep
 
@@ -62,6 +64,7 @@ def person(
     runs = [
         each for each in look_up_many((r.id for r in page.records), stores, schedules) if each.state
     ]
+    concern = next((each for each in runs if needs_attention(each, now)), None)
     once = [] if after else scheduled_for(key, schedules, PAGE_SIZE)
     channels = [each for each in PREFERENCE_CHANNELS if each in services.settings.channels]
     return render(
@@ -76,8 +79,12 @@ def person(
         recurring=[] if after else recurring_for(key, schedules, PAGE_SIZE),
         runs=runs,
         names=read_names(stores, (), (each.details.labels for each in runs)),
-        failed={run.id for run in runs if failures(run)},
         advice={run.id: advise(run, now) for run in runs},
+        concern=concern,
+        failure=next(filter(needs_action, reversed(concerning_failures(concern))), concern)
+        if concern
+        else None,
+        unused_steps=partial(unused_steps, templates=services.templates),
         categories=[
             name for name, each in services.settings.categories.items() if not each.required
         ],
@@ -85,6 +92,14 @@ def person(
         page=page,
         kept=how_long_kept(services.settings),
     )
+
+
+@router.post("/reveal")
+def reveal(request: Request, services: ServicesDep, user: Support, key: PersonSegment) -> Response:
+    """Responds with the page itself, so that no URL shows the addresses off the record."""
+    found, _ = _find(services, key)
+    record_reveal(request, person_name(found.key))
+    return render(request, "person_revealed.html", person=found)
 
 
 @router.get("/preference")

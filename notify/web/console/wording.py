@@ -5,11 +5,16 @@ from collections.abc import Mapping
 from itertools import count
 from typing import Final
 
+from notify.core.history import Cause
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
+from notify.core.person import Person
+from notify.core.results import NOT_CONFIRMED
 from notify.core.runs import PERSON
 from notify.operations.lookup.naming import addressee, kind_or_channel
+from notify.providers.explanations import explain
+from notify.recipients import mask
 from notify.web.console.times import duration
 
 # Any other reason is shown with spaces for its underscores.
@@ -36,7 +41,18 @@ _REASONS: Final[dict[str, str]] = {
     Reason.UNROUTABLE: "No queue for it",
     Reason.DELIVERY_LIMIT: "Redelivered too often",
     Reason.POISON: "Crashed its workers",
+    Cause.BLOCKED: "Blocked by a STOP or a complaint",
+    NOT_CONFIRMED: "Delivery not confirmed",
 }
+# For the causes of results that are no reasons of dead letters.
+_REMEDIES: Final[dict[str, str]] = {
+    Cause.NO_ADDRESS: "have the application store an address, then send the run again",
+    Cause.BLOCKED: "contact them in another way, and ask whether they want these messages",
+    Cause.UNDELIVERED: "check their addresses, then have the application send it with a new id",
+    Cause.INVALID: "open a run to see what is wrong with its template or its variables",
+    NOT_CONFIRMED: "ask them before you send it again, because it may have arrived",
+}
+_PHONE_LIKE: Final = re.compile(r"(?<![A-Za-z0-9])(?:[0-9][ ()./-]*){7,}$")
 _OF_DELIVERIES: Final[dict[str, str]] = {
     Reason.PROVIDER_DENIED: "Their server denied access",
     Reason.PROVIDER_BUSY: "Their server was busy",
@@ -63,6 +79,22 @@ def reason_title(reason: str, kind: Kind = Kind.PLAIN) -> str:
     if kind is Kind.DELIVERY and reason in _OF_DELIVERIES:
         return _OF_DELIVERIES[reason]
     return _REASONS.get(reason) or upper_first(reason.replace("_", " "))
+
+
+def remedy(cause: str) -> str:
+    """The advice for the people whom a broadcast has not reached for this cause."""
+    _, advice, _ = explain(cause)
+    return _REMEDIES.get(cause, advice)
+
+
+def shown_id(person: Person | None) -> str | None:
+    """A person's id, which is masked if it may be an address or a phone number."""
+    if not (person and (id := person.id)):
+        return None
+    if "@" in id or "://" in id:
+        return mask(id)
+    has_address = any(each.lstrip("+") in id for each in person.addresses.values())
+    return f"***{id[-2:]}" if has_address or _PHONE_LIKE.search(id) else id
 
 
 def noun(kind: Kind, channel: str | None) -> str:

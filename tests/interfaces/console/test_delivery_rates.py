@@ -59,13 +59,13 @@ def test_one_click_shows_what_got_worse_and_a_second_its_messages(two_weeks, pag
     cards = page.get_by_role("region", name="Needs attention").locator(".card")
     expect(cards.locator("h3")).to_have_text(
         [
-            "Template newsletter Email worse",
-            "Provider texts SMS worse",
-            "Template reminder SMS worse",
+            "Template newsletter Email",
+            "Provider texts SMS",
+            "Template reminder SMS",
         ]
     )
     expect(cards.nth(1).locator(".scale")).to_have_text("60% 30% 0")
-    says(page, "40.0% undelivered, up from 2.0%", "2.0% reported as spam, up from 0.0%")
+    says(page, "40.0% undelivered worse 40 of 100 messages; was 2.0%", "2.0% complaints worse")
     says(page, "silent Email 50 was 50 – – – 100.0%", "welcome Email 1,200 was 1,200 – 0.50% was")
     check_page(page, "delivery-rates")
     press(page, "40 of 100 messages")

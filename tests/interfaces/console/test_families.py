@@ -125,7 +125,9 @@ def test_a_broadcast_needs_attention_until_each_failure_is_dealt_with(site):
     assert json.loads(cli(site, "status", id, "--json"))["attention"] == found.attention
     assert "What to do: look at the " in cli(site, "status", id)
     assert f"run {runs[0]}, failed (unreachable)" in cli(site, "broadcast", "show", id)
-    assert re.search(rf"Email to \S+ failed [^.]+\. {email}", page(site, f"/notifications/{id}"))
+    eventually(
+        lambda: f"{refused.id} " in page(site, f"/notifications/{id}"), "it names the person"
+    )
     assert (site.light.status(runs[0]).parent, site.light.status(email).kind) == (id, "message")
     assert site.deployment.cli("find", "person:broadcast.notify.invalid").returncode == 1
 

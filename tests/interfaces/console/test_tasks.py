@@ -3,14 +3,17 @@
 import json
 import re
 from datetime import UTC, datetime, timedelta
+from itertools import product
 from threading import get_ident
 
+import httpx
 import pytest
 from notify_client import Client
 from playwright.sync_api import expect
 
 from notify import Endpoints, Tenants
 from notify.archive import RecordFilter
+from notify.archive.records.broadcast_results import count_results
 from notify.core.family import run_id
 from notify.core.person import person_key
 from notify.operations.api_keys import create_key
@@ -24,10 +27,10 @@ from tests.support.deployment import PROVIDERS
 from tests.support.redis.ledger_values import cancellation
 from tests.support.waiting import eventually
 from tests.support.web.browser import watched_page
-from tests.support.web.page_checks import PHONE, check_page
+from tests.support.web.page_checks import HOSTILE, check_page
 from tests.support.workflows.digests import FILES
 from tests.support.workflows.endpoints_site import KEY
-from tests.support.workflows.people_site import people_site, write_workflow
+from tests.support.workflows.people_site import people_site, sms_then_email, write_workflow
 from tests.support.workflows.waiting_places import make_due
 
 pytestmark = [
@@ -54,6 +57,7 @@ def site(servers, tmp_path_factory):
         write_workflow(site.config, "announcement", EMAIL)
         write_workflow(site.config, "comment", 'steps = [{ send = ["email", "sms"] }]')
         write_workflow(site.config, "likes", f'digest = {{ wait = "1h" }}\n{EMAIL}', files=FILES)
+        write_workflow(site.config, "closure", sms_then_email())
         site.reload()
         scopes = ["send", "read", "topics", "broadcast", "endpoints"]
         site.app, site.crm = (
@@ -123,6 +127,11 @@ def listed(page, query):
     return set(page.locator("tbody .id").all_text_contents())
 
 
+def until_results(site, id, **results):
+    site.until_archived(id, "routed")
+    eventually(lambda: count_results(site.stores.database, id) == results, f"{id} has {results}")
+
+
 def run_to(name, broadcast="app:launch"):
     return run_id(broadcast, person_key(name))
 
@@ -142,21 +151,81 @@ def test_why_did_this_person_get_no_email_about_that_comment(page):
     says(page, "notify.tenant=t-17", "router")
 
 
-def test_did_the_announcement_reach_everybody_and_who_did_it_miss(page):
+def test_whom_did_the_announcement_miss(site, page):
+    """Of 60 people, 14 get the email after their SMS has failed, and only 8 get nothing."""
+    ids = [f"u-{n}" for n in range(60)]
+    for n, id in enumerate(ids[3:], 3):
+        number = f"+4917055501{n:02}"
+        site.people.put(id, sms=number, **{"email": f"user{n}@example.com"} if n > 5 else {})
+        if n < 22:
+            site.sandbox.script(number, then=Answer(status=400))
+    for n in 6, 7:
+        refusal = Answer(smtp_stage="rcpt", smtp_reply="550 5.1.1 no such user")
+        site.sandbox.script(f"user{n}@example.com", then=refusal)
+    for id in ids[:3]:
+        site.people.put(id, language="en")
+    until_results(
+        site, site.app.broadcast("closure", CODE, people=ids, id="closed").id, reached=52, missed=8
+    )
+
+    page.goto("/")
+    page.get_by_role("link", name="Broadcasts").click()
+    says(page, "52 of 60 8 missed")
+    check(page, "broadcasts")
+    press(page, "closure")
+    expect(page.locator("main h2")).to_contain_text(
+        ["Reached 52 of 60", "What to do", "Who it missed"]
+    )
+    groups = page.get_by_role("region", name="Who it missed").locator(".cause").all()
+    named = sorted(sorted(each.get_by_role("link").all_inner_texts()) for each in groups)
+    assert named == [ids[:3], ids[3:6], ids[6:8]]
+    says(page, "No address: 3", "Recipient rejected: 2", "u-3 +49***03")
+    assert "Cancel" not in page.inner_text("main")
+    check(page, "broadcast")
+    press(page, "u-6")
+    says(page, "missed Recipient rejected", "did not reach the person")
+    check(page, "missed-run")
+    assert listed(page, "result=missed&template=closure") == {
+        run_to(id, "app:closed") for id in ids[:8]
+    }
+    expect(page.locator("tbody .badge")).to_have_text(["missed"] * 8)
+
+    search(page, "u-30")
+    says(page, "Person u-30", "reached", "Email not needed The message of an earlier step was sent")
+    check(page, "reached-person")
+    page.goto("/notifications/app:closed/missed?result=reached")
+    press(page, "Next page")
+    expect(page.locator("tbody tr")).to_have_count(2)
+
+
+def test_a_persons_page_leads_with_what_did_not_reach_them(page):
     search(page, "staff")
     says(page, "The topic staff has 6 subscribers")
     check(page, "topic")
-    press(page, "f***@example.com")
-    press(page, "Broadcast")
-    assert page.get_by_role("progressbar").evaluate("bar => bar.position") == 1
-    says(page, "Email sent 3", "Email to c***@example.com failed")
-    says(page, "+49***30 failed Email skipped: no address")
-    expect(page.locator(".tree ul .badge")).to_have_text(["failed", "failed", "skipped"])
-    expect(page.locator(".tree div").last).to_contain_text("b***@example.com")
-    check(page, "broadcast")
-    press(page, "Email to c***")
+    press(page, "c***@example.com")
+    says(page, "Person cy", "“announcement” did not reach this person")
+    expect(page.locator("main .primary")).to_have_text(["Send again…"])
+    check(page, "missed-person")
+    press(page, "Reveal name and addresses")
+    says(page, "cy@example.com")
+    press(page, "Go back")
+    press(page, "Email")
     says(page, "could not be delivered", "Send again")
     expect(page.locator(".tree a")).to_have_text(["Broadcast", "Workflow run to c***@example.com"])
+    page.goto("/actions")
+    says(page, f"person {person_key('cy')[:8]}")
+
+
+def test_a_bare_id_is_found_and_masked_if_it_looks_like_an_address(site, page):
+    for id, shown in {
+        "007": "007",
+        "jo@example.org": "j***@example.org",
+        "0170 5550199": "***99",
+        HOSTILE: HOSTILE,
+    }.items():
+        site.people.put(id, language="en")
+        search(page, id)
+        expect(page.locator("h1")).to_have_text(f"Person {shown}")
 
 
 def test_a_broadcast_names_the_person_whose_digest_was_skipped(site, page):
@@ -166,11 +235,12 @@ def test_a_broadcast_names_the_person_whose_digest_was_skipped(site, page):
     site.people.set_preferences("hal", {"news": {"email": False}})
     make_due(site, digest := site.stores.digests.membership(item).digest.id)
     site.until_archived(digest, "skipped")
+    until_results(site, id, not_wanted=1)
     page.goto(f"/notifications/{id}")
-    says(page, "Who it missed", "Digest to h***@example.com skipped")
-    assert "There are more" not in page.inner_text("main")
-    press(page, "List all in digests")
-    expect(page.locator(".tree div")).to_contain_text(["Digest to h***@example.com skipped"])
+    says(page, "Reached 0 of 1", "Who was left out on purpose Opted out: 1", "hal h***@example.com")
+    assert "Who it missed" not in page.inner_text("main")
+    page.goto(f"/notifications/{id}/missed?result=not_wanted&cause=opted_out")
+    says(page, "hal h***@example.com Opted out")
     check(page, "missed")
 
 
@@ -284,7 +354,7 @@ def test_activity_lists_a_run_only_if_its_messages_do_not_say_everything(site, p
     press(page, site.digest)
     expect(page.locator(".tree div")).to_contain_text(["Digest", "Email", "like-1", "like-2"])
     assert listed(page, "label=like=1") == {"app:like-1"}
-    assert digested <= listed(page, "state=routed")
+    assert digested <= listed(page, "state=routed&tenant=t-17")
 
     paged, cursor = [], None
     with Schedules(site.settings) as schedules:
@@ -295,11 +365,27 @@ def test_activity_lists_a_run_only_if_its_messages_do_not_say_everything(site, p
     assert sorted(paged) == sorted(shown)
 
 
-def test_on_a_phone_the_navigation_is_one_row_that_shows_the_current_page(page):
-    page.set_viewport_size(PHONE)
-    page.goto("/tenants")
-    assert len(set(page.locator(".side nav a").evaluate_all("a => a.map(e => e.offsetTop)"))) == 1
-    expect(page.locator(".side [aria-current]")).to_be_in_viewport(ratio=0.9)
+def test_internal_providers_are_out_of_the_way(page):
+    page.goto("/providers")
+    check(page, "providers")
+    page.get_by_text("internal provider").click()
+    expect(page.get_by_role("region", name="person router")).to_be_visible()
+
+
+def test_no_time_at_the_edge_of_the_calendar_breaks_a_page(site):
+    site.endpoints.create("t-17", f"{site.sandbox.http_url}/hook/edge", id="edge")
+    url = site.deployment.console_url
+    with httpx.Client(base_url=url, headers={"Origin": url}, timeout=60) as http:
+        for time in "9999-12-31T23:59-12:00", "0001-01-01T00:00+14:00", "9999-12-31", "0001-01-01":
+            form = {"since": time}
+            assert http.post("/tenants/t-17/endpoints/edge/resend", data=form).status_code == 303
+            for path, name in product(
+                ("/activity", "/dead", "/replay", "/dismiss"), ("since", "until")
+            ):
+                assert http.get(path, params={name: time}).status_code == 200, (path, name, time)
+            assert http.get("/actions", params={"until": time[:10]}).status_code == 200
+        for path in "/actions", "/suppressions":
+            assert http.get(path, params={"before": 2**62 - 1}).status_code == 200
 
 
 def test_what_one_application_has_waiting_is_cancelled_after_a_confirmation(site, page):

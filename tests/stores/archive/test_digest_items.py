@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from itertools import permutations
 
 import pytest
@@ -123,10 +122,6 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
         counts = descendants.count_descendants(records, "news")
         digests = descendants.count_digests(records, "news")
         failures = descendants.open_failures(records, "news", limit=9)
-        missed = descendants.missed(records, "news", {each.state for each in failures}, limit=9)
-        page = partial(descendants.missed_in_digests, records, "news", [failed], limit=1)
-        (first,), after = page(after=0)
-        (second,), end = page(after=after)
         conflicts = descendants.open_conflicts(records, "news", limit=9)
         assert descendants.open_concerns(records, "other", 60, limit=9) == ([], False)
     finally:
@@ -136,8 +131,6 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
     assert counts == runs | {("sms", "failed"): 1, ("inbox", "failed"): 1}
     assert digests == {"routed": 1, "failed": 1, None: 1}
     assert [each.id for each in (*failures, *conflicts)] == ["broken", "d:sms", "taken", "d:inbox"]
-    assert {"broken", "d:sms"} <= {each.id for each in missed}
-    assert ({first.id, second.id}, end) == ({"broken", "d:sms"}, None)
     unkeyed = re.compile(r"Seq Scan|SCAN (notif|dead)|AUTOMATIC|\(name=\?\)|s_(state|reason)")
     assert plans and [*filter(unkeyed.search, plans)] == []
 
@@ -152,5 +145,3 @@ def test_a_replayed_run_is_no_longer_counted_as_failed(records: RecordStore) -> 
     counts = descendants.count_descendants(records, "news")
     assert counts == {("person", "failed"): 2, ("person", None): 1}
     assert [each.id for each in descendants.open_failures(records, "news", limit=9)] == ["c"]
-    missed = descendants.missed(records, "news", [State.FAILED], limit=9)
-    assert {each.id for each in missed} == {"b", "c"}

@@ -1,0 +1,110 @@
+"""Broadcasts: their list, how many people each has reached, and whom it missed and why."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Annotated, Any, Final
+
+from fastapi import APIRouter, Query, Request, Response
+
+from notify.archive import RecordFilter
+from notify.archive.records.broadcast_results import count_causes, count_results, runs_with_result
+from notify.core.broadcasts import FanOutProgress
+from notify.core.kinds import Kind
+from notify.core.person import person_key
+from notify.core.placeholders import AUDIENCE_RECIPIENT
+from notify.core.record import NotificationRecord, Result, State
+from notify.core.status import PENDING_STATES
+from notify.operations.lookup.cancelled_rows import with_cancellations
+from notify.operations.lookup.descendants import recorded_progress
+from notify.operations.lookup.story import Story
+from notify.stores import Stores
+from notify.web.console.access import Viewer
+from notify.web.console.names import read_names
+from notify.web.console.pages import PAGE_SIZE, render
+from notify.web.services import ServicesDep
+
+router = APIRouter()
+
+_BROADCASTS_ON_A_PAGE: Final = 20
+_PEOPLE_IN_A_GROUP: Final = 10
+_UNFINISHED: Final = frozenset({State.SENDING, *PENDING_STATES})
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CauseGroup:
+    """The number of people with one result and cause, and the first of their runs."""
+
+    cause: str
+    count: int
+    runs: list[NotificationRecord]
+
+
+@router.get("/broadcasts")
+def list_broadcasts(
+    request: Request, services: ServicesDep, user: Viewer, after: str | None = None
+) -> Response:
+    stores, key = services.stores, person_key(AUDIENCE_RECIPIENT)
+    page = stores.records.find(
+        RecordFilter(recipient_key=key, limit=_BROADCASTS_ON_A_PAGE, cursor=after)
+    )
+    rows = []
+    for each in with_cancellations(page.records, services.schedules):
+        if each.kind is Kind.BROADCAST:
+            results = count_results(stores.database, each.id)
+            progress = stores.fan_outs.get(each.id) or recorded_progress(each.attempts)
+            rows.append((each, results, _people(each.state, results, progress)))
+    names = read_names(stores, (), (each.labels for each in page.records))
+    return render(request, "broadcasts.html", rows=rows, next=page.next, names=names)
+
+
+@router.get("/notifications/{id}/missed")
+def list_people(
+    request: Request,
+    services: ServicesDep,
+    user: Viewer,
+    id: str,
+    result: Result = Result.MISSED,
+    cause: str | None = None,
+    after: Annotated[int, Query(ge=0, lt=2**63)] = 0,
+) -> Response:
+    stores = services.stores
+    runs, next = runs_with_result(
+        stores.database, id, result, cause=cause, after=after, limit=PAGE_SIZE
+    )
+    names = read_names(stores, [each.recipient_key for each in runs], [])
+    return render(request, "missed.html", id=id, result=result, runs=runs, next=next, names=names)
+
+
+def reach_values(broadcast: Story, stores: Stores) -> dict[str, Any]:
+    """The values that a broadcast's page needs beside those of any notification."""
+    found = broadcast.descendants
+    groups = {
+        result: _groups(stores, broadcast.id, result)
+        for result in (Result.MISSED, Result.UNKNOWN, Result.NOT_WANTED)
+        if found.results.get(result)
+    }
+    keys = [run.recipient_key for own in groups.values() for group in own for run in group.runs]
+    return {
+        "groups": groups,
+        "people": _people(broadcast.state, found.results, found.progress),
+        "is_unfinished": not _UNFINISHED.isdisjoint((broadcast.state, *found.by_state)),
+        "names": read_names(stores, keys, [broadcast.details.labels]),
+    }
+
+
+def _groups(stores: Stores, id: str, result: Result) -> list[CauseGroup]:
+    archive, groups = stores.database, []
+    for cause, count in count_causes(archive, id, result).most_common():
+        runs, _ = runs_with_result(archive, id, result, cause=cause, limit=_PEOPLE_IN_A_GROUP)
+        groups.append(CauseGroup(cause=cause, count=count, runs=runs))
+    return groups
+
+
+def _people(
+    state: State | None, results: Mapping[Any, int], progress: FanOutProgress | None
+) -> int:
+    """The size of the audience, including the people whose runs are not published or recorded."""
+    known = max(sum(results.values()), progress.published if progress else 0)
+    if progress and progress.audience and state in _UNFINISHED:
+        return max(known, progress.audience - progress.excluded)
+    return known

@@ -62,7 +62,6 @@ def main() -> None:
         with Stores(settings) as stores:
             stores.redis.client.config_set("maxmemory", "1gb")
         make_up_a_day(settings)
-        make_up_receipts(settings)
         programs = {"api": notify("api"), **commands()}
         stack.enter_context(Supervisor(programs, logs=folder, environ=environ, announce=print))
         wait_until_consumed(settings)
@@ -82,8 +81,9 @@ def main() -> None:
         photograph(page, "/notifications/shop:order-4711", ".answer .badge.good", "notification")
         photograph(page, "/notifications/news:march", "h2:text('Reached 2 of 4')", "broadcast")
         photograph(page, "/activity", "tbody tr:nth-child(9)", "activity")
-        photograph(page, "/delivery", "#problems", "delivery")
         photograph(page, "/overview", "h2 time", "overview")
+        make_up_receipts(settings)
+        photograph(page, "/delivery", "#problems", "delivery")
 
 
 def make_up_a_day(settings: Settings) -> None:

@@ -37,6 +37,7 @@ from notify.operations.lookup.dead_letters import (
 )
 from notify.operations.lookup.descendants import with_descendants
 from notify.operations.lookup.family import digest_items, kind_of_routed, with_children
+from notify.operations.lookup.run_result import judge_story
 from notify.operations.lookup.story import Details, Reader, Story
 from notify.operations.lookup.waits import wait_of
 from notify.recipients import mask
@@ -116,7 +117,10 @@ def look_up_scheduled(
             scheduled=statuses[id],
             cancellation=cancellation,
         )
-        return replace(story, headline=_headline(story, stores.settings, datetime.now(UTC)))
+        now = datetime.now(UTC)
+        if story.kind is Kind.RUN:
+            story = replace(story, judgment=judge_story(story, now))
+        return replace(story, headline=_headline(story, stores.settings, now))
 
     return [story_of(each) for each in entries if each.name in statuses]
 

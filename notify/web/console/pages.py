@@ -11,6 +11,7 @@ from pydantic import Field
 from notify.archive.actions import note_action
 from notify.core.channels import channel_title
 from notify.core.exact_json import json_writer
+from notify.core.history import failure_cause
 from notify.core.kinds import kind_from_labels
 from notify.core.labels import (
     BROADCAST_LABEL,
@@ -128,6 +129,7 @@ _TEMPLATES.globals.update(
     is_personal_label=is_personal_label,
     ROUTER=ROUTER,
     explain_for=explain_for,
+    failure_cause=failure_cause,
     omissions=omissions,
     person_of=person_of,
     kind_of=kind_from_labels,

@@ -133,6 +133,10 @@ def broadcast(notify, workflow, people, **fields):
     return id
 
 
+def status_of(site, id):
+    return json.loads(site.deployment.cli("status", id, "--json").stdout)
+
+
 def get(site, path):
     response = site.shop.call("GET", path)
     assert response.ok, response.text
@@ -170,7 +174,7 @@ def test_the_result_does_not_depend_on_the_wording(site, notify, wording, name):
         notify.archive()
 
     status, whole = get(site, f"notifications/{run}"), get(site, f"broadcasts/{id}")
-    printed = json.loads(site.deployment.cli("status", run, "--json").stdout)
+    printed = status_of(site, run)
     listed = get(site, f"notifications?result={case.result}&label=notify.broadcast={id}")
     assert [
         (e["result"], e["result_cause"]) for e in (status, printed, *listed["notifications"])
@@ -199,9 +203,7 @@ def test_a_wait_and_a_failure_are_explained_whatever_their_wording(site, notify,
     redis.delete(*redis.keys(f"{site.settings.redis.prefix}:digest*{status['digest']}*"))
     work(notify)
     assert site.stores.records.get(status["id"])[0].result == "missed"
-    assert (
-        "no longer has the items" in get(site, f"notifications/{status['digest']}")["explanation"]
-    )
+    assert "repeat the items" in status_of(site, status["digest"])["advice"]["text"]
 
 
 def test_an_application_pages_through_the_people_whom_it_has_missed(site, notify):

@@ -30,5 +30,10 @@ def judge_story(run: Story, kept_since: datetime) -> Judgment:
         messages = {each.id: outcome(each, parent) for each in parent.messages}
         return RunFacts(outcome(parent, run), read_history(parent.history), messages)
 
-    digest = facts(run.digests[0]) if run.digests else None
-    return judge_run(facts(run)._replace(digest=digest, stored=stored))
+    own = facts(run)._replace(stored=stored)
+    # An earlier release did not note which part of a split digest has the item.
+    judged = [judge_run(own._replace(digest=facts(each))) for each in run.digests] or [
+        judge_run(own)
+    ]
+    agreed = judged[0] if len({each.result for each in judged}) == 1 else Judgment()
+    return agreed._replace(concerns=tuple(id for each in judged for id in each.concerns))

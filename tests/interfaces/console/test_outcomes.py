@@ -90,7 +90,8 @@ def status(site, id, *words):
         raise
     assert "notify.conditions" not in f"{found}"
     assert found.http["failed"] == found.facts["failed"]
-    assert not (found.facts["failed"] and found.advice.startswith("nothing"))
+    if found.facts["failed"] and found.advice.startswith("nothing"):
+        assert found.facts["result"] in ("reached", "pending")
     return found
 
 

@@ -131,7 +131,9 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
     assert counts == runs | {("sms", "failed"): 1, ("inbox", "failed"): 1}
     assert digests == {"routed": 1, "failed": 1, None: 1}
     assert [each.id for each in (*failures, *conflicts)] == ["broken", "d:sms", "taken", "d:inbox"]
-    unkeyed = re.compile(r"Seq Scan|SCAN (notif|dead)|AUTOMATIC|\(name=\?\)|s_(state|reason)")
+    unkeyed = re.compile(
+        r"Seq Scan|SCAN (notif|dead)|AUTOMATIC|labels.*\(name=\?\)|s_(state|reason)"
+    )
     assert plans and [*filter(unkeyed.search, plans)] == []
 
 

@@ -52,7 +52,7 @@ class BroadcastStatus:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class MissedRun:
+class MissedPerson:
     """``person`` is the person's id, or None if the directory lacks it."""
 
     id: str
@@ -105,7 +105,7 @@ def describe_fan_out(story: Story) -> BroadcastStatus:
 
 def missed_runs(
     id: str, stores: Stores, schedules: Schedules, *, after: int, limit: int
-) -> Page[MissedRun, int]:
+) -> Page[MissedPerson, int]:
     """Returns a page of a broadcast's runs with the result ``missed``, and the next ``after``."""
     records, following = runs_with_result(
         stores.database, id, Result.MISSED, after=after, limit=limit
@@ -114,7 +114,7 @@ def missed_runs(
         broadcast_status(id, stores, schedules)  # raises for an unknown id
     people = stores.people.get_many(each.recipient_key for each in records)
     runs = [
-        MissedRun(
+        MissedPerson(
             id=each.id,
             person=people[each.recipient_key].id,
             result_cause=each.result_cause,

@@ -20,7 +20,7 @@ from notify.archive.database import Database, among, update_rows
 from notify.archive.records.digest_items import any_unlinked
 from notify.archive.records.result_callbacks import insert_result_callbacks
 from notify.archive.records.rows import CHANGES, label_key
-from notify.archive.records.run_facts import Member, judge_changes
+from notify.archive.records.run_facts import FamilyRecord, judge_changes
 from notify.archive.records.writing import lock_records
 from notify.archive.schema import META, NOTIFICATIONS
 from notify.core.archive_meta import LAST_RECORD
@@ -53,7 +53,7 @@ def update_results(archive: Database, keep_sent: float) -> bool:
 
 def preview_results(
     connection: Connection, keep_sent: float
-) -> tuple[list[tuple[Member, Judgment]], bool]:
+) -> tuple[list[tuple[FamilyRecord, Judgment]], bool]:
     """Judge the newest changes that the archiver has not judged yet, and store nothing.
 
     Also return whether records from before the upgrade still lack their results.
@@ -120,7 +120,7 @@ def _move(connection: Connection, cursor: str, old: int, new: int) -> bool:
 
 
 def _store(
-    connection: Connection, judged: Sequence[tuple[Member, Judgment]], *, is_backfill: bool
+    connection: Connection, judged: Sequence[tuple[FamilyRecord, Judgment]], *, is_backfill: bool
 ) -> list[int]:
     """Write the judgments that differ, unless their records have changed since they were read.
 
@@ -145,7 +145,7 @@ def _store(
     return [row["seq"] for row in news]
 
 
-def _columns(run: Member, judgment: Judgment) -> dict[str, Any]:
+def _columns(run: FamilyRecord, judgment: Judgment) -> dict[str, Any]:
     result, cause, concerns = judgment
     return {
         "seq": run.seq,

@@ -26,7 +26,7 @@ _COLUMNS: Final = (
 )
 
 
-class Member(NamedTuple):
+class FamilyRecord(NamedTuple):
     """The latest record of a run, a digest or a message, with the history of all generations."""
 
     outcome: Outcome
@@ -41,7 +41,7 @@ class Member(NamedTuple):
 
 def judge_changes(
     connection: Connection, after: int, last: int, kept_since: datetime
-) -> list[tuple[Member, Judgment]]:
+) -> list[tuple[FamilyRecord, Judgment]]:
     """Judge the runs that these changes bear on. Records before ``kept_since`` may be purged."""
     families = _Families(connection, kept_since)
     changed = families.read({*_changed_parents(connection, after, last)})
@@ -72,21 +72,21 @@ class _Families:
     def __init__(self, connection: Connection, kept_since: datetime) -> None:
         self._connection = connection
         self._kept_since = kept_since
-        self._members: dict[str, Member] = {}
+        self._members: dict[str, FamilyRecord] = {}
         self._taken: set[str] = set()
 
-    def read(self, ids: Collection[str]) -> list[Member]:
+    def read(self, ids: Collection[str]) -> list[FamilyRecord]:
         """Read and return those that have a record, and were not read before."""
         if not (new := [clean(id) for id in ids if id not in self._members]):
             return []
         query = select(*_RECORDS[_COLUMNS]).where(among(self._connection, _RECORDS.id, new))
-        found: dict[str, Member] = {}
+        found: dict[str, FamilyRecord] = {}
         for row in self._connection.execute(query.order_by(_RECORDS.generation)).all():
             id, state, reason, code, channel, labels, attempts, digest, seq, change, *stored = row
             labels, history = json.loads(labels), found[id].history if id in found else []
             history += json.loads(attempts) if channel == PERSON else ()
             result, cause, concerns = stored
-            found[id] = Member(
+            found[id] = FamilyRecord(
                 Outcome(id, State(state), reason, code, InternalLabels(labels).until),
                 kind_from_labels(id, channel, labels),
                 parent_id(id, labels),
@@ -101,7 +101,7 @@ class _Families:
         self._members |= found
         return [*found.values()]
 
-    def read_messages(self, parents: Collection[Member]) -> None:
+    def read_messages(self, parents: Collection[FamilyRecord]) -> None:
         """Read the messages, and the dead letters of those whose ids were taken."""
         owners = {id: each.outcome.id for each in parents for id in message_ids(each.history)}
         self.read(owners)
@@ -117,7 +117,7 @@ class _Families:
                 if reason == Reason.CONFLICT and parent_id(id, json.loads(labels)) == owners.get(id)
             }
 
-    def facts(self, run: Member) -> RunFacts:
+    def facts(self, run: FamilyRecord) -> RunFacts:
         stored, digest = run.stored.result, None
         if run.digest in self._members:
             digest = self._with_messages(self._members[run.digest], stored)
@@ -127,7 +127,7 @@ class _Families:
             )
         return self._with_messages(run, stored)._replace(digest=digest, stored=run.stored[:2])
 
-    def _with_messages(self, parent: Member, stored: Result | None) -> RunFacts:
+    def _with_messages(self, parent: FamilyRecord, stored: Result | None) -> RunFacts:
         messages = {
             id: self._own(id, parent.outcome.id)
             or without_record(id, parent.history, self._kept_since, stored)

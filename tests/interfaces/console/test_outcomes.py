@@ -197,6 +197,7 @@ def test_a_failed_digest_shows_on_its_items(site):
     page_text(site, f"/notifications/{item}", "That digest failed", "What to do The digest")
     page_text(site, who.page, "Its digest failed The person has no usable address")
     assert f"{item}: routed: its digest {digest} failed" in cli(site, "find", f"person:{who.id}")
+    assert f"Command: notify dead replay {digest}" in cli(site, "find", f"person:{who.id}")
 
 
 def test_a_digest_that_cannot_be_rendered_blames_the_template(site):
@@ -336,8 +337,8 @@ def test_a_message_to_a_former_address_needs_a_new_recipient(site):
     cli(site, "dead", "replay", sms, "--new-recipient", new.sms, "--yes")
     assert status(site, alone.run, f"sms {sms}: delivered").advice == "nothing"
 
-    found = status(site, watched.run, "sms skipped: the address no longer", ":email: sent")
-    assert found.http["failed"] == [skipped] and "may be unnecessary" in found.advice
+    found = status(site, watched.run, "sms skipped: the address no longer", "Result: reached")
+    assert found.http["failed"] == [skipped] and "the person was reached" in found.advice
 
 
 def test_a_run_in_a_removed_category_can_be_replayed_once_it_is_back(site):
@@ -386,7 +387,6 @@ def test_the_page_of_a_person_explains_each_run_and_changes_a_preference(site, b
 
     said = [
         f"{failed}: routed: its workflow has finished; email failed: ",
-        f"Command: notify dead replay {failed}:email",
         "email skipped: opted out of news",
         "SMS message to be delivered",
         f"{held}: {HELD}",

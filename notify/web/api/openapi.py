@@ -73,6 +73,13 @@ def _complete(document: dict[str, Any]) -> None:
     schemas["NewBatch"]["properties"]["notifications"]["items"] = items
     _name_constants(schemas)
 
+    # OpenAPI Generator confuses a bare string with the nullable ones, and makes pointers of these.
+    schemas["NewNotification"]["properties"]["headers"]["additionalProperties"]["title"] = "Header"
+    for operation in document["paths"]["/v1/notifications"].values():
+        for parameter in operation["parameters"]:
+            if parameter["name"] == "label":
+                parameter["schema"]["items"]["title"] = "Label"
+
     # One of a route's scopes is enough. In one requirement, OpenAPI would ask for all of them.
     for methods in document["paths"].values():
         for operation in methods.values():

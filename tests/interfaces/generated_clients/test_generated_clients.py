@@ -14,6 +14,7 @@ from tests.support.manual import fenced
 from tests.support.workflows.people_site import people_site
 
 GENERATOR = os.environ.get("NOTIFY_OPENAPI_GENERATOR")
+LIBRARIES = os.environ.get("NOTIFY_JAVA_LIBRARIES")
 HERE = Path(__file__).parent
 # The response of a later release.
 LATER = '{"id": "later", "state": "queued", "duplicate": false, "new_field": 1}'
@@ -21,6 +22,7 @@ LATER = '{"id": "later", "state": "queued", "duplicate": false, "new_field": 1}'
 pytestmark = [
     pytest.mark.broker,
     pytest.mark.redis,
+    pytest.mark.timeout(1200),  # Go first compiles its standard library
     pytest.mark.skipif(not GENERATOR, reason="needs ops/test --generated-clients"),
 ]
 
@@ -35,7 +37,7 @@ def run(tmp_path_factory, servers):
         own = {"URL": site.deployment.api_url, "KEY": key, "LATER": LATER, "CGO_ENABLED": "0"}
 
         def run(*command, cwd):
-            options = {"capture_output": True, "text": True, "timeout": 900}
+            options = {"capture_output": True, "text": True, "timeout": 500}
             done = subprocess.run(command, cwd=cwd, env=os.environ | own, check=False, **options)
             assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
             return done.stdout.splitlines()
@@ -63,7 +65,7 @@ def test_java(run, tmp_path):
     project = generate(run, "java", tmp_path)
     sources = [HERE / "Main.java", *(project / "src/main").rglob("*.java")]
     # The generator's archive contains Jackson, so no Maven repository is needed.
-    path = f"classes:{GENERATOR}:{os.environ['NOTIFY_JAVA_LIBRARIES']}"
+    path = f"classes:{GENERATOR}:{LIBRARIES}"
     run(
         "javac",
         "-proc:none",

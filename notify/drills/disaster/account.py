@@ -27,7 +27,7 @@ REMOVED: Final = "removed"
 _UNARCHIVED: Final = 1.0
 
 
-class Fate(StrEnum):
+class RequestResult(StrEnum):
     """What became of a request, if that is right."""
 
     ONCE = "arrived once"
@@ -102,40 +102,48 @@ def _account(
     counts, wrong = Counter[str](), defaultdict(list, found)
     for case in evidence.statuses:
         result = _judge(case, evidence)
-        if isinstance(result, Fate):
+        if isinstance(result, RequestResult):
             counts[result] += 1
         else:
             wrong[result].append(case.id)
     if not evidence.forgets_stops:
         wrong["readable after an erasure"] = [each.id for each in evidence.readable]
     return RecordAccount(
-        counts={each + suffix: counts[each] for each in Fate if counts[each]},
+        counts={each + suffix: counts[each] for each in RequestResult if counts[each]},
         wrong={what + suffix: ids for what, ids in wrong.items() if ids},
     )
 
 
-def _judge(case: Case, evidence: RoundEvidence) -> Fate | str:
+def _judge(case: Case, evidence: RoundEvidence) -> RequestResult | str:
     """Returns a text if something is wrong."""
     loss, status = evidence.loss, evidence.statuses[case]
     copies = arrivals(case.text, evidence.received)
     if case.is_stopped and evidence.forgets_stops and len(copies) == 1:
-        return Fate.FORGOTTEN
+        return RequestResult.FORGOTTEN
     if case.is_stopped:
-        return f"sent although {case.fate}" if copies else Fate.STOPPED
+        return f"sent although {case.fate}" if copies else RequestResult.STOPPED
     if any(each.recipient != case.recipient for each in copies):
         return "sent to somebody else"
     if len(copies) == 2 and evidence.is_unarchived(copies[0]):
-        return Fate.REPEATED
+        return RequestResult.REPEATED
     if len(copies) > 1:
         across = sorted(each.at > evidence.lost_at for each in copies) == [False, True]
-        return Fate.REPEATED if across and _may_repeat(case, evidence) else "sent more than once"
+        return (
+            RequestResult.REPEATED
+            if across and _may_repeat(case, evidence)
+            else "sent more than once"
+        )
     if copies:
         untrue = status.get("state") == State.FAILED and status.get("reason") == "lost"
-        return "reported as lost although it arrived" if untrue else Fate.ONCE
+        return "reported as lost although it arrived" if untrue else RequestResult.ONCE
     if _may_vanish(case, loss):
-        return Fate.VANISHED
+        return RequestResult.VANISHED
     if status.get("state") in (State.FAILED, State.UNKNOWN) or status.get("needs_attention"):
-        return "reported, but should have arrived" if _must_arrive(case, loss) else Fate.REPORTED
+        return (
+            "reported, but should have arrived"
+            if _must_arrive(case, loss)
+            else RequestResult.REPORTED
+        )
     return "lost without a report"
 
 

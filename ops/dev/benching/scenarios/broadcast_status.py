@@ -39,6 +39,8 @@ _ENDINGS: Final = {
     State.UNDELIVERED: ("fallback", "undelivered"),
     State.FAILED: ("fallback", "failed"),
 }
+# The URL of each case's archive. With --against, both commits read the same one.
+_filled: dict[str, str] = {}
 
 
 def run(stage: Stage) -> Findings:
@@ -50,7 +52,10 @@ def own(stage: Stage) -> list[Contestant]:
     for name, states in _CASES.items():
         ours = stage.ours(concurrency=1)
         _, key = create_key(ours.config, name="shop", scopes=["read"])
-        fill(ours.environ["NOTIFY_ARCHIVE_URL"], stage.sizes.subscribers, states)
+        url = ours.environ["NOTIFY_ARCHIVE_URL"]
+        if _filled.setdefault(name, url) == url:
+            _fill(url, stage.sizes.subscribers, states)
+        ours.environ["NOTIFY_ARCHIVE_URL"] = _filled[name]
         measure = partial(_measure, ours, key)
         contestants.append(Contestant(name=name, run=measure, targets={"e0a0585f": 1 / 3}))
     return contestants
@@ -75,7 +80,7 @@ def _measure(ours: Ours, key: str, _round: int) -> Run:
     return Run(figures=(figure,), facts={"runs": sum(status["runs"].values())})
 
 
-def fill(url: str, people: int, states: list[State]) -> None:
+def _fill(url: str, people: int, states: list[State]) -> None:
     """Stores a finished broadcast, with the histories that release 0.5.0 writes."""
     with closing(RecordStore(url)) as records:
         records.create()

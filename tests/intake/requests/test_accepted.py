@@ -174,7 +174,9 @@ def test_a_repeat_is_published_if_the_first_was_never_confirmed(site, shop, sche
 
 def test_a_test_key_is_told_of_a_reused_id_like_a_live_key(site, apps):
     def responses(application):
-        first = [application.send("twice", **each) for each in ({}, {}, {"body": "Other"})]
+        # No worker takes urgent ones here, so the duplicate's state does not move on.
+        changes = {}, {}, {"body": "Other"}
+        first = [application.send("twice", priority="urgent", **each) for each in changes]
         batch = application.batch(*(TEXT | {"id": "row", "body": body} for body in "AAB"))
         return [(each.status_code, each.json()) for each in (*first, batch)]
 

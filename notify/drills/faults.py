@@ -20,6 +20,7 @@ from notify.drills.traffic import (
     BUSY,
     MISBEHAVIOURS,
     ON_HEALTHY_HOST,
+    RECIPIENT_BUSY,
     RESET,
     Misbehaviour,
     TrafficItem,
@@ -308,7 +309,7 @@ class DrillGateways:
             elif item.fate == "cut":
                 self.sandbox.script(item.address, then=RESET)
             elif item.fate == "fails first" and item.address not in failed_before:
-                self.sandbox.script(item.address, BUSY, then=Answer(delay=delay))
+                self.sandbox.script(item.address, RECIPIENT_BUSY, then=Answer(delay=delay))
         self.recover()
 
     def _fated(self) -> Iterator[tuple[TrafficItem, float]]:

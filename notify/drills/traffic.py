@@ -32,6 +32,8 @@ LONGEST_DELAY: Final = 0.4
 _SHORTEST_DELAY: Final = 0.05
 
 BUSY: Final = Answer(status=503, smtp_stage="rcpt", smtp_reply="451 4.3.0 try again later")
+# A mail server's BUSY is tried again on a new connection, in the same attempt. This needs a retry.
+RECIPIENT_BUSY: Final = Answer(status=503, smtp_stage="rcpt", smtp_reply="450 4.2.0 mailbox busy")
 RESET: Final = Answer(reset="after")
 # How each misbehaving receiver answers. Only "endless" accepts a request; its body never ends.
 MISBEHAVIOURS: Final[Mapping[Misbehaviour, Answer]] = {

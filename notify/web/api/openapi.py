@@ -63,6 +63,8 @@ def complete_openapi(app: FastAPI) -> None:
 
 def _complete(document: dict[str, Any]) -> None:
     schemas = document["components"]["schemas"]
+    # Java's generator cannot express "a map or a list"; the field's description says so instead.
+    del schemas["NewNotification"]["properties"]["provider_variables"]["anyOf"]
     for model, fields in _CONSTRAINTS.items():
         for name, constraints in fields.items():
             field = schemas[model]["properties"][name]

@@ -2018,9 +2018,7 @@ export interface components {
              *       "code": "0552"
              *     }
              */
-            provider_variables?: {
-                [key: string]: unknown;
-            } | unknown[];
+            provider_variables?: unknown;
             /**
              * Provider Language
              * @description That template's language, if the provider needs one.

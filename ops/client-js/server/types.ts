@@ -41,7 +41,8 @@ export interface Converted {
 }
 
 /** The optional fields of a notification. */
-export type Fields = Omit<Schemas["NewNotification"], "channel" | "recipient" | keyof Converted> & Converted;
+export type Fields = Omit<Schemas["NewNotification"], "channel" | "recipient" | keyof Converted> &
+  Converted & { provider_variables?: Record<string, unknown> | unknown[] };
 export type Notification = Fields & { channel: Channel; recipient: Id };
 
 /** One person's id, or any number of them. */

@@ -4,7 +4,7 @@ import java.util.List;
 import java.util.Map;
 import org.openapitools.client.ApiClient;
 import org.openapitools.client.api.NotificationsApi;
-import org.openapitools.client.api.NotificationsApi.APIListNotificationsRequest;
+import org.openapitools.client.api.NotificationsApi.*;
 import org.openapitools.client.model.*;
 
 /** Uses a generated client, and prints what the test compares. */
@@ -25,9 +25,11 @@ public class Main {
         client.setRequestInterceptor(request -> request.header("Authorization", "Bearer " + System.getenv("KEY")));
         var api = new NotificationsApi(client);
 
-        System.out.println(api.sendNotification(sms("java-1", "+491701234567"), null).getId());
+        var send = APISendNotificationRequest.newBuilder().newNotification(sms("java-1", "+491701234567"));
+        System.out.println(api.sendNotification(send.build()).getId());
 
-        var answer = api.sendBatch(new NewBatch().notifications(List.of(sms("java-2", "+491701234567"), sms("java-3", "nobody"))));
+        var batch = new NewBatch().notifications(List.of(sms("java-2", "+491701234567"), sms("java-3", "nobody")));
+        var answer = api.sendBatch(APISendBatchRequest.newBuilder().newBatch(batch).build());
         System.out.println(answer.getAccepted() + " " + answer.getRefused());
 
         var hourAgo = OffsetDateTime.now(ZoneOffset.ofHours(1)).minusHours(1);
@@ -36,7 +38,7 @@ public class Main {
         }
         System.out.println(api.listNotifications(list().until(hourAgo).build()).getNotifications().size());
 
-        var status = NotificationsApi.APIGetNotificationRequest.newBuilder().id("java-1").build();
+        var status = APIGetNotificationRequest.newBuilder().id("java-1").build();
         System.out.println(api.getNotification(status).getState());
 
         System.out.println(client.getObjectMapper().readValue(System.getenv("LATER"), AcceptedNotification.class).getId());

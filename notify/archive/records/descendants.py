@@ -194,7 +194,7 @@ def open_concerns(
     )
     is_open = _LATEST, func.coalesce(_letter_state(), OPEN) == OPEN
     sources = [each.where(*is_open) for each in (stored, select().where(is_fresh))]
-    found = _first_records(archive, sources, limit)
+    found = sorted(_first_records(archive, sources, limit), key=lambda each: each.id)
     # An unrelated notification may have taken a message's id, which ``open_conflicts`` reports.
     return [each for each in found if _may_descend(each, id)], is_unfilled
 

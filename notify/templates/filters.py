@@ -14,10 +14,10 @@ from jinja2 import (
     Environment,
     StrictUndefined,
     TemplateRuntimeError,
+    nodes,
     pass_environment,
     pass_eval_context,
 )
-from jinja2.nodes import EvalContext
 from markupsafe import Markup, escape
 
 from notify.templates.formats import FORMAT_FILTERS
@@ -70,7 +70,7 @@ def _trim(value: str, chars: str | None = None) -> str:
 
 
 @pass_eval_context
-def _nl2br(context: EvalContext, value: Any) -> Any:
+def _nl2br(context: nodes.EvalContext, value: Any) -> Any:
     """Escapes a text for HTML, and turns its line breaks into ``<br>``. Other files keep them."""
     if not context.autoescape:
         return value

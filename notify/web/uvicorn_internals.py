@@ -1,12 +1,14 @@
 """The adapter for uvicorn's internals: its server's loop and its HTTP protocol.
 
 uvicorn has no settings that limit a request's time or its headers with httptools, and no hook that
-shows that its loop still runs. It also drops a URL's fragment without a trace.
+shows that its loop still runs. It also drops a URL's fragment without a trace, and the body of a
+request that offers an upgrade. Java's HTTP client offers HTTP/2 in every request without TLS.
 """
 
 import asyncio
 import logging
 import socket
+import sys
 import time
 from typing import Final, cast
 
@@ -67,6 +69,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     reading_since: float | None = None
     _header_bytes = 0
+    _upgrade_at: int | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -76,10 +79,31 @@ class BoundedProtocol(HttpToolsProtocol):
         self.reading_since = self.reading_since or time.monotonic()
         self._header_bytes += len(data)
         super().data_received(data)
+        while self._upgrade_at is not None:
+            data, self._upgrade_at = self._head_without_upgrade() + data[self._upgrade_at :], None
+            self.parser = type(self.parser)(self)
+            super().data_received(data)
         if self._header_bytes > _MAX_HEADER_BYTES and not self.transport.is_closing():
             self.send_400_response("The request's headers are too large.")
 
+    def _offers_upgrade(self) -> bool:
+        """Whether the parser will stop after this request's headers. It is then read again."""
+        return self.parser.should_upgrade() and any(name == b"upgrade" for name, _ in self.headers)
+
+    def _unsupported_upgrade_warning(self) -> None:
+        """Notes where the parser has stopped. uvicorn calls this while it handles that error."""
+        if (error := sys.exception()) and self._offers_upgrade():
+            self._upgrade_at = error.args[0]
+
+    def _head_without_upgrade(self) -> bytes:
+        version = self.parser.get_http_version().encode()
+        first = b"%s %s HTTP/%s" % (self.parser.get_method(), self.url, version)
+        headers = (b"%s: %s" % each for each in self.headers if each[0] != b"upgrade")
+        return b"\r\n".join((first, *headers, b"", b""))
+
     def on_headers_complete(self) -> None:
+        if self._offers_upgrade():
+            return
         cast("dict[str, object]", self.scope)[REQUEST_TARGET] = self.url
         super().on_headers_complete()
 
@@ -88,5 +112,7 @@ class BoundedProtocol(HttpToolsProtocol):
         super().on_body(body)
 
     def on_message_complete(self) -> None:
+        if self._offers_upgrade():
+            return
         self.reading_since, self._header_bytes = None, 0
         super().on_message_complete()

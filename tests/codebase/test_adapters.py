@@ -68,6 +68,7 @@ OVERRIDES = {
     redis_internals.EncryptedServerConnection: "connect_check_health",
     redis_internals.MasterConnection: "_is_due read_response",
     uvicorn_internals.BoundedProtocol: (
+        "_unsupported_upgrade_warning "
         "connection_made data_received on_headers_complete on_body on_message_complete"
     ),
     uvicorn_internals.WebServer: "on_tick shutdown",

@@ -657,3 +657,16 @@ def test_headers_and_a_subject_from_received_mail_are_accepted(apps):
     headers = {"References": None, "In-Reply-To": "7@example.org (Ada)"}
     assert apps["trial"].send(**mail, headers=headers).status_code == 202
     assert apps["trial"].send(**mail, headers={"X-Order": None}).status_code == 422
+
+
+@pytest.mark.parametrize(
+    "header", ["Accept: */*", "Transfer-Encoding: chunked", "Expect: 100-continue"]
+)
+def test_a_request_that_offers_http2_keeps_its_body(apps, header):
+    """Java's HTTP client does so by default. curl sends both requests on one connection."""
+    url = f"{apps['trial'].url}/v1/notifications"
+    options = ["--silent", "--http2", "--oauth2-bearer", apps["trial"].key, "--header", header]
+    said = subprocess.check_output(
+        ["curl", *options, "--json", json.dumps(TEXT), url, url], timeout=60
+    )
+    assert said.count(b'"duplicate":false') == 2

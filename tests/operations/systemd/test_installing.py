@@ -1,5 +1,6 @@
 """What ops/install does with /etc/notify, and what it refuses before it begins."""
 
+import shutil
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -75,6 +76,26 @@ def test_what_was_removed_stays_away(configure: Callable[..., str], tmp_path: Pa
     sms.unlink()
     assert configure() == ""
     assert not sms.exists()
+
+
+@pytest.mark.parametrize(
+    ("path", "change", "with_html"),
+    [
+        ("comments/text.txt", lambda path: path.write_text("Mine"), {"newsletter", "welcome"}),
+        ("newsletter", shutil.rmtree, {"comments", "welcome"}),
+        ("_shared/letter.html", Path.unlink, {"welcome"}),
+    ],
+)
+def test_only_an_unchanged_template_gains_html(configure, tmp_path, path, change, with_html):
+    configure()
+    templates = tmp_path / "etc/notify/templates"
+    for folder in (templates, tmp_path / "opt/notify/.shipped/templates"):
+        for name in ("comments", "newsletter"):
+            (folder / name / "html.html").unlink()
+    change(templates / path)
+    assert "leaving out the new" in configure()
+    assert configure() == ""
+    assert {each.parent.name for each in templates.glob("*/html.html")} == with_html
 
 
 def test_what_this_version_does_not_have_goes_unless_it_was_edited(

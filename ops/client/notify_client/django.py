@@ -115,7 +115,7 @@ def _headers(message: EmailMessage) -> dict[str, Any]:
             reply_to = [str(value)]
         elif name.lower() == "list-unsubscribe" and (link := re.search("<(https:.*?)>", value)):
             fields["unsubscribe"] = link[1]
-        elif name.lower() not in _AUTOMATIC:
+        elif name.lower() not in _AUTOMATIC and value is not None:
             fields["headers"][name] = str(value)
     if len(reply_to) > 1:
         raise InvalidRequest("reply_to: Notify takes only one address")

@@ -51,7 +51,7 @@ def test_every_part_of_a_message_arrives(site):
         cc=["Cy <cy@example.com>"],
         bcc=["hidden@example.com"],
         reply_to=["help@example.com"],
-        headers={"X-Order": "7"},
+        headers={"X-Order": "7", "References": None},
     )
     sent.attach_alternative('<p>Danke</p><img src="cid:logo@shop">', "text/html")
     sent.attach("invoice.pdf", b"%PDF-1.7\xff", "application/pdf")

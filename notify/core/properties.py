@@ -19,6 +19,7 @@ PropertyValue: TypeAlias = str | int | float | bool
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
 MAX_PROPERTY_NUMBER: Final = 10**15
+_FULL_WIDTH: Final = str.maketrans("\uff10\uff0e\uff0c", "0.,")
 _WHOLE_ZERO: Final = re.compile("[-+\u2212]?0")
 # Also as databases and spreadsheets write it with an exponent: 0E-8 and 0.00E+00.
 _DECIMAL_ZERO: Final = re.compile("[-+\u2212]?(?:0?[.,]0+|0)(?:[eE][-+][0-9]+)?")
@@ -63,7 +64,7 @@ def property_from_text(text: str) -> PropertyValue:
 
     Other numbers stay text, because they may be postcodes or ids.
     """
-    word = text.strip()
+    word = text.strip().translate(_FULL_WIDTH)
     if _WHOLE_ZERO.fullmatch(word):
         return 0
     if _DECIMAL_ZERO.fullmatch(word):

@@ -25,7 +25,7 @@ DOUBTFUL = ["no", "NO", "n", "f", "F", "off", "Nein", "$0.00", "0,00 €", "0%",
 TEXTS = ["1", "000", "00.00", "0.01", "10.00", "0.0.0", "0e8", "B0", "Vero", "sand", "yes", "pro"]
 
 
-@pytest.mark.parametrize("text", ZEROS)
+@pytest.mark.parametrize("text", [*ZEROS, "\uff10", "\uff10\uff0e\uff10\uff10"])
 def test_every_zero_is_a_number(text):
     value = property_from_text(f" {text} ")
     assert value == 0 and not isinstance(value, bool)

@@ -13,7 +13,7 @@ from notify.archive.schema import NOTIFICATIONS, RESULT_CALLBACKS
 from notify.archive.subscriptions import Subscriptions
 from notify.core.callbacks import RESULT_EVENTS, is_reported, result_callback_for
 from notify.core.clock import site_now
-from notify.core.times import micros
+from notify.core.times import instant, micros
 from notify.errors import InvalidNotification
 
 _PAGE: Final = 5000
@@ -41,13 +41,18 @@ def insert_result_callbacks(
     query = select(*_OUTBOX["id", "generation", "state", "at"]).order_by(_OUTBOX.seq)
     query = query.where(among(connection, _OUTBOX.id, [each.id for each in runs.values()]))
     reported = {(row.id, row.generation): row for row in connection.execute(query)}
+    previous = {row.id: row.at for row in sorted(reported.values(), key=lambda row: row.at)}
     rows, now = [], site_now()
     for change, run in runs.items():
         last = reported.get((run.id, run.generation))
         if last is None or last.state != run.result or last.at < micros(run.created_at):
+            # The sequence is a time. After a restore, the numbers of the changes first repeat, and
+            # then exceed the integers that JavaScript can tell apart.
+            sequence = max(micros(now), previous.get(run.id, 0) + 1)
+            at = instant(sequence)
             with suppress(InvalidNotification):  # an invalid run may hold what no webhook can
-                webhook = result_callback_for(run, change, now)
-                rows.append(outbox_row(run, str(run.result), now, webhook) | {"seq": change})
+                webhook = result_callback_for(run, sequence, at)
+                rows.append(outbox_row(run, str(run.result), at, webhook) | {"seq": change})
     insert_rows(connection, RESULT_CALLBACKS, rows)
 
 

@@ -1,5 +1,6 @@
 """The outbox of the callbacks about results, on both databases."""
 
+import json
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
@@ -13,6 +14,7 @@ from notify.archive.callbacks import (
     waiting_callbacks,
 )
 from notify.archive.records import RecordStore
+from notify.archive.records.counter import advance_counter
 from notify.archive.records.result_callbacks import delete_orphans
 from notify.archive.records.results import update_results
 from notify.archive.schema import NOTIFICATIONS, RESULT_CALLBACKS
@@ -45,6 +47,14 @@ def test_a_result_is_reported_once_and_its_event_is_kept_as_long_as_its_record(a
         (page,) = published_callbacks(records, RESULT_CALLBACKS)
         requeue_callbacks(records, RESULT_CALLBACKS, [seq for seq, *_ in page.values()])
         assert [*oldest_waiting_callbacks(records, RESULT_CALLBACKS)] == ["shop"]
+
+        list(advance_counter(records, 0, None))  # as after a restore
+        bounced = {"state": State.UNDELIVERED, "generation": 2, **times}
+        records.add([sent("run:sms", labels={"notify.run": "run"}, **bounced)])
+        update_results(records, 3600)
+        rows = waiting_callbacks(records, ["shop"], 10, RESULT_CALLBACKS)
+        reached, missed = (json.loads(each.webhook)["data"]["data"] for each in rows)
+        assert reached["result_sequence"] < missed["result_sequence"] < 2**53
 
         records.purge(now + timedelta(days=1))
         assert records.callbacks("run") == []

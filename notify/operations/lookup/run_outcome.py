@@ -97,8 +97,14 @@ def fan_out_remarks(parent: Story) -> Iterator[str]:
     if parent.state is State.SKIPPED and (resent := found.by_state.get(State.SENT)):
         yield f"resent since: {resent}"
     # A purge leaves only the runs with dead letters, which would look like a total failure.
-    if any(results := found.results.values()) and UNRECORDED not in found.by_state:
-        yield f"reached {found.results[Result.REACHED]} of {sum(results)}"
+    reached, people = found.results.get(Result.REACHED), sum(found.results.values())
+    is_complete = UNRECORDED not in found.by_state
+    if reached or (people and is_complete):
+        if is_complete:
+            yield f"reached {reached} of {people}"
+        else:
+            published = found.progress.published if found.progress else 0
+            yield f"reached at least {reached} of {max(people, published)}"
         others = ((name, n) for name, n in found.results.items() if n and name != Result.REACHED)
         yield from (f"{name.replace('_', ' ')}: {number}" for name, number in others)
     elif failed := sum(found.by_state.get(each, 0) for each in FAILED_STATES):

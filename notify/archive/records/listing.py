@@ -48,6 +48,7 @@ class Listing:
     """What a list selects. ``after`` and ``before`` are exclusive bounds."""
 
     states: Collection[str]
+    results: Collection[str]
     channels: Collection[str]
     criteria: Sequence[Criterion]
     hide_internal: bool
@@ -131,7 +132,10 @@ def _ranges(connection: Connection, listing: Listing) -> Iterator[_Range]:
     for state, channel in _occupied(connection, listing):
         hide = listing.hide_internal
         whole = _Range(state=state, channel=channel, criteria=listing.criteria, hide_internal=hide)
-        if hide and channel == "webhook" and state in SENT_STATES and not listing.criteria:
+        if listing.results:
+            for result in listing.results:
+                yield replace(whole, criteria=[("result", str(result)), *listing.criteria])
+        elif hide and channel == "webhook" and state in SENT_STATES and not listing.criteria:
             # Callbacks can outnumber other webhooks by far. Each has a provider of its own.
             providers = _providers(connection) if providers is None else providers
             for name in providers:

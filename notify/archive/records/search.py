@@ -67,8 +67,8 @@ class RecordFilter:
     provider: str | None = None
     provider_id: str | None = None
     state: State | Collection[State] | None = None
-    result: Result | None = None
-    """Selects the runs with this result."""
+    result: Result | Collection[Result] | None = None
+    """Selects the runs with this result, or with one of these."""
     channel: str | None = None
     template: str | None = None
     labels: Mapping[str, str] | Sequence[tuple[str, str]] = ()
@@ -87,6 +87,11 @@ class RecordFilter:
     def states(self) -> list[State]:
         """The states of which a record must have one; empty if any will do."""
         return [self.state] if isinstance(self.state, str) else sorted(set(self.state or ()))
+
+    @property
+    def results(self) -> list[Result]:
+        """The results of which a record must have one; empty if it needs none."""
+        return [self.result] if isinstance(self.result, str) else sorted(set(self.result or ()))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -160,12 +165,11 @@ def _listing(wanted: RecordFilter) -> Listing:
         for name in ("application", "template", "provider")
         if (value := getattr(wanted, name)) is not None
     ]
-    if wanted.result:
-        criteria.append(("result", str(wanted.result)))
     # No record has the number -1, so these positions lie just before all records of their time.
     since, until = ((micros(at), -1) if at else None for at in (wanted.since, wanted.until))
     return Listing(
         states=wanted.states or STATES,
+        results=wanted.results,
         channels=CHANNELS if wanted.channel is None else [clean(wanted.channel, MAX_TEXT)],
         criteria=[*criteria, *(("label", key) for key in _label_keys(wanted))],
         hide_internal=wanted.hide_internal,
@@ -224,7 +228,7 @@ def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
     if wanted.states:
         found.append(columns.state.in_(wanted.states))
     if wanted.result:
-        found.append(columns.result + "" == str(wanted.result))  # which hides its index
+        found.append((columns.result + "").in_(wanted.results))  # which hides its index
     if wanted.application is not None:
         # SQLite cannot know that an application has more rows than a recipient: hide its index.
         application = columns.application + "" if _is_lookup(wanted) else columns.application

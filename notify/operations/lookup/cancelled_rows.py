@@ -6,15 +6,72 @@ A cancellation can be lifted, so a record changes only when a worker has met the
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import Final
 
+from notify.archive import RecordFilter, RecordPage, RecordStore
+from notify.core.family import message_ids
+from notify.core.history import read_history
+from notify.core.labels import InternalLabels
 from notify.core.outcomes import Reason
-from notify.core.record import NotificationRecord, State
+from notify.core.record import NotificationRecord, Result, State
+from notify.core.results import Outcome, RunFacts, judge_run
 from notify.core.runs import joined_a_digest
 from notify.core.status import PENDING_STATES
 from notify.errors import LedgerUnavailable
 from notify.ledger.cancellations import selectors
 from notify.operations.lookup.status import look_up_states
 from notify.schedules.store import Schedules
+
+_MAX_READS: Final = 5
+
+
+class CurrentRecords:
+    """Finds records by the state and the result that they have after their cancellations."""
+
+    def __init__(self, records: RecordStore, schedules: Schedules) -> None:
+        self._records = records
+        self._schedules = schedules
+
+    def find(self, wanted: RecordFilter) -> RecordPage:
+        """Returns a page, which may be short. ``changed_after`` follows the stored changes."""
+        if wanted.changed_after is not None:
+            return self._records.find(wanted)
+        stored = wanted
+        if State.CANCELLED in wanted.states:
+            stored = replace(stored, state=[*wanted.states, State.WAITING])
+        if Result.NOT_WANTED in wanted.results:
+            stored = replace(stored, result=[*wanted.results, Result.PENDING])
+        kept: list[NotificationRecord] = []
+        for _ in range(_MAX_READS):
+            page = self._records.find(stored)
+            kept += self.select(page.records, wanted)
+            if not page.next or page.searched_to or len(kept) >= wanted.limit:
+                break
+            stored = replace(stored, cursor=page.next, limit=wanted.limit - len(kept))
+        return replace(page, records=kept)
+
+    def select(
+        self, records: Sequence[NotificationRecord], wanted: RecordFilter
+    ) -> list[NotificationRecord]:
+        """Applies the cancellations, and keeps the records with a wanted state and result."""
+        current = self._with_results(with_cancellations(records, self._schedules))
+        states, results = wanted.states, wanted.results
+        in_state = (each for each in current if not states or each.state in states)
+        return [each for each in in_state if not results or each.result in results]
+
+    def _with_results(self, records: Sequence[NotificationRecord]) -> list[NotificationRecord]:
+        """Judges the cancelled runs whose stored result is still ``pending``."""
+        runs = [e for e in records if e.state is State.CANCELLED and e.result is Result.PENDING]
+        named = (id for run in runs for id in message_ids(run.attempts))
+        if messages := {id: Outcome(id, State.QUEUED) for id in named}:
+            stored = [each[-1] for each in self._records.get_many(messages).values() if each]
+            messages |= {e.id: _outcome(e) for e in with_cancellations(stored, self._schedules)}
+        judged = {}
+        for run in runs:
+            facts = RunFacts(_outcome(run), read_history(run.attempts), messages)
+            result, cause, _ = judge_run(facts)
+            judged[run.id] = replace(run, result=result, result_cause=cause)
+        return [judged.get(each.id, each) for each in records]
 
 
 def with_cancellations(
@@ -31,6 +88,11 @@ def with_cancellations(
         else each
         for each in records
     ]
+
+
+def _outcome(record: NotificationRecord) -> Outcome:
+    until = InternalLabels(record.labels).until
+    return Outcome(record.id, record.state, record.reason, record.code, until)
 
 
 def _is_stoppable(record: NotificationRecord) -> bool:

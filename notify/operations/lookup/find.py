@@ -24,7 +24,7 @@ from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, without_holds
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
-from notify.operations.lookup.cancelled_rows import with_cancellations
+from notify.operations.lookup.cancelled_rows import CurrentRecords
 from notify.operations.lookup.directory_matches import DirectoryMatches, match_directory
 from notify.operations.lookup.listing import scheduled_for
 from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
@@ -40,6 +40,7 @@ _MAX_MESSAGES: Final = 50_000
 # A run has the time of its publisher, and a message that of the router.
 _CLOCK_DIFFERENCE: Final = timedelta(minutes=5)
 _NUMBER: Final = re.compile(r"[+(0][\d\s()./-]+")
+_Records = RecordStore | CurrentRecords
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -96,22 +97,24 @@ def search(
             without_redis = True
 
     latest = [record for id in ids if id != text for record in stores.records.get(id)[-1:]]
-    prefixed = [e for e in latest if state in (None, e.state) and result in (None, e.result)][
-        :limit
-    ]
-    narrowed = {"state": state, "limit": max(1, limit - len(prefixed)), "cursor": cursor}
+    narrowed: dict[str, Any] = {"state": state, "result": result, "cursor": cursor}
+    source: _Records = stores.records
+    current = latest
+    if not without_redis:
+        source = CurrentRecords(stores.records, schedules)
+        current = source.select(latest, RecordFilter())
+    matching = (e for e in current if state in (None, e.state) and result in (None, e.result))
+    prefixed = [*islice(matching, limit)]
+    narrowed["limit"] = max(1, limit - len(prefixed))
     try:
         keys = [each.key for each in people]
-        page = find(text, stores.records, stores.settings, people=keys, result=result, **narrowed)
+        page = find(text, source, stores.settings, people=keys, **narrowed)
     except InvalidInput:
         if not (ids or directory):
             raise
         page = RecordPage()  # The id only looks like a phone number.
     records = [*(record for record in prefixed if record not in page.records), *page.records]
     listed = {record.id for record in (*latest, *records)}
-    if not without_redis:
-        pairs = zip(records, with_cancellations(records, schedules), strict=True)
-        records = [now for stored, now in pairs if now is stored or state in (None, now.state)]
     return Found(
         page=replace(page, records=records),
         ids=ids,
@@ -171,7 +174,7 @@ def _held_for(text: str, stores: Stores, schedules: Schedules, limit: int) -> li
 
 def find(
     text: str,
-    records: RecordStore,
+    records: _Records,
     settings: Settings,
     *,
     people: Sequence[str] = (),
@@ -190,7 +193,7 @@ def find(
     if not text:
         raise InvalidInput("give a recipient, an id, or a label as NAME=VALUE")
 
-    if (key := person_meant(text)) and (page := runs_of(key, records, base)).records:
+    if (key := person_meant(text)) and ((page := runs_of(key, records, base)).records or page.next):
         return page
 
     readings = [replace(base, id=text)] if ID_PATTERN.fullmatch(text) else []
@@ -203,14 +206,14 @@ def find(
 
     for wanted in readings:
         page = addressed_records(records, wanted) if wanted.recipient else records.find(wanted)
-        if page.records:
+        if page.records or page.next:
             return page
     if _NUMBER.fullmatch(text) and not recipients:
         raise InvalidInput(f"recipient: {problem}")
     return RecordPage()
 
 
-def addressed_records(records: RecordStore, wanted: RecordFilter) -> RecordPage:
+def addressed_records(records: _Records, wanted: RecordFilter) -> RecordPage:
     """Finds by a recipient. A person may have a broadcast's placeholder as their id."""
     page = records.find(wanted)
     return replace(page, records=[each for each in page.records if each.kind is not Kind.BROADCAST])
@@ -223,7 +226,7 @@ def person_meant(text: str) -> str | None:
     return person_key(id) if prefix.lower() == PERSON and not person_id_problem(id) else None
 
 
-def runs_of(key: str, records: RecordStore, base: RecordFilter) -> RecordPage:
+def runs_of(key: str, records: _Records, base: RecordFilter) -> RecordPage:
     """Returns the runs of the person with this hash, each followed by its messages.
 
     ``base`` selects and pages the runs.

@@ -10,18 +10,17 @@ from functools import partial
 from typing import Final
 
 from notify.archive import RecordFilter, RecordStore
-from notify.archive.records.search import RecordPage
 from notify.core.pages import Page
-from notify.core.record import NotificationRecord, State
+from notify.core.record import NotificationRecord, Result, State
+from notify.core.runs import PERSON
 from notify.errors import InvalidInput
-from notify.operations.lookup.cancelled_rows import with_cancellations
+from notify.operations.lookup.cancelled_rows import CurrentRecords
 from notify.schedules.recipient_index import recipient_key
 from notify.schedules.store import Entry, Schedules
 from notify.schedules.upcoming import list_upcoming
 
 UNLISTED_STATES: Final = (State.QUEUED, State.SENDING)
 _IN_SCHEDULES: Final = "s"
-_MAX_READS: Final = 5
 _FIRST_RECORDS: Final = "r"
 
 
@@ -46,47 +45,28 @@ class ListedPage:
 def list_notifications(
     wanted: RecordFilter, records: RecordStore, schedules: Schedules
 ) -> ListedPage:
-    """Returns one page. With a filter by state, it may be short although more follow.
+    """Returns one page. With a filter by state or result, it may be short although more follow.
 
     Raises ``InvalidInput``, ``StoreUnavailable`` and, for scheduled ones, ``LedgerUnavailable``.
     """
     check_states(wanted)
+    current = CurrentRecords(records, schedules)
     scheduled: list[Upcoming] = []
     if State.SCHEDULED in wanted.states:
         others = [each for each in wanted.states if each != State.SCHEDULED]
         cursor = wanted.cursor
         if cursor is None or cursor.startswith(_IN_SCHEDULES) or not others:
-            scheduled, following = _scheduled(wanted, schedules)
+            scheduled, following = _scheduled(wanted, schedules, current)
             if following or not others or len(scheduled) == wanted.limit:
                 following = following or (_FIRST_RECORDS if others else None)
                 return ListedPage(scheduled=scheduled, records=[], next=following)
             cursor = None
         cursor = None if cursor == _FIRST_RECORDS else cursor
         wanted = replace(wanted, state=others, cursor=cursor, limit=wanted.limit - len(scheduled))
-    page = _current_records(wanted, records, schedules)
+    page = current.find(wanted)
     return ListedPage(
         scheduled=scheduled, records=page.records, next=page.next, searched_to=page.searched_to
     )
-
-
-def _current_records(
-    wanted: RecordFilter, records: RecordStore, schedules: Schedules
-) -> RecordPage:
-    """A waiting record counts as cancelled if it is. ``changed_after`` follows stored changes."""
-    if wanted.changed_after is not None:
-        return records.find(wanted)
-    states, stored = wanted.states, wanted
-    if State.CANCELLED in states and State.WAITING not in states:
-        stored = replace(wanted, state=[*states, State.WAITING])
-    kept: list[NotificationRecord] = []
-    for _ in range(_MAX_READS):
-        page = records.find(stored)
-        current = with_cancellations(page.records, schedules)
-        kept += (each for each in current if not states or each.state in states)
-        if not states or not page.next or page.searched_to or len(kept) >= wanted.limit:
-            break
-        stored = replace(stored, cursor=page.next, limit=wanted.limit - len(kept))
-    return replace(page, records=kept)
 
 
 def scheduled_for(key: str, schedules: Schedules, limit: int) -> list[Entry]:
@@ -114,7 +94,9 @@ def check_states(wanted: RecordFilter) -> None:
             raise InvalidInput("state: scheduled cannot be combined with changed_after")
 
 
-def _scheduled(wanted: RecordFilter, schedules: Schedules) -> Page[Upcoming, str]:
+def _scheduled(
+    wanted: RecordFilter, schedules: Schedules, current: CurrentRecords
+) -> Page[Upcoming, str]:
     if wanted.provider is not None:  # None has been chosen yet.
         return Page([], None)
     entries, following = list_upcoming(
@@ -124,13 +106,9 @@ def _scheduled(wanted: RecordFilter, schedules: Schedules) -> Page[Upcoming, str
         limit=wanted.limit,
         cursor=wanted.cursor and wanted.cursor.removeprefix(_IN_SCHEDULES),
     )
-    upcoming = [_upcoming(each, schedules) for each in entries]
-    current = with_cancellations([each.record for each in upcoming], schedules)
-    shown = [
-        replace(each, record=record)
-        for each, record in zip(upcoming, current, strict=True)
-        if record.state in wanted.states
-    ]
+    upcoming = {each.name: _upcoming(each, schedules) for each in entries}
+    records = current.select([each.record for each in upcoming.values()], wanted)
+    shown = [replace(upcoming[each.id], record=each) for each in records]
     return Page(shown, following and _IN_SCHEDULES + following)
 
 
@@ -138,7 +116,7 @@ def _matches(wanted: RecordFilter, entry: Entry) -> bool:
     schedule, accepted = entry.schedule, entry.position.watermark
     return (
         schedule is not None
-        and wanted.result is None
+        and (not wanted.results or bool({Result.PENDING, Result.NOT_WANTED} & {*wanted.results}))
         and wanted.channel in (None, schedule.channel)
         and wanted.template in (None, schedule.template)
         and dict(wanted.labels).items() <= dict(schedule.labels).items()
@@ -150,6 +128,7 @@ def _matches(wanted: RecordFilter, entry: Entry) -> bool:
 def _upcoming(entry: Entry, schedules: Schedules) -> Upcoming:
     schedule, accepted = entry.schedule, entry.position.watermark
     assert schedule is not None
+    key = recipient_key(schedule)  # A broadcast has none.
     record = NotificationRecord(
         id=entry.name,
         generation=1,
@@ -157,10 +136,11 @@ def _upcoming(entry: Entry, schedules: Schedules) -> Upcoming:
         channel=schedule.channel or "",
         priority=schedule.priority,
         recipient=schedule.audience,
-        recipient_key=recipient_key(schedule),
+        recipient_key=key,
         created_at=accepted,
         changed_at=accepted,
         template=schedule.template,
         labels=schedule.labels,
+        result=Result.PENDING if key and schedule.channel == PERSON else None,
     )
     return Upcoming(record=record, send_at=schedules.planned_time(schedule))

@@ -232,3 +232,50 @@ def test_an_application_pages_through_the_people_whom_it_has_missed(site, notify
     site.deployment.cli("dead", "dismiss", *(each["id"] for each in runs), "--yes")
     whole = get(site, f"broadcasts/{id}")
     assert (whole["results"]["missed"], whole["needs_attention"]) == (2, False)
+
+
+@pytest.mark.parametrize("wait", ["send_at", "digest", "receipt"])
+def test_lists_give_a_cancelled_run_that_waits_the_result_of_its_status(site, notify, wait):
+    who, later = site.someone(), datetime.now(UTC) + timedelta(hours=4)
+    workflow = site.workflow(DIGEST + EMAIL if wait == "digest" else CONFIRMED)
+    id, label = f"shop:{who.run}", f"visit={who.run}"
+    fields = {"id": id, "labels": {"visit": who.run}}
+    if wait == "send_at":
+        run = notify.client().render(
+            workflow, {"code": "7"}, channel="person", recipient=who.id, **fields
+        )
+        notify.schedules.send_at(run, later)
+    else:
+        notify.client().send_to(who.id, workflow, {"code": "7"}, **fields)
+        notify.deliver(notify.queues.waiting.pop()[1])
+    work(notify, channel="sms")
+    notify.queues.waiting.clear()
+    notify.archive()
+
+    def listed(query):
+        query += "&state=scheduled&state=cancelled" if wait == "send_at" else ""
+        rows = get(site, f"notifications?label={label}&{query}")["notifications"]
+        return [(each["state"], each["result"]) for each in rows if each["id"] == id]
+
+    assert (len(listed("result=pending")), listed("result=not_wanted")) == (1, [])
+    assert site.shop.call("DELETE", f"notifications?label={label}").ok
+    notify.archive()  # A send_at ends at once, and gets a record.
+    status = get(site, f"notifications/{id}")
+    expected = [("cancelled", "unknown" if wait == "receipt" else "not_wanted")]
+    assert listed("channel=person") == [(status["state"], status["result"])] == expected
+    assert listed("result=pending") == []
+    assert listed("result=not_wanted") == ([] if wait == "receipt" else expected)
+    if wait != "send_at":
+        wanted = "--state=cancelled" if wait == "receipt" else "--result=not_wanted"
+        for text in label, who.run, who.email, f"person:{who.id}":
+            found = json.loads(site.deployment.cli("find", text, wanted, "--json").stdout)
+            assert found["notifications"][0]["id"] == id
+
+
+def test_a_broadcast_still_counts_people_after_an_erasure(site, notify):
+    reached, erased = site.someone(), site.someone()
+    id = broadcast(notify, site.workflow(BACKWARDS), [reached.id, erased.id])
+    work(notify, [reached.email])
+    assert site.apps["editor"].call("DELETE", f"people/{erased.id}").ok
+    explanation = get(site, f"broadcasts/{id}")["explanation"]
+    assert "reached at least 1 of 2" in explanation and "failed" not in explanation

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from datetime import datetime
+from functools import cache
 from typing import Any, Final
 
 from sqlalchemy import (
@@ -15,6 +16,7 @@ from sqlalchemy import (
     ColumnElement,
     Connection,
     Select,
+    bindparam,
     case,
     cast,
     false,
@@ -59,25 +61,62 @@ SELECT set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin'
 
 def count_descendants(archive: Database, id: str) -> StateCounts:
     """Count all but the digests. One whose id was taken has no record, and counts as failed."""
-    keys = _INDEX.state, _INDEX.channel
-    letter = select(_letter_state()).select_from(NOTIFICATIONS).where(_RECORDS.seq == _INDEX.seq)
-    of_dead = case((_INDEX.state.in_(DEAD_STATES), letter.scalar_subquery()))
-    numbers = func.count(), func.count().filter(of_dead == REPLAYED)
     with _reading(archive) as connection:
         counts = _count_labelled(connection, id)
-        query = _digests_messages(id).add_columns(*keys, *numbers).group_by(*keys)
-        for state, channel, number, replayed in connection.execute(query):
-            counts.update({(channel, state): number - replayed, (channel, None): replayed})
+        if _has_digests(connection, id):
+            counts += _count_in_digests(connection, id)
     for channel, number in count_taken(archive, id).items():
         counts[channel, State.FAILED.value] += number
     return +counts
 
 
+def _count_in_digests(connection: Connection, id: str) -> StateCounts:
+    counts, keys = StateCounts(), (_INDEX.state, _INDEX.channel)
+    letter = select(_letter_state()).select_from(NOTIFICATIONS).where(_RECORDS.seq == _INDEX.seq)
+    of_dead = case((_INDEX.state.in_(DEAD_STATES), letter.scalar_subquery()))
+    numbers = func.count(), func.count().filter(of_dead == REPLAYED)
+    query = _digests_messages(id).add_columns(*keys, *numbers).group_by(*keys)
+    for state, channel, number, replayed in connection.execute(query):
+        counts.update({(channel, state): number - replayed, (channel, None): replayed})
+    return counts
+
+
+def _has_digests(connection: Connection, id: str) -> bool:
+    return connection.execute(select_links(id).limit(1)).first() is not None
+
+
+def _may_have_conflicts(connection: Connection, id: str) -> bool:
+    return _has_digests(connection, id) or _may_have_letter(
+        connection, id, "reason", Reason.CONFLICT
+    )
+
+
+def _may_have_letter(connection: Connection, id: str, column: str, value: str) -> bool:
+    """Whether any letter with this value is from the time in which the family's letters arose.
+
+    Replays and conflicts are rare, so these three lookups mostly spare reading all its letters.
+    """
+    parameters = {"id": clean(id), "value": str(value)}
+    return connection.scalar(_first_letter_with(column), parameters) is not None
+
+
+@cache
+def _first_letter_with(column: str) -> Select[Any]:
+    own = LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == bindparam("id")
+    first, last = (
+        select(end(LABELS.c.dead_at)).where(*own).scalar_subquery() for end in (func.min, func.max)
+    )
+    wanted = _LETTERS[column] == bindparam("value"), _LETTERS.dead_at.between(first, last)
+    return select(_LETTERS.dead_at).where(*wanted).limit(1)
+
+
 def _count_labelled(connection: Connection, id: str) -> StateCounts:
     """Count each state and channel as a range of the index, which is much faster than grouping."""
-    rows = connection.execute(_count_ranges(id))
+    rows = connection.execute(
+        _count_ranges(), {"id": clean(id), "label": label_key(BROADCAST_LABEL, id)}
+    )
     counts = +StateCounts({(channel, state): number for channel, state, number in rows})
-    if any(state in DEAD_STATES for _, state in counts):
+    if _may_have_letter(connection, id, "state", REPLAYED):
         replayed = select(_RECORDS.channel, _RECORDS.state, func.count(_RECORDS.seq.distinct()))
         replayed = replayed.select_from(LABELS).join(
             DEAD_LETTERS, _LETTERS.seq == LABELS.c.dead_seq
@@ -94,17 +133,18 @@ def _count_labelled(connection: Connection, id: str) -> StateCounts:
     return counts
 
 
-def _count_ranges(id: str) -> Select[Any]:
+@cache
+def _count_ranges() -> Select[Any]:
     """Select each channel and state, with the number of records that have the parent's label."""
     states, channels = table_of_names(STATES), table_of_names(CHANNELS)
     state, channel = states.c.name, channels.c.name
     entries = select(func.count()).where(
-        _INDEX.label == label_key(BROADCAST_LABEL, id),
+        _INDEX.label == bindparam("label"),
         _INDEX.state == state,
         _INDEX.channel == channel,
     )
     parent = select(func.count()).where(
-        _RECORDS.id == clean(id), _LATEST, state == _STATE, _RECORDS.channel == channel
+        _RECORDS.id == bindparam("id"), _LATEST, state == _STATE, _RECORDS.channel == channel
     )
     number = entries.scalar_subquery() - parent.scalar_subquery()
     return select(channel, state, number).select_from(states.join(channels, true()))
@@ -112,8 +152,10 @@ def _count_ranges(id: str) -> Select[Any]:
 
 def count_taken(archive: Database, id: str) -> Counter[str]:
     """Count by channel the descendants whose ids unrelated notifications have."""
-    taken = _conflicts(id, _LETTERS.channel, _LETTERS.id).distinct().subquery().c.channel
     with _reading(archive) as connection:
+        if not _may_have_conflicts(connection, id):
+            return Counter()
+        taken = _conflicts(id, _LETTERS.channel, _LETTERS.id).distinct().subquery().c.channel
         rows = connection.execute(select(taken, func.count()).group_by(taken))
         return Counter({row[0]: row[1] for row in rows})
 
@@ -217,9 +259,11 @@ def _first_records(
 
 def open_conflicts(archive: Database, id: str, *, limit: int) -> list[DeadLetter]:
     """Like ``open_failures``, for the descendants whose ids were taken."""
-    letters = _conflicts(id, *_LETTERS).subquery()
-    query = select(letters).where(letters.c.state + "" == OPEN).limit(limit)
     with _reading(archive) as connection:
+        if not _may_have_conflicts(connection, id):
+            return []
+        letters = _conflicts(id, *_LETTERS).subquery()
+        query = select(letters).where(letters.c.state + "" == OPEN).limit(limit)
         return [from_row(row._asdict()).letter for row in connection.execute(query)]
 
 

@@ -23,6 +23,7 @@ BUILDERS = {
     "ops/dev/brokers": "echo $PWD/broker/rabbitmq-server",
     "ops/dev/valkey": "echo $PWD/valkey",
     "ops/dev/conda": "mkdir -p conda/bin; ln -sf /bin/true conda/bin/npm; echo $PWD/conda",
+    "ops/dev/openapi-generator": "echo $PWD/generator.jar",
     "ops/dev/containers": 'stage=$1; shift; NOTIFY_TEST_STAGE=$stage exec "$@"',
     "ops/dev/systemd-image": "echo $PWD/image",
     "broker/rabbitmqctl": "echo 4.3.0",

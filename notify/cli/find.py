@@ -136,13 +136,11 @@ def find(
 
 def _show_table(rows: Sequence[Mapping[str, Any]], *, one_person: bool) -> None:
     """Prints the columns that say something. A message's id begins with that of its run."""
-    columns = (*_COLUMNS, "result", *_WAITS, "receipt_says")
+    columns = (*_COLUMNS, "result", *_WAITS, *(() if one_person else _RECEIPT))
     shown = [dict.fromkeys(columns) | in_prose(each) for each in rows]
     for row in shown:
         if row["channel"] == PERSON:
             row |= {"provider": None, "recipient": None if one_person else row["recipient"]}
-        if row["receipt_says"] == row["state"]:
-            row["receipt_says"] = None
     show_rows(shown, [name for name in columns if any(row[name] for row in shown)], as_json=False)
 
 

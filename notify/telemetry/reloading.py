@@ -18,6 +18,10 @@ log = logging.getLogger(__name__)
 def start_log(settings: Settings) -> None:
     """Sets up the log of a starting process, and says whether an allowlist is in force."""
     set_up_logging(settings.log.level, settings.log.format)
+    log_allowlist(settings)
+
+
+def log_allowlist(settings: Settings) -> None:
     _warn_of_allowlist(settings)
     log.info(settings.allowlist.summary)
 

@@ -34,7 +34,7 @@ from notify.telemetry.memory import (
 from notify.telemetry.metrics import WorkerMetrics
 from notify.telemetry.open_files import file_limit, files_needed, raise_file_limit
 from notify.telemetry.port import open_port
-from notify.telemetry.reloading import Reloader, adopt_log, start_log
+from notify.telemetry.reloading import Reloader, adopt_log, log_allowlist
 from notify.telemetry.systemd import supervised, tell_status
 from notify.worker.amqp_internals import tolerate_unreadable_properties
 from notify.worker.app import make_app
@@ -75,7 +75,7 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
             f"no worker for {f'{channel} {kind}'.strip()}: name one of {', '.join(WORKERS)},"
             f" and before it perhaps one of {', '.join(settings.channels)}"
         )
-    start_log(settings)
+    set_up_logging(settings.log.level, settings.log.format)
     if not channel:
         # A channel whose file is wrong has been reported, and must not hold up the others.
         wanted = [(c, p) for c, p in wanted if c in settings.channels]
@@ -87,6 +87,7 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     copy = int(number) if number.isdecimal() and number.isascii() else 1
     open_port(settings, *process, copy=copy)
     configured, settings = settings, check(settings, wanted)
+    log_allowlist(settings)
 
     stopping = Flag()
     factory = PipelineFactory(settings, stopping.wait)

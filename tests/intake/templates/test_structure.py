@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from markupsafe import Markup
 
+from notify.core.lines import as_one_line
 from notify.errors import InvalidNotification
 from notify.templates import Template
 from tests.support.intake.folders import load
@@ -170,7 +171,8 @@ def test_any_text_is_taken_whole_or_refused_without_being_quoted(
             assert error.field == f"variables.{name}"
             assert len(text) < 9 or text not in str(error)
         else:
-            assert name not in ("title", "note") or text in (rendered.body or "")
+            kept = as_one_line(text) if name == "title" else text
+            assert name not in ("title", "note") or kept in (rendered.body or "")
 
 
 class _Sly(str):

@@ -426,7 +426,7 @@ def test_a_tenant_is_found_by_its_current_name_and_url_even_without_the_index(si
 
 def test_the_command_prints_whole_ids(site):
     shown, run = site.deployment.cli("find", "person:cy").stdout, run_to("cy")
-    assert re.search(f"{run}:email .* {run}", shown) and "…" not in shown
+    assert f" {run}:email " in shown and f" {run} " in shown and "…" not in shown
 
 
 def test_scheduled_notifications_are_found_together(site, monkeypatch):

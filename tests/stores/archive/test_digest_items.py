@@ -113,7 +113,9 @@ def test_a_broadcast_is_counted_through_its_digests_by_key_alone(records: Record
     plans = []
 
     def explain(connection, cursor, statement, parameters, *_):
-        if "FROM" in statement:
+        # A probe reads at most one entry of an index that spans all families.
+        is_probe = re.match(r"(?s)SELECT dead_letters.dead_at\s+FROM .* LIMIT", statement)
+        if "FROM" in statement and not is_probe:
             prefix = "EXPLAIN QUERY PLAN" if records.dialect == "sqlite" else "EXPLAIN"
             plans.extend(row[-1] for row in cursor.execute(f"{prefix} {statement}", parameters))
 

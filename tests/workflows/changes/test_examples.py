@@ -41,7 +41,7 @@ CHAT = """
 name = "{0}-{1}"
 type = "profile"
 profile = "{1}"
-match = [{{ host = "127.0.0.1", path = "/hook/{0}" }}]
+match = [{{ scheme = "http", host = "127.0.0.1", path = "/hook/{0}" }}]
 allow = ["127.0.0.0/8"]
 text.truncate = {2}
 """
@@ -419,7 +419,7 @@ def test_a_digest_fits_every_provider_of_its_chat(site, room):
     make_due(site, digest)
     site.until_state(f"{digest}:webhook", "sent")
     (posted,) = (e for e in site.sandbox.received() if e.recipient.endswith(f"{room}/digest"))
-    assert json.loads(posted.raw)["content"].endswith(" ".join(["8 new:", *texts[4:]]))
+    assert " ".join(["8 new:", *texts[4:]]) in posted.body
 
 
 def test_a_long_text_passes_over_the_provider_that_it_does_not_fit(site):

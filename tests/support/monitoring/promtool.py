@@ -26,7 +26,7 @@ def promtool(*arguments: str) -> subprocess.CompletedProcess[str]:
     command = [program("promtool"), *arguments]
     environ = os.environ | {"GOGC": "800"}  # or it mostly collects garbage
     return subprocess.run(
-        command, env=environ, capture_output=True, text=True, timeout=60, check=False
+        command, env=environ, capture_output=True, text=True, timeout=240, check=False
     )
 
 

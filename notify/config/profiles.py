@@ -338,6 +338,8 @@ class TextSpec(Strict):
     max_bytes: Whole | None = Field(default=None, ge=1)
     max_characters: Whole | None = Field(default=None, ge=1)
     truncate: bool = False
+    # The keys that lead to the text in data that is sent as it is. The limits above apply to it.
+    in_data: tuple[str, ...] = ()
     # Of the whole body of the request.
     max_request_bytes: Whole | None = Field(default=None, ge=1)
     escapes: dict[Annotated[str, Field(min_length=1, max_length=1)], str] = Field(

@@ -127,7 +127,8 @@ def _fitting_texts(
         texts = _texts(notification, profile.text, length) if has_texts else {}
         if not provider.size_limit:
             return texts
-        problem = _text_problem(texts["text"], provider) if texts and not as_is else None
+        text = _text_in(notification.data, profile.text.in_data) if as_is else texts.get("text", "")
+        problem = _text_problem(text, provider)
         if problem := problem or _request_problem(provider, notification, texts):
             given = (name for name in ("body", "subject") if getattr(notification, name))
             field = "data" if as_is else next(given, "data")
@@ -157,6 +158,13 @@ def _texts(notification: Notification, rules: TextSpec, length: int | None) -> P
     data = _escape(data, rules)
     text = "\n".join(part for part in (subject, body) if part) or data
     return {"subject": subject, "body": body, "text": text, "message": body or data or subject}
+
+
+def _text_in(data: Any, keys: Sequence[str]) -> str:
+    """The text that these keys lead to in a chat's own JSON, or "" if there is none."""
+    for key in keys:
+        data = data.get(key) if isinstance(data, dict) else None
+    return data if keys and isinstance(data, str) else ""
 
 
 def _cut(text: str, length: int) -> str:

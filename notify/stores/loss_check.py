@@ -6,6 +6,7 @@ import sys
 import threading
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
+from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,7 +19,8 @@ from notify.ledger import Ledger
 
 TIMEOUT: Final = 5.0
 """Sending does not depend on the archive, so that delays a start by no more than this."""
-_CHILD_TIMEOUT: Final = 30.0
+CHILD_TIMEOUT: Final = 30.0
+_LIBRARIES: Final = ("notify.archive.database", "sqlalchemy.dialects.postgresql", "psycopg")
 _CHILD: Final = f"from {__name__} import print_meta; print_meta()"
 _META: Final = "SELECT name, value FROM meta"
 _LATER: Final = (
@@ -69,24 +71,39 @@ def notice_loss(redis: ConsentSync, ledger: Ledger, archive_url: str) -> None:
             redis.mark_lost()
 
 
-def read_meta_lightly(url: str) -> dict[str, int]:
+def read_meta_lightly(url: str, loaded: threading.Event) -> dict[str, int]:
     """Returns the rows of the archive's ``meta``, or none if it cannot be read.
 
-    A child process reads PostgreSQL, so that the caller does not keep its libraries in memory.
+    A child process reads PostgreSQL, so that the caller does not keep its libraries in memory. On a
+    busy host, loading them takes longer than ``TIMEOUT``, so that counts only from ``loaded``.
     """
     with suppress(OSError, ValueError, subprocess.SubprocessError):
-        if file := sqlite_file(url):
-            return dict(query_sqlite(file, _META)) if file.is_file() else {}
-        command = sys.executable, "-P", "-c", _CHILD
-        child = subprocess.run(
-            command, input=url.encode(), capture_output=True, timeout=_CHILD_TIMEOUT, check=True
-        )
-        return dict(json.loads(child.stdout))
+        if not (file := sqlite_file(url)):
+            return _read_in_child(url, loaded)
+        loaded.set()
+        return dict(query_sqlite(file, _META)) if file.is_file() else {}
+    loaded.set()
     return {}
+
+
+def _read_in_child(url: str, loaded: threading.Event) -> dict[str, int]:
+    command, pipe = (sys.executable, "-P", "-c", _CHILD), subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as child:
+        try:
+            assert child.stdout is not None
+            child.stdout.readline()
+            loaded.set()
+            return dict(json.loads(child.communicate(url.encode(), CHILD_TIMEOUT)[0]))
+        finally:
+            child.kill()
 
 
 def print_meta() -> None:
     """The child's program. It reads the URL from standard input, because of the password."""
+    for name in _LIBRARIES:
+        import_module(name)
+    sys.stdout.write("loaded\n")
+    sys.stdout.flush()
     json.dump(_query(sys.stdin.buffer.read().decode(), _META), sys.stdout)
 
 

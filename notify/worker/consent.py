@@ -12,7 +12,7 @@ from typing import Final
 from notify.core.archive_meta import LAST_CONSENT
 from notify.errors import LedgerUnavailable
 from notify.stores import Stores
-from notify.stores.loss_check import TIMEOUT, compare_with_archive, read_meta_lightly
+from notify.stores.loss_check import CHILD_TIMEOUT, TIMEOUT, compare_with_archive, read_meta_lightly
 from notify.telemetry.jobs import Jobs, repeating
 
 _EVERY: Final = 1.0
@@ -23,9 +23,10 @@ def start_watching(stores: Stores, jobs: Jobs, stop: threading.Event) -> None:
     """Starts the job, and waits for its first look."""
     watch, changes, looked = stores.ledger.consent, stores.changes, threading.Event()
     archived: list[dict[str, int]] = []
+    url, loaded = stores.settings.archive.url, threading.Event()
     # This is not part of the job, which would then hang on a dead disk and end the worker.
     reading = threading.Thread(
-        target=lambda: archived.append(read_meta_lightly(stores.settings.archive.url)), daemon=True
+        target=lambda: archived.append(read_meta_lightly(url, loaded)), daemon=True
     )
 
     def look() -> None:
@@ -41,6 +42,7 @@ def start_watching(stores: Stores, jobs: Jobs, stop: threading.Event) -> None:
         looked.set()
 
     reading.start()
+    loaded.wait(CHILD_TIMEOUT)
     reading.join(TIMEOUT)
     jobs.start("consent", repeating(look, _EVERY, stop))
     looked.wait(_FIRST_LOOK_TIMEOUT)

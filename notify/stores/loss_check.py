@@ -49,6 +49,8 @@ def notice_loss(redis: ConsentSync, ledger: Ledger, archive_url: str) -> None:
     Sending does not depend on the archive, so one that does not answer is passed over. Raises
     ``LedgerUnavailable``.
     """
+    if not sqlite_file(archive_url):
+        _load_libraries()
     before = redis.read(limit=1)
     later: list[tuple[str, str]] = []
     meta: dict[str, int] = {}
@@ -74,8 +76,8 @@ def notice_loss(redis: ConsentSync, ledger: Ledger, archive_url: str) -> None:
 def read_meta_lightly(url: str, loaded: threading.Event) -> dict[str, int]:
     """Returns the rows of the archive's ``meta``, or none if it cannot be read.
 
-    A child process reads PostgreSQL, so that the caller does not keep its libraries in memory. On a
-    busy host, loading them takes longer than ``TIMEOUT``, so that counts only from ``loaded``.
+    A child process reads PostgreSQL, so that the caller does not keep its libraries in memory.
+    ``TIMEOUT`` counts from when ``loaded`` is set.
     """
     with suppress(OSError, ValueError, subprocess.SubprocessError):
         if not (file := sqlite_file(url)):
@@ -100,11 +102,17 @@ def _read_in_child(url: str, loaded: threading.Event) -> dict[str, int]:
 
 def print_meta() -> None:
     """The child's program. It reads the URL from standard input, because of the password."""
-    for name in _LIBRARIES:
-        import_module(name)
+    _load_libraries()
     sys.stdout.write("loaded\n")
     sys.stdout.flush()
     json.dump(_query(sys.stdin.buffer.read().decode(), _META), sys.stdout)
+
+
+def _load_libraries() -> None:
+    """On a busy host this takes longer than ``TIMEOUT``. The query reports a missing library."""
+    with suppress(ImportError):
+        for name in _LIBRARIES:
+            import_module(name)
 
 
 def _query(url: str, query: str) -> Sequence[tuple[str, Any]]:

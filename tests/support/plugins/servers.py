@@ -19,6 +19,7 @@ import pytest
 from notify.drills.shards import PrivateCluster
 from notify.errors import Unavailable
 from notify.local.servers import PrivateServers, Servers, programs, servers_from_environment
+from tests.support.plugins.scheduling import needs_private_broker
 
 # Several nodes share the machine: each gets one scheduler, which is not bound to a processor.
 programs.ERLANG_FLAGS += " +S 1:1 +stbt u"
@@ -27,6 +28,8 @@ ON_CLUSTER = bool(os.environ.get("NOTIFY_TEST_CLUSTER"))
 """Set by ``ops/test --cluster``."""
 
 _ADDRESS = pytest.StashKey[str]()
+_private_broker: list[tuple[PrivateServers, Servers]] = []
+_private_resources = ExitStack()
 
 
 class SharedBroker:
@@ -67,6 +70,7 @@ class SharedBroker:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.add_cleanup(_private_resources.close)
     if hasattr(config, "workerinput"):
         config.stash[_ADDRESS] = config.workerinput["shared_broker"]
         return
@@ -130,15 +134,28 @@ def servers(pytestconfig: pytest.Config, redis_url: str) -> Servers:
     return replace(broker, redis_url=redis_url)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
 def private_broker(
     tmp_path_factory: pytest.TempPathFactory, redis_url: str
-) -> Iterator[tuple[PrivateServers, Servers]]:
+) -> tuple[PrivateServers, Servers]:
     """A RabbitMQ node for this process alone: its controls, and its URLs with that of Redis."""
     _skip_if_given()
-    owner = PrivateServers(tmp_path_factory.mktemp("rabbitmq"), redis=False, fresh=True)
-    with owner as started:
-        yield owner, replace(started, redis_url=redis_url)
+    if not _private_broker:
+        owner = PrivateServers(tmp_path_factory.mktemp("rabbitmq"), redis=False, fresh=True)
+        started = _private_resources.enter_context(owner)
+        _private_broker.append((owner, replace(started, redis_url=redis_url)))
+        _private_resources.callback(_private_broker.clear)
+    return _private_broker[0]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(nextitem: pytest.Item | None) -> Iterator[None]:
+    """Stops the private node after its last test, because an idle node slows down the others."""
+    try:
+        return (yield)
+    finally:
+        if not needs_private_broker(nextitem):
+            _private_resources.close()
 
 
 @pytest.fixture

@@ -5,6 +5,8 @@ import importlib
 import pkgutil
 
 import notify
+from notify.config import profiles
+from notify.config.types import Strict
 
 # The libraries import these only when a program first uses them.
 LATE_IMPORTS = (
@@ -16,15 +18,27 @@ LATE_IMPORTS = (
     "celery.worker.autoscale",
     "celery.worker.components",
     "kombu.transport.pyamqp",
+    "phonenumbers",
     "psycopg",
     "sqlalchemy.dialects.postgresql",
     "sqlalchemy.dialects.sqlite",
 )
+
+
+def build_validators(base: type[Strict]) -> None:
+    """The settings build theirs on first use, which takes half of a fork's start."""
+    for model in base.__subclasses__():
+        model.model_rebuild()
+        build_validators(model)
+
 
 for module in pkgutil.walk_packages(notify.__path__, "notify."):
     if not module.name.endswith((".__main__", ".migrations.env")):  # these run when imported
         importlib.import_module(module.name)
 for name in (*LATE_IMPORTS, "tests.support.forking"):
     importlib.import_module(name)
+build_validators(Strict)
+for name in profiles.shipped_names():
+    profiles.shipped(name)
 # Otherwise each fork's first collection would touch, and so copy, all of that memory.
 gc.freeze()

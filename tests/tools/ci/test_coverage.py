@@ -3,11 +3,11 @@
 import ast
 import json
 import os
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
+
+from tests.support.forking import Fork
 
 ROOT = Path(__file__).parents[3]
 
@@ -23,14 +23,11 @@ def calls(scripts):
 def collect(call, file: Path) -> dict[str, list[str]]:
     """Asks the real pytest what it selects with the arguments and variables of a stage."""
     options = "--collect-only", "-qqq", "-p", "tests.tools.ci.selection", "-p", "no:cacheprovider"
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", *call.arguments, *options],
-        env=call.environ | {"SELECTION_FILE": str(file)},
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-    )
-    assert done.returncode == 0, f"{call.arguments}\n{done.stdout}{done.stderr}"
+    environ, log = call.environ | {"SELECTION_FILE": str(file)}, file.with_suffix(".log")
+    # A fork has imported some plugins before pytest could rewrite their assertions.
+    arguments = "-m", "pytest", *call.arguments, *options, "--assert=plain"
+    code = Fork(arguments, environ, stdout=log, stderr=log).wait()
+    assert code == 0, f"{call.arguments}\n{log.read_text()}"
     return json.loads(file.read_text())
 
 

@@ -28,7 +28,6 @@ pytestmark = [
     pytest.mark.promise,
     pytest.mark.broker,
     pytest.mark.redis,
-    pytest.mark.timeout(900),
 ]
 
 GIVEN = json.loads((RELEASES / "f1eb9325" / "given.json").read_text())

@@ -42,7 +42,6 @@ def ahead(arrivals: list[float]) -> float:
     return max(n - RATE * (at - arrivals[0]) for n, at in enumerate(arrivals))
 
 
-@pytest.mark.timeout(900)
 def test_four_workers_keep_one_limit_and_urgent_ones_do_not_wait(
     deploy: Callable[..., Deployment],
 ) -> None:

@@ -33,7 +33,6 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.broker,
     pytest.mark.redis,
-    pytest.mark.timeout(600),
     pytest.mark.xdist_group("tutorial"),
 ]
 

@@ -45,7 +45,9 @@ CONTENT = {"channel": "email", "subject": "Invoice", "body": "See attached"}
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory, servers):
-    directory, options = tmp_path_factory.mktemp("emails"), {"providers": {"email": EMAIL}}
+    directory = tmp_path_factory.mktemp("emails")
+    # The sandbox takes seconds to parse the largest email.
+    options = {"providers": {"email": EMAIL}, "deadline": "30s"}
     with (
         Sandbox() as sandbox,
         new_vhost(servers) as vhost,

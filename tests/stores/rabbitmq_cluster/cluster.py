@@ -12,7 +12,7 @@ from notify.local.servers.private import lock_directory
 from notify.local.servers.process import ServerProcess
 from notify.local.servers.programs import PORTS, Identity, epmd_program, rabbitmq_program
 from tests.support.rabbitmq.node import ErlangError, evaluate_in
-from tests.support.waiting import eventually
+from tests.support.waiting import PATIENCE, eventually
 
 SIZE = 3
 
@@ -92,7 +92,7 @@ class Cluster:
         for node in nodes:
             node.server.start()
         for node in nodes:
-            node.server.wait_until_ready(90)
+            node.server.wait_until_ready(90 * PATIENCE)
 
     def kill(self, node: Node) -> None:
         self._whole = False

@@ -54,7 +54,6 @@ def test_only_those_for_others_are_timed_from_the_first_publish_to_the_first_arr
 
 @pytest.mark.drill
 @pytest.mark.latency
-@pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
 @pytest.mark.usefixtures("given_servers")

@@ -80,7 +80,6 @@ def test_urgent_ones_are_not_held_up() -> None:
 
 @pytest.mark.drill
 @pytest.mark.promise
-@pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
 @pytest.mark.usefixtures("given_servers")

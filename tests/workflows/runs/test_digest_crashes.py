@@ -52,7 +52,6 @@ class PowerFailure:
 
 
 @pytest.mark.promise
-@pytest.mark.timeout(600)
 def test_each_item_is_sent_once_although_redis_loses_a_join_and_a_close(tmp_path, servers):
     redis = PrivateServers(tmp_path / "redis", rabbitmq=False, fresh=True)
     with (

@@ -23,6 +23,7 @@ from notify.operations.lookup.status import look_up_states
 from notify.schedules.store import Schedules
 
 _MAX_READS: Final = 5
+_SPLIT: Final = "~"
 
 
 class CurrentRecords:
@@ -36,9 +37,33 @@ class CurrentRecords:
         """Returns a page, which may be short. ``changed_after`` follows the stored changes."""
         if wanted.changed_after is not None:
             return self._records.find(wanted)
-        stored = wanted
-        if State.CANCELLED in wanted.states:
-            stored = replace(stored, state=[*wanted.states, State.WAITING])
+        if State.CANCELLED in wanted.states and State.WAITING not in wanted.states:
+            return self._find_cancelled(wanted)
+        return self._read(wanted, wanted.states)
+
+    def _find_cancelled(self, wanted: RecordFilter) -> RecordPage:
+        """Also searches the waiting records, but never lets them displace the others.
+
+        If too many of them are not cancelled, the rest of that search comes last. The cursor then
+        has two positions: among the other records, and among the waiting ones.
+        """
+        position, is_split, waiting = (wanted.cursor or "").partition(_SPLIT)
+        found: list[NotificationRecord] = []
+        if not is_split:
+            page = self._read(wanted, [*wanted.states, State.WAITING])
+            if wanted.bounded or not page.next or len(page.records) == wanted.limit:
+                return page
+            found, position, waiting = page.records, page.next, page.next
+        if not position:
+            page = self._read(replace(wanted, cursor=waiting), [State.WAITING])
+            return replace(page, next=page.next and _SPLIT + page.next)
+        rest = replace(wanted, cursor=position, limit=wanted.limit - len(found))
+        page = self._read(rest, wanted.states)
+        following = f"{page.next or ''}{_SPLIT}{waiting}"
+        return replace(page, records=[*found, *page.records], next=following)
+
+    def _read(self, wanted: RecordFilter, stored_states: Sequence[State]) -> RecordPage:
+        stored = replace(wanted, state=stored_states)
         if Result.NOT_WANTED in wanted.results:
             stored = replace(stored, result=[*wanted.results, Result.PENDING])
         kept: list[NotificationRecord] = []

@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import NamedTuple
 
 import pytest
@@ -279,3 +280,32 @@ def test_a_broadcast_still_counts_people_after_an_erasure(site, notify):
     assert site.apps["editor"].call("DELETE", f"people/{erased.id}").ok
     explanation = get(site, f"broadcasts/{id}")["explanation"]
     assert "reached at least 1 of 2" in explanation and "failed" not in explanation
+
+
+@pytest.mark.parametrize("limit", [1, 2, 3])
+def test_waiting_runs_do_not_displace_cancelled_ones_from_a_page(site, notify, limit):
+    workflow, group = site.workflow(CONFIRMED), site.someone().id
+
+    def start(*, cancelled):
+        who = site.someone()
+        id, labels = f"shop:{who.run}", {"group": group, "visit": who.run}
+        notify.client().send_to(who.id, workflow, {"code": "7"}, id=id, labels=labels)
+        cancel = partial(site.shop.call, "DELETE", f"notifications?label=visit={who.run}")
+        assert cancelled != "queued" or cancel().ok
+        notify.deliver(notify.queues.waiting.pop()[1])
+        notify.queues.waiting.clear()
+        assert cancelled != "waiting" or cancel().ok
+        return id
+
+    ended = [start(cancelled="queued") for _ in range(2)]
+    waits = start(cancelled="waiting")
+    for _ in range(5 * limit + 1):
+        start(cancelled=None)
+    notify.archive()
+    query = f"notifications?label=group={group}&state=cancelled&limit={limit}"
+    pages = [get(site, query)]
+    while cursor := pages[-1]["next"]:
+        pages.append(get(site, f"{query}&cursor={cursor}"))
+    ids = [[each["id"] for each in page["notifications"]] for page in pages]
+    assert ids[0] == ended[::-1][:limit]
+    assert [id for page in ids for id in page] == [*ended[::-1], waits]

@@ -1,7 +1,7 @@
 """Broadcasts: their list, how many people each has reached, and whom it missed and why."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Query, Request, Response
@@ -16,8 +16,11 @@ from notify.core.record import NotificationRecord, Result, State
 from notify.core.status import PENDING_STATES
 from notify.operations.lookup.cancelled_rows import with_cancellations
 from notify.operations.lookup.descendants import recorded_progress
+from notify.operations.lookup.run_outcome import was_stopped
+from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
 from notify.stores import Stores
+from notify.stores.cancellations import not_cancelled
 from notify.web.console.access import Viewer
 from notify.web.console.names import read_names
 from notify.web.console.pages import PAGE_SIZE, render
@@ -47,12 +50,17 @@ def list_broadcasts(
     page = stores.records.find(
         RecordFilter(recipient_key=key, limit=_BROADCASTS_ON_A_PAGE, cursor=after)
     )
-    rows = []
+    rows, uncovered = [], {each.id for each in not_cancelled(page.records, stores)}
     for each in with_cancellations(page.records, services.schedules):
         if each.kind is Kind.BROADCAST:
             results = count_results(stores.database, each.id)
             progress = stores.fan_outs.get(each.id) or recorded_progress(each.attempts)
-            rows.append((each, results, _people(each.state, results, progress)))
+            state = each.state
+            if each.id not in uncovered and was_stopped(
+                look_up(each.id, stores, services.schedules)
+            ):
+                state = State.CANCELLED
+            rows.append((replace(each, state=state), results, _people(state, results, progress)))
     names = read_names(stores, (), (each.labels for each in page.records))
     return render(request, "broadcasts.html", rows=rows, next=page.next, names=names)
 

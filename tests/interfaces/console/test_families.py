@@ -372,3 +372,16 @@ def test_the_failed_run_of_an_erased_person_needs_no_attention(site):
     site.people.erase(who.id)
     assert not site.light.status(id).needs_attention
     assert "the recipient's data has been erased" in cli(site, "status", id)
+
+
+def test_the_list_of_broadcasts_shows_a_cancellation_while_the_runs_wait(site):
+    kept, cancelled = (
+        site.light.broadcast(site.steps, {"number": 1}, people=[site.someone().id]).id
+        for _ in range(2)
+    )
+    for id in kept, cancelled:
+        site.until_archived(id, "routed")
+    site.light.cancel_broadcast(cancelled)
+    rows = httpx.get(f"{site.deployment.console_url}/broadcasts", timeout=30).text.split("<tr>")
+    shown = [id for id in (kept, cancelled) for row in rows if id in row and "cancelled" in row]
+    assert shown == [cancelled]

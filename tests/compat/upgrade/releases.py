@@ -115,8 +115,8 @@ def release(commit: str) -> Release:
     return found
 
 
-def feed(url: str, key: str) -> dict[str, str]:
-    """The latest state of each notification, from an application's feed of changes."""
+def feed(url: str, key: str, field: str = "state") -> dict[str, str]:
+    """The latest value of each notification, from an application's feed of changes."""
     states, cursor = {}, "0"
     while True:
         answer = requests.get(
@@ -129,7 +129,7 @@ def feed(url: str, key: str) -> dict[str, str]:
         page = answer.json()
         if not page["notifications"]:
             return states
-        states |= {each["id"]: each["state"] for each in page["notifications"]}
+        states |= {each["id"]: each[field] for each in page["notifications"]}
         cursor = page["next"]
 
 

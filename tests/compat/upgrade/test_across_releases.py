@@ -3,7 +3,7 @@
 import re
 import time
 from collections import Counter
-from contextlib import closing
+from contextlib import closing, suppress
 from urllib.parse import urlsplit
 
 import pytest
@@ -117,6 +117,10 @@ class Drill:
         wanted = self.traffic.states
         return {id: states.get(id) for id, each in wanted.items() if states.get(id) not in each}
 
+    def unreached(self, runs: list[str]) -> dict[str, str | None]:
+        results = feed(self.shop.urls[0], self.shop.key, "result")
+        return {id: results[id] for id in runs if results[id] != "reached"}
+
     def digest_items(self) -> list[int]:
         mails = self.deployment.sandbox.received("reader@example.com")
         return sorted(int(n) for mail in mails for n in re.findall(r"item (\d+);", mail.body))
@@ -169,6 +173,11 @@ def test_an_upgrade_a_rollback_and_an_upgrade_lose_and_double_nothing(shop, prev
     } == set()
     assert any(id.startswith("schedule:regular:") for id in others)
     assert drill.unfinished() == {}
+    # Whichever release has routed a run or archived its records, it has its result.
+    runs = [id for id, states in traffic.states.items() if states == ("routed",)]
+    with suppress(AssertionError):
+        eventually(lambda: not drill.unreached(runs), "the results")
+    assert runs and drill.unreached(runs) == {}
     for person, id in traffic.inboxes.items():
         items = shop.call("GET", f"/v1/people/{person}/inbox").json()["items"]
         assert [each["id"] for each in items] == [id]

@@ -97,8 +97,10 @@ def test_when_our_server_is_refused_the_next_provider_has_the_mail_at_once(
         assert (record.provider, record.attempt) == ("second", 1)
     assert len(second.received()) == len(mails)
     eventually(lambda: state(two, "first")["breaker"] == "open", "an open breaker")
+    two.until_logged(two.processes[-1], "provider changed")
+    two.send(late := mail("late@example.com"))
+    assert (two.until_sent(late.id).provider, sandbox.received(late.recipient)) == ("second", [])
     # Nobody is to blame but us: all of them can still be written to.
-    assert len(sandbox.received()) < len(mails)
     assert "example.com" not in two.cli("suppression", "list").stdout
 
 

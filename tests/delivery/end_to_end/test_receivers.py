@@ -154,7 +154,7 @@ def test_who_answers_gets_nearly_all_threads_and_nothing_is_put_off(
 def test_after_some_silence_there_is_one_trial_at_a_time_for_all_workers(
     deploy: Callable[..., Deployment], start: Start
 ) -> None:
-    deployment = deploy(unknown="resend", deadline="1s")
+    deployment = deploy(unknown="resend", deadline="1s", give_up_after="10m")
     (receiver,) = start(SILENCE)
     for _ in range(2):
         deployment.worker("webhook")

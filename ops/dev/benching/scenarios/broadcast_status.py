@@ -77,7 +77,9 @@ def _measure(ours: Ours, key: str, _round: int) -> Run:
             look_up()
         used = precise_cpu_seconds(api.pids) - before
     figure = Figure(name="CPU for one status", unit="ms", value=1000 * used / _LOOKUPS)
-    return Run(figures=(figure,), facts={"runs": sum(status["runs"].values())})
+    payload = f"{sum(status['runs'].values())} runs"
+    facts = {"ids": _ID, "payload": payload, "counted at": "the client"}
+    return Run(figures=(figure,), facts={"count": _LOOKUPS, **facts})
 
 
 def _fill(url: str, people: int, states: list[State]) -> None:

@@ -64,6 +64,7 @@ def test_the_short_form_compares_with_a_commit(tmp_path: Path, monkeypatch) -> N
         *("Posting an event", "Posting a templated SMS"),
         *("Worker", "`notify api`", "End to end", *["Worker with a replica"] * 2),
         *("Worker", "Worker, signed HTML", "HTML and derived text", "Plain SMS", "One-step run"),
+        *("No fallbacks", "Half fall back"),
     ]
     assert done.stdout.count("Not compared") == sum(not (e.own or e.paired) for e in SCENARIOS)
 

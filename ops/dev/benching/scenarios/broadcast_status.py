@@ -1,5 +1,6 @@
 """The CPU time that the API takes for the status of a large broadcast, with SQLite."""
 
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import UTC, datetime
@@ -73,13 +74,18 @@ def _measure(ours: Ours, key: str, _round: int) -> Run:
     with ending([ours.start("api", NOTIFY_API_LISTEN=address)]) as (api,):
         api.until_said(READY)
         status, before = look_up(), precise_cpu_seconds(api.pids)
+        began = time.perf_counter()
         for _ in range(_LOOKUPS):
             look_up()
+        seconds = time.perf_counter() - began
         used = precise_cpu_seconds(api.pids) - before
-    figure = Figure(name="CPU for one status", unit="ms", value=1000 * used / _LOOKUPS)
+    figures = (
+        Figure(name="Rate", unit="per second", value=_LOOKUPS / seconds),
+        Figure(name="CPU for one status", unit="ms", value=1000 * used / _LOOKUPS),
+    )
     payload = f"{sum(status['runs'].values())} runs"
     facts = {"ids": _ID, "payload": payload, "counted at": "the client"}
-    return Run(figures=(figure,), facts={"count": _LOOKUPS, **facts})
+    return Run(figures=figures, facts={"count": _LOOKUPS, **facts})
 
 
 def _fill(url: str, people: int, states: list[State]) -> None:

@@ -60,9 +60,20 @@ _NEVER_TEXT: Final = (
     "cc",
     "bcc",
     "reply_to",
+    "channels",
 )
 # An export may use these headings for something else: Mailchimp's CC is a country code.
-_SKIPPABLE: Final = ("cc", "bcc", "sender", "reply_to", "language", "link", "priority", "id")
+_SKIPPABLE: Final = (
+    "cc",
+    "bcc",
+    "sender",
+    "reply_to",
+    "language",
+    "link",
+    "priority",
+    "id",
+    "channels",
+)
 _OTHER_RECIPIENTS: Final = {f"to.{channel}": channel for channel in ADDRESS_CHANNELS}
 _OTHER_RECIPIENTS.update(dict.fromkeys(("cc", "bcc", "reply_to"), "email"))
 _CONVERSIONS: Final = {

@@ -18,6 +18,7 @@ from notify.cli.context import (
 from notify.cli.send import send_request
 from notify.cli.send_options import (
     TimeOptions,
+    channels_option,
     expiry_option,
     label_option,
     language_option,
@@ -60,6 +61,7 @@ def broadcast() -> None:
     help="Use this priority's queues, unless the broadcast is large (default: normal).",
 )
 @tenant_option
+@channels_option
 @language_option
 @click.option("--sender", metavar="ADDRESS", help="Send its emails from this allowed address.")
 @click.option("--reply-to", metavar="ADDRESS", help="Direct replies to this address.")

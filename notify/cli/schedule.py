@@ -33,6 +33,7 @@ from notify.cli.provider_template_options import (
     read_provider_template_options,
 )
 from notify.cli.send_options import (
+    channels_option,
     label_option,
     language_option,
     read_to_option,
@@ -114,6 +115,7 @@ content_options = options(
     language_option,
     to_option,
     tenant_option,
+    channels_option,
     label_option,
     click.option("--callback", metavar="NAME", help="Report the result to this callback."),
     click.option("--unsubscribe", help="Add this https unsubscribe link to an email."),

@@ -33,6 +33,7 @@ from notify.cli.send_options import (
     ContentOptions,
     FileOptions,
     TimeOptions,
+    channels_option,
     content_options,
     expiry_option,
     file_options,
@@ -78,7 +79,7 @@ _OPTION_GROUPS: Final = {
     "Email": "--html --attach --inline --recipient-name --sender --reply-to --cc --bcc --header"
     " --unsubscribe",
     "A provider's SMS template": "--provider-template --provider-var --provider-language",
-    "People": "--to --tenant",
+    "People": "--to --tenant --channels",
     "Sending a file": "--file --channel --name --rate --on-error --rejects --yes",
     "Reading that file": "--encoding --sheet --column --skip-column --ignore-extra-columns"
     " --apostrophes --decimal --date-order",
@@ -112,6 +113,7 @@ _OPTION_GROUPS: Final = {
 @language_option
 @to_option
 @tenant_option
+@channels_option
 @click.option(
     "--preview",
     type=NamedFile(write=True),
@@ -285,6 +287,7 @@ def _send_file(
         "language",
         "to",
         "tenant",
+        "channels",
         "callback",
         "preview",
         "as_json",
@@ -308,6 +311,8 @@ def _send_file(
     cells |= email_cells(read_email_options(command.params))
     cells |= provider_template_cells(read_provider_template_options(command.params))
     cells |= to_cells(read_to_option(command.params["to"]))
+    if channels := command.params["channels"]:
+        cells["channels"] = ",".join(channels)
     if file.default_channel:
         cells["channel"] = file.default_channel
     file_format = FileFormat(

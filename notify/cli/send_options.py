@@ -15,6 +15,7 @@ from notify.cli.context import (
 from notify.cli.table_options import TableOptions, notation_options, table_options
 from notify.config.limits import parse_rate
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
+from notify.core.notification import read_channels
 from notify.errors import UsageError
 
 
@@ -75,6 +76,13 @@ label_option = click.option(
 )
 tenant_option = click.option(
     "--tenant", metavar="ID", help="Send a workflow or an inbox item for this tenant."
+)
+channels_option = click.option(
+    "--channels",
+    multiple=True,
+    metavar="NAMES",
+    callback=lambda _context, _option, given: read_channels(",".join(given)) if given else None,
+    help="Use only these channels of the workflow, such as email,inbox.",
 )
 
 

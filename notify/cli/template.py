@@ -103,18 +103,21 @@ def render(
         raise UsageError("give --sample, or a --var for each variable")
     given = {**template.samples, **values} if sample else values
     content: dict[str, dict[str, Any]] = {}
+    case: dict[str, Any] = {
+        "person": None if person is None else _object(person, "--person"),
+        "tenant": None if tenant is None else _object(tenant, "--tenant"),
+        "items": [_object(each, "--item") for each in items],
+    }
     for item in template.channels if channel is None else (channel,):
-        content[item] = template.preview(
-            item,
-            given,
-            language=language,
-            person=None if person is None else _object(person, "--person"),
-            tenant=None if tenant is None else _object(tenant, "--tenant"),
-            items=[_object(each, "--item") for each in items],
-        ).fields
+        content[item] = template.preview(item, given, language=language, **case).fields
+    conditions = template.preview_conditions(given, **case)
     if as_json:
-        print_json({"name": template.name, "version": template.version, "channels": content})
+        more = {"conditions": [each._asdict() for each in conditions]} if conditions else {}
+        print_json({"name": template.name, "version": template.version, "channels": content} | more)
         return
+    for each in conditions:
+        echo(f"--- {each.key}: if {each.condition}")
+        echo(each.text)
     for item, fields in content.items():
         for field, value in fields.items():
             echo(f"--- {item}: {field}")

@@ -29,6 +29,14 @@ class Cause(StrEnum):
     SUPPRESSED = "suppressed"
     INVALID = "invalid"
     """The message cannot be built, for example because it is too long."""
+    CONDITION = "condition"
+    """The condition of its step is false."""
+    CHANNELS = "channels"
+    """The run's ``channels`` leave it out."""
+    # Conditions have chosen a step, a digest, or no digest.
+    STEP_CHOSEN = "step_chosen"
+    DIGEST_CHOSEN = "digest_chosen"
+    NO_DIGEST = "no_digest"
     # A step has reached the person.
     SENT = "sent"
     DELIVERED = "delivered"
@@ -59,6 +67,10 @@ class Cause(StrEnum):
     ITEMS_LOST = "items_lost"
     NO_STEP_LEFT = "no_step_left"
     WAITED_TOO_LONG = "waited_too_long"
+
+
+EXCLUDING_CAUSES: Final = (Cause.CONDITION, Cause.CHANNELS)
+"""A run is judged as if its workflow lacked the channels that it passed over for these causes."""
 
 
 class HistoryEvent(NamedTuple):

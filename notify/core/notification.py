@@ -18,7 +18,7 @@ from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
 from notify.core.broadcasts import MAX_BROADCAST_ID, BroadcastOrigin, read_audience
-from notify.core.channels import CHANNEL_SPECS, CHANNELS, PERSON_ID
+from notify.core.channels import CHANNEL_SPECS, CHANNELS, PERSON_ID, PREFERENCE_CHANNELS
 from notify.core.clock import site_now
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
 from notify.core.exact_json import json_writer, readable_json
@@ -58,7 +58,7 @@ _ONE_LINE_FIELDS = ("recipient", "subject", "unsubscribe", "template", "template
 _TEXT_FIELDS = (*_ONE_LINE_FIELDS, "body", "html", "callback", *PUSH_FIELDS)
 
 DELIVERY_FIELDS: Final = frozenset(
-    ("id", "priority", "expires_at", "labels", "callback", "created_at", "via")
+    ("id", "priority", "expires_at", "labels", "callback", "created_at", "via", "conditional")
 )
 """Fields that control the delivery and are not content. No hash includes them."""
 
@@ -108,7 +108,9 @@ class Notification:
     replace the person's stored ones for this notification only. Its email gets ``attachments``,
     ``recipient_name``, ``sender``, ``reply_to`` and ``headers``, and its push ``collapse_key``.
     ``tenant`` is the id of a stored tenant. ``local_time`` is set by a ``send_at`` in the person's
-    zone. ``Client.broadcast`` sets ``broadcast`` and ``via``.
+    zone. ``Client.broadcast`` sets ``broadcast`` and ``via``. ``channels`` limits the run to some
+    of its workflow's channels. Notify sets ``conditional`` if the workflow has conditions, so that
+    workers of an earlier release refuse the run.
     """
 
     channel: str
@@ -134,6 +136,8 @@ class Notification:
     provider_language: str | None = None
     to: Mapping[str, Any] = field(default_factory=dict)
     tenant: str | None = None
+    channels: Sequence[str] | None = None
+    conditional: bool = False
     local_time: str | None = None
     broadcast: Mapping[str, Any] = field(default_factory=dict)
     via: Mapping[str, Any] = field(default_factory=dict)
@@ -202,6 +206,9 @@ class Notification:
             object.__setattr__(self, "tenant", read_tenant_id(self.tenant))
         if self.local_time is not None:
             self._set_extras({"local_time": read_local_time(self.local_time)})
+        if self.channels is not None or self.conditional is not False:
+            channels = None if self.channels is None else read_channels(self.channels)
+            self._set_extras({"channels": channels, "conditional": bool(self.conditional)})
         if self.broadcast != {}:
             self._read_broadcast()
         if self.via != {}:
@@ -307,12 +314,13 @@ class Notification:
             content.append(self.template)
         # Newer fields are hashed only when set, so hashes stored by earlier releases still match.
         files = [each.summary() for each in self.attachments]
-        if files or self.unsubscribe or self._set_fields not in ((), ("via",)):
+        if files or self.unsubscribe or self._set_fields not in _UNHASHED_FIELDS:
             # A message gets its tenant's sender anew for each attempt.
             unhashed = SENDER_FIELDS if self.tenant and self.channel != PERSON else ()
             newer: dict[str, Any] = {"attachments": files, "unsubscribe": self.unsubscribe}
             newer |= {
-                name: getattr(self, name) for name in {*self._set_fields} - {*unhashed, "via"}
+                name: getattr(self, name)
+                for name in {*self._set_fields} - {*unhashed, "via", "conditional"}
             }
             content.append({name: value for name, value in newer.items() if value})
         hashed = hashlib.sha256(_canonical_json(content).encode()).hexdigest()[:32]
@@ -477,8 +485,9 @@ _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
 # These are hashed and encoded only if they have a value.
 _OPTIONAL_FIELDS: Final = (
     *(*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, *PUSH_FIELDS),
-    *("to", "tenant", "local_time", "broadcast", "via"),
+    *("to", "tenant", "local_time", "broadcast", "via", "channels", "conditional"),
 )
+_UNHASHED_FIELDS: Final = ((), ("via",), ("conditional",), ("via", "conditional"))
 # ``size_at_most`` can bound a notification that has only these of them.
 _BOUNDED_FIELDS: Final = ((), ("tenant",), ("via",), ("tenant", "via"))
 _BOUNDED_TEXTS: Final = (*_TEXT_FIELDS, "tenant")
@@ -506,6 +515,19 @@ def check_keys(values: Mapping[Any, Any], known: Collection[str]) -> None:
     for name in ("channel", "recipient"):
         if name not in values:
             raise InvalidNotification(name, "is missing")
+
+
+def read_channels(value: Any) -> tuple[str, ...]:
+    """Returns a run's ``channels`` in their stored form. Raises ``InvalidNotification``.
+
+    They are a list, or a text with commas or semicolons. An empty list could mean all or none.
+    """
+    names = re.findall(r"[^\s,;]+", value.lower()) if isinstance(value, str) else value
+    known = sorted(PREFERENCE_CHANNELS)
+    is_list = isinstance(names, list | tuple | set | frozenset)
+    if not is_list or not names or not all(name in known for name in names):
+        raise InvalidNotification("channels", f"must list one or more of {', '.join(known)}")
+    return tuple(name for name in known if name in names)
 
 
 def parse_instant(field_name: str, value: Any) -> datetime:

@@ -17,7 +17,7 @@ MAX_PROPERTY_LENGTH: Final = 256
 TOO_MANY_PROPERTIES: Final = f"must be at most {MAX_PROPERTIES} names with values"
 PropertyValue: TypeAlias = str | int | float | bool
 
-_NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
+PROPERTY_NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
 MAX_PROPERTY_NUMBER: Final = 10**15
 _FULL_WIDTH: Final = str.maketrans("\uff10\uff0e\uff0c", "0.,")
 _WHOLE_ZERO: Final = re.compile("[-+\u2212]?0")
@@ -48,7 +48,7 @@ def read_properties(properties: Any) -> dict[str, PropertyValue | None]:
         raise InvalidNotification("properties", TOO_MANY_PROPERTIES)
     read = {}
     for name, value in properties.items():
-        if not isinstance(name, str) or not _NAME.fullmatch(name):
+        if not isinstance(name, str) or not PROPERTY_NAME.fullmatch(name):
             problem = (
                 "a name must be 1 to 40 lower-case letters, digits or '_', beginning with a letter"
             )

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from notify.core.family import left_out_items
-from notify.core.history import ALWAYS, Cause, HistoryEvent, passed_channels
+from notify.core.history import ALWAYS, EXCLUDING_CAUSES, Cause, HistoryEvent, passed_channels
 from notify.core.outcomes import Reason
 from notify.core.record import Result, State
 from notify.core.runs import HistoryKind
@@ -89,11 +89,12 @@ def judge_run(run: RunFacts) -> Judgment:
     has_joined = run.own.state is State.ROUTED
     stepping = _while_it_had(run.own.id, run.digest) if run.digest and has_joined else run
     always, counted = _messages(run, always=True), _messages(stepping, always=False)
-    passed = [each for each in passed_channels(stepping.history) if each.step != ALWAYS]
+    blocked = [e for e in passed_channels(stepping.history) if e.cause not in EXCLUDING_CAUSES]
+    passed = [each for each in blocked if each.step != ALWAYS]
     if _has_no_steps(stepping.own, counted, passed):
         counted = [*counted, *always]
     if not counted:
-        passed = passed or passed_channels(stepping.history)
+        passed = passed or blocked
     result, cause = _result(run.own, stepping, counted, passed)
     if result is None and run.stored[0] is not Result.PENDING:
         result, cause = run.stored
@@ -185,7 +186,7 @@ def _has_no_steps(
 ) -> bool:
     """Whether the workflow has no steps, or all of them were excluded on purpose."""
     return (
-        (own.state is State.ROUTED or own.stopped_by == Reason.OPTED_OUT)
+        (own.state is State.ROUTED or own.stopped_by in (Reason.OPTED_OUT, Reason.EXCLUDED))
         and all(each.stopped_by == Reason.OPTED_OUT for each in messages)
         and all(each.cause in _EXCLUSIONS for each in passed)
     )

@@ -37,6 +37,8 @@ class HistoryKind(StrEnum):
     """The run, or a message, waits for the time in ``code``, such as the end of quiet hours."""
     PASSED = "passed"
     """The channel in ``code`` could not be used."""
+    CONDITION = "condition"
+    """Conditions have chosen a step, a digest or no digest. ``code`` has a step's channels."""
     FALLBACK = "fallback"
     """A step did not reach the person. ``code`` has the ids of its messages."""
     REACHED = "reached"

@@ -29,7 +29,7 @@ DELIBERATE_REASONS: Final = frozenset(
     {
         *(Reason.CANCELLED, Reason.ERASED, Reason.OPTED_OUT, Reason.LEFT_TOPIC),
         *(Reason.ALREADY_READ, Reason.TENANT_DELETED, Reason.NOT_ON_ALLOWLIST),
-        *(Reason.NO_ENDPOINT, Reason.ENDPOINT_DELETED),
+        *(Reason.NO_ENDPOINT, Reason.ENDPOINT_DELETED, Reason.EXCLUDED),
     }
 )
 """The reasons that say that a notification was not wanted, or no longer."""

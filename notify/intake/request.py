@@ -10,7 +10,14 @@ from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, read_attachments
 from notify.core.local_time import ALL_ZONES
-from notify.core.notification import DELIVERY_FIELDS, VERSION, check_keys, new_id, parse_instant
+from notify.core.notification import (
+    DELIVERY_FIELDS,
+    VERSION,
+    check_keys,
+    new_id,
+    parse_instant,
+    read_channels,
+)
 from notify.errors import InvalidNotification
 
 RENDERED: Final = ("subject", "body", "html", "link", "data")
@@ -55,6 +62,8 @@ class SendRequest:
     """For the channel ``person``: fields that replace the stored ones, such as ``email``."""
     tenant: str | None = None
     """For the channels ``person`` and ``inbox``: the id of a stored tenant."""
+    channels: Sequence[str] | None = None
+    """For the channel ``person``: the only channels of its workflow that the run may use."""
     broadcast: Mapping[str, Any] = field(default_factory=dict)
     """The audience of a broadcast; see ``addressed_to``."""
     template: str | None = None
@@ -114,6 +123,8 @@ class SendRequest:
         if not self.needs_rendering:
             return ""
         values = {name: value for name in _HASHED if (value := getattr(self, name))}
+        if self.channels is not None:
+            values["channels"] = read_channels(self.channels)
         try:
             text = _canonical_json(values | {"recipient": recipient})
         except (TypeError, ValueError, RecursionError):

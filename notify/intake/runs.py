@@ -79,7 +79,12 @@ def run_content(
     except (TypeError, ValueError, RecursionError):
         problem = "must be text, numbers, dates, or lists of these"
         raise InvalidNotification("variables", problem) from None
-    return {"data": data, "template": template.name, "template_version": template.version}
+    return {
+        "data": data,
+        "template": template.name,
+        "template_version": template.version,
+        "conditional": bool(require_workflow(template).conditional),
+    }
 
 
 def run_fields(

@@ -3,6 +3,7 @@
 A run has one hash, which is deleted when the run ends as routed or skipped, and expires otherwise:
 
     always       the messages outside the steps, as JSON
+    digest       which digest the conditions have chosen for an item, or "none"
     s0, s1, …    the steps in the order in which they were fixed, as JSON
     r:MESSAGE    "1" if a receipt says that this message was delivered, "0" if it was not
     read         "1" if the person has read the run's inbox item
@@ -27,7 +28,9 @@ from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.tombstones import TOMBSTONE_FUNCTIONS
 from notify.redis_client.connection import Command, Script, SharedRedis
 
+NO_DIGEST: Final = "none"
 _ALWAYS: Final = "always"
+_DIGEST: Final = "digest"
 _READ: Final = "read"
 _RECEIPT: Final = "r:"
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
@@ -94,6 +97,8 @@ class FixedStep:
     """The kind, detail and code of each event that led to this step."""
     event_fields: Sequence[Mapping[str, Any]] = ()
     """The other fields of those events. Earlier releases expect exactly three in ``events``."""
+    answers: Mapping[str, bool] | None = None
+    """The results of the conditions that were evaluated for this step, and for its fallback."""
 
     @property
     def history(self) -> list[HistoryEvent]:
@@ -104,14 +109,15 @@ class FixedStep:
         ]
 
     def to_json(self) -> str:
-        return _encode({name: getattr(self, name) for name in _STEP_FIELDS})
+        names = (*_STEP_FIELDS, "answers") if self.answers else _STEP_FIELDS
+        return _encode({name: getattr(self, name) for name in names})
 
     @classmethod
     def from_json(cls, text: str) -> Self:
         return from_known_fields(cls, json.loads(text))
 
 
-_STEP_FIELDS: Final = tuple(each.name for each in fields(FixedStep))
+_STEP_FIELDS: Final = tuple(each.name for each in fields(FixedStep) if each.name != "answers")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -122,6 +128,7 @@ class RunState:
     steps: tuple[FixedStep, ...] = ()
     receipts: Mapping[str, bool] = field(default_factory=dict)
     read: bool = False
+    digest: str | None = None
 
     @property
     def current(self) -> FixedStep | None:
@@ -158,9 +165,10 @@ class Runs:
         *,
         always: FixedStep | None = None,
         step: FixedStep | None = None,
+        digest: str | None = None,
         keep: float,
     ) -> RunState:
-        """Stores ``always``, and ``step`` after the steps in ``seen``. Returns what Redis then has.
+        """Stores ``always``, ``digest``, and ``step`` after those in ``seen``. Returns the hash.
 
         What is stored already stays. Nothing is stored if a receipt or a read has meanwhile shown
         that the current step of ``seen`` reached the person. ``keep`` is in seconds.
@@ -168,6 +176,8 @@ class Runs:
         new = {_ALWAYS: always, f"s{len(seen.steps)}": step}
         texts = {name: each.to_json() for name, each in new.items() if each}
         values = [part for item in texts.items() for part in item]
+        if digest:
+            values += _DIGEST, digest
         written = {text: new[name] for name, text in texts.items()}
         marks = _marks_of_success(seen.current) if seen.current else []
         arguments = int(keep), len(marks), *marks, *values
@@ -237,4 +247,5 @@ def _read_state(reply: Any, known: Mapping[str, FixedStep | None] | None = None)
             if name.startswith(_RECEIPT)
         },
         read=_READ in stored,
+        digest=stored.get(_DIGEST),
     )

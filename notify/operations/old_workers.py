@@ -4,17 +4,60 @@ Even while it is paused, a worker has Celery's connection, and one of its own fo
 the latter shows its release, so an old publisher on a new worker's host is reported too.
 """
 
+import threading
+import time
 from contextlib import closing
 from typing import Final
 
 from notify.broker.connection import REVISION_PROPERTY
 from notify.broker.management import Management
 from notify.config import Settings
-from notify.errors import Unavailable
+from notify.core.notification import Notification
+from notify.errors import InvalidNotification, Unavailable
 
 # The first revisions whose workers know these.
 WIDE_CANCELLATIONS: Final = 1
 ENDPOINT_HEADERS: Final = 2
+CONDITIONS: Final = 3
+
+# Seconds for which RabbitMQ's answer is used, and for which requests wait for a new one.
+_ASK_AGAIN_AFTER: Final = 10.0
+_WAIT_FOR_ANSWER: Final = 1.0
+
+
+class OldWorkerGuard:
+    """Refuses conditions and ``channels`` while an old worker is known to run. Thread-safe.
+
+    Sending must not depend on the management API. If that does not answer, such a run is accepted,
+    and an old worker that gets the run makes it a dead letter.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._asking: threading.Thread | None = None
+        self._asked_at = 0.0
+        self._found = False
+
+    def check(self, run: Notification, settings: Settings) -> None:
+        """Raises ``InvalidNotification``. It can block for a second."""
+        if (run.channels or run.conditional) and self._finds_any(settings):
+            problem = "cannot be used while a worker of an earlier release runs"
+            if run.channels:
+                raise InvalidNotification("channels", problem)
+            raise InvalidNotification("template", f"has conditions, which {problem}")
+
+    def _finds_any(self, settings: Settings) -> bool:
+        def ask() -> None:
+            self._found = bool(old_worker_hosts(settings, CONDITIONS))
+
+        with self._lock:
+            now, asking = time.monotonic(), self._asking
+            if not asking or (now > self._asked_at + _ASK_AGAIN_AFTER and not asking.is_alive()):
+                asking = threading.Thread(target=ask, name="old-workers", daemon=True)
+                asking.start()
+                self._asking, self._asked_at = asking, now
+        asking.join(max(0.0, self._asked_at + _WAIT_FOR_ANSWER - now))
+        return self._found
 
 
 def old_worker_notes(settings: Settings) -> list[str]:

@@ -91,6 +91,8 @@ class Audience(RecipientFile):
         cells = {name: str(value) for name, value in given.items() if value is not None}
         cells |= email_cells({name: getattr(schedule, name) for name in EMAIL_FIELDS})
         cells |= provider_template_cells(dict(schedule)) | to_cells(schedule.to)
+        if schedule.channels:
+            cells["channels"] = ",".join(schedule.channels)
         if schedule.template is not None:
             texts = template_texts(schedule, planned, templates)
             cells |= {f"var.{name}": text for name, text in texts.items()}

@@ -144,6 +144,7 @@ def _rendering(built: Notification, source: SendRequest | Schedule) -> Rendering
         version=built.template_version,
         request_hash=built.request_hash,
         provider_template=bool(built.provider_template and not source.provider_template) or None,
+        conditional=built.conditional or None,
     )
 
 

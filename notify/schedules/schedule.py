@@ -31,7 +31,7 @@ from notify.core.email_fields import (
     split_mailboxes,
 )
 from notify.core.exact_json import compact_json, has_exact_numbers, parse_json
-from notify.core.notification import Notification
+from notify.core.notification import Notification, read_channels
 from notify.core.provider_templates import read_provider_template, read_provider_variables
 from notify.core.runs import PERSON
 from notify.errors import ConfigError, InvalidInput, InvalidNotification, UsageError
@@ -104,6 +104,8 @@ class Rendering(Strict):
     request_hash: str = Field(default="", pattern=r"^([0-9a-f]{16})?$")
     provider_template: bool | None = None
     """True if the template has also named the provider's template, and given its variables."""
+    conditional: bool | None = None
+    """True if its workflow has conditions."""
 
 
 class Schedule(Recurrence):
@@ -160,6 +162,7 @@ class Schedule(Recurrence):
     provider_language: str | None = None
     to: dict[str, Any] = Field(default_factory=dict)
     tenant: str | None = Field(default=None, coerce_numbers_to_str=True)
+    channels: tuple[str, ...] | None = None
     local_time: str | None = None
     template: str | None = None
     variables: dict[str, Any] = Field(default_factory=dict)
@@ -177,6 +180,14 @@ class Schedule(Recurrence):
     def _split_copies(cls, value: Any) -> Any:
         """The addresses are checked later: an erasure may have replaced one in a stored batch."""
         return split_mailboxes(value) if isinstance(value, str) else value
+
+    @field_validator("channels", mode="before")
+    @classmethod
+    def _read_channels(cls, value: Any) -> tuple[str, ...] | None:
+        try:
+            return None if value is None else read_channels(value)
+        except InvalidNotification as error:
+            raise ValueError(error.problem) from None
 
     @field_validator("provider_variables", mode="before")
     @classmethod
@@ -319,7 +330,10 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
     request = firing_request(schedule, planned)
     if schedule.rendered is None:
         return schedule.with_expiry(build(request, templates), planned).with_trace(schedule.trace)
-    return build(request).for_request(schedule.rendered.request_hash).with_trace(schedule.trace)
+    built = build(request)
+    if schedule.rendered.conditional:
+        built = built.evolve(conditional=True)
+    return built.for_request(schedule.rendered.request_hash).with_trace(schedule.trace)
 
 
 def firing_request(schedule: Schedule, planned: datetime) -> SendRequest:

@@ -16,6 +16,7 @@ from notify.core.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification
 from notify.telemetry.logs import recurring
 from notify.templates.folder import (
+    WORKFLOW,
     entries,
 )
 from notify.templates.samples import (
@@ -127,6 +128,11 @@ def check_templates(directory: Path) -> list[str]:
             problems.extend(error.problems)
         else:
             problems.extend(f"{path}: {problem}" for problem in _try_samples(template))
+            problems.extend(
+                f"{path / WORKFLOW}: {each.key}.if: with the samples, {each.error}"
+                for each in template.preview_conditions()
+                if each.error
+            )
     return problems
 
 

@@ -59,6 +59,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
     """Renders the files of one template. A value has no way to make the result huge."""
 
     intercepted_binops = frozenset(("*", "**", "%"))
+    value_problem = "cannot be rendered with these values"
 
     def __init__(self) -> None:
         self._files = _CheckedLoader()
@@ -86,7 +87,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             attributes |= {str(node.value) for node in tree.find_all(nodes.Const)}
             if not name.endswith(".json"):
                 _print_boolean_properties(tree)
-            _Rewriter().visit(tree)
+            self.rewrite(tree)
             variables = meta.find_undeclared_variables(tree)
             self._files.code[name] = self.compile(tree, name, name)
         except jinja2.TemplateSyntaxError as error:
@@ -108,6 +109,10 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             },
         )
 
+    def rewrite(self, tree: nodes.Template) -> None:
+        """Adapts a checked file before it is compiled."""
+        _Rewriter().visit(tree)
+
     def render(self, name: str, values: Mapping[str, Any], options: FormatOptions) -> str:
         """Render a file. Raises ``ValueError`` with line and reason, but never with a value."""
         parts, size = [], 0
@@ -126,7 +131,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             frames = traceback.extract_tb(error.__traceback__)
             lines = [f"{at.filename}:{at.lineno}" for at in frames if at.filename in self._files]
             message = error.message if isinstance(error, jinja2.TemplateError) else None
-            reason = message or "cannot be rendered with these values"
+            reason = message or self.value_problem
             raise ValueError(f"{lines[-1] if lines else name}: {reason}") from None
         finally:
             OPTIONS.reset(token)

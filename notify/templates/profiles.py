@@ -23,7 +23,7 @@ class _Blank(NotGiven):
         return ""
 
 
-_BLANK: Final = _Blank()
+_BLANK: Final = _Blank("a value is missing; give it a default")
 
 
 class _Profile:

@@ -20,6 +20,7 @@ from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.tenant import Tenant
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
+from notify.templates.conditions import ConditionResult, WorkflowConditions
 from notify.templates.environment import OutputTooLong, TemplateEnvironment
 from notify.templates.finishing import finish
 from notify.templates.folder import (
@@ -168,12 +169,17 @@ class Template:
             for name in self.workflow.own_variables:
                 if name in self.variables:
                     problems.append(f"{path}: variables.{name}: is set by Notify; remove it")
-            by = self.workflow.digest.by if self.workflow.digest else None
-            if by is not None and (by not in self.variables or self.variables[by].type == "list"):
-                problem = f"must name a variable of {DECLARATION} that is not a list"
-                problems.append(f"{folder / WORKFLOW}: digest.by: {problem}")
+            scalars = [name for name, each in self.variables.items() if each.type != "list"]
+            problem = f"must name a variable of {DECLARATION} that is not a list"
+            problems.extend(
+                f"{folder / WORKFLOW}: {key}.by: {problem}"
+                for key, rule in self.workflow.digest_by_key.items()
+                if rule.by not in (None, *scalars)
+            )
         elif declaration.trusted:
             problems.append(f"{path}: trusted: needs {WORKFLOW}, because only runs have a tenant")
+        self.conditions = WorkflowConditions(self.workflow, self.variables)
+        problems.extend(f"{folder / WORKFLOW}: {each}" for each in self.conditions.problems)
         try:
             self._values.validate_python(self.samples)
         except ValidationError as error:
@@ -355,7 +361,11 @@ class Template:
             return render(given)
         if not (self.workflow and self.workflow.digest):
             raise InvalidNotification("items", f"need a digest, and {self.name} has none")
-        checked = self._check_items(given, items[-self.workflow.digest.max_items :])
+        results = self.preview_conditions(given, person=person, tenant=tenant, items=items)
+        false = {each.key for each in results if not each.result}
+        chosen = (rule for key, rule in self.workflow.digest_by_key.items() if key not in false)
+        limit = next(chosen, self.workflow.digests[0]).max_items
+        checked = self._check_items(given, items[-limit:])
 
         def showing(number: int) -> RenderedContent:
             digest = DigestContent(items=checked[-number:], count=len(items))
@@ -365,6 +375,22 @@ class Template:
             return content
 
         return largest_fitting(1, len(checked), showing)
+
+    def preview_conditions(
+        self,
+        variables: Mapping[str, Any] | None = None,
+        *,
+        person: Mapping[str, Any] | None = None,
+        tenant: Mapping[str, Any] | None = None,
+        items: Sequence[Mapping[str, Any]] = (),
+    ) -> list[ConditionResult]:
+        """Evaluates the workflow's conditions for the values of a ``preview``."""
+        if not (self.workflow and self.workflow.conditional):
+            return []
+        given = {**(self.samples if variables is None else variables), **(items or [{}])[-1]}
+        values = self.check_variables(self.numbers_as_text(given))
+        profiles = person_for_preview(person), tenant_for_preview(tenant)
+        return [*self.conditions.results(values, *profiles)]
 
     def _check_items(
         self, variables: Mapping[str, Any], items: Sequence[Mapping[str, Any]]
@@ -405,15 +431,14 @@ class Template:
     def _check_files(self, folder: Path, stored: Mapping[str, str] | None) -> Iterator[str]:
         """Compile each file and the shared ones it includes; yield problems and unused
         variables."""
-        used: set[str] = set()
-        valid = True
+        used = set(self.conditions.variables)
+        valid = not self.conditions.problems
         pending = sorted(self._texts.keys() - {DECLARATION, WORKFLOW})
         built_in = (
             (*_BUILT_IN, *self.workflow.own_variables, *PROFILES) if self.workflow else _BUILT_IN
         )
-        digest = self.workflow and self.workflow.digest
-        if digest and digest.by:
-            used.add(digest.by)
+        digests = self.workflow.digests if self.workflow else ()
+        used.update(each.by for each in digests if each.by)
         for name in pending:
             shared = name.startswith(f"{SHARED}/")
             path = folder.parent / name if shared else folder / name
@@ -441,7 +466,7 @@ class Template:
                     pending.append(included)
             yield from (f"{path}:{line}: {problem}" for line, problem in sorted(problems))
             used |= parsed.variables.keys()
-            if digest:
+            if digests:
                 used |= parsed.attributes
             valid = valid and not problems
         self._profiles = used.intersection(PROFILES) - self.variables.keys()

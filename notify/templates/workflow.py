@@ -5,7 +5,15 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Annotated, Any, Final, Literal, Self
 
-from pydantic import AfterValidator, BeforeValidator, Field, StrictBool, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Discriminator,
+    Field,
+    StrictBool,
+    Tag,
+    model_validator,
+)
 
 from notify.config.cron import cron_text
 from notify.config.types import Duration, Strict, Whole
@@ -19,6 +27,7 @@ PROFILES: Final = ("person", "tenant")
 """Every workflow can use these too, unless it declares a variable of the same name."""
 DIGEST_VARIABLES: Final = ("items", "count")
 """The same for a workflow with a digest."""
+_MAX_CONDITION: Final = 500
 
 
 def _check_category(name: str) -> str:
@@ -40,7 +49,17 @@ def _read_channels(value: Any) -> tuple[str, ...]:
     return tuple(names)
 
 
+def _read_condition(value: Any) -> str:
+    if not isinstance(value, str) or not value.strip() or "{{" in value or "%}" in value:
+        raise ValueError('must be an expression without {{ }}, such as "person.properties.paid"')
+    condition = " ".join(line.strip() for line in value.strip().splitlines())
+    if len(condition) > _MAX_CONDITION:
+        raise ValueError(f"must have at most {_MAX_CONDITION} characters")
+    return condition
+
+
 _Channels = Annotated[tuple[str, ...], BeforeValidator(_read_channels)]
+_Condition = Annotated[str, BeforeValidator(_read_condition)]
 
 
 class Step(Strict):
@@ -51,6 +70,8 @@ class Step(Strict):
     """What counts as reaching the person."""
     wait: Duration | None = None
     """How long to wait for that before the next step."""
+    condition: _Condition | None = Field(default=None, alias="if")
+    """The step is skipped unless this expression is true."""
 
 
 class DigestRule(Strict):
@@ -66,12 +87,21 @@ class DigestRule(Strict):
     """How many of the newest items the template gets. Older ones are only counted."""
     unread: StrictBool = False
     """Whether to leave out the items that the person has read in the inbox."""
+    condition: _Condition | None = Field(default=None, alias="if")
+    """An item joins the first digest for which this expression is true."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:
         if (self.wait is None) == (self.cron is None):
             raise ValueError("needs exactly one of wait and cron")
         return self
+
+
+# The tags are no valid names, so the key in an error leaves them out.
+_Digests = Annotated[
+    Annotated[DigestRule, Tag("{}")] | Annotated[tuple[DigestRule, ...], Tag("[]")],
+    Discriminator(lambda value: "[]" if isinstance(value, list | tuple) else "{}"),
+]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -91,7 +121,7 @@ class Workflow(Strict):
     always: _Channels = ()
     """The channels that are used at once, outside the steps."""
     steps: tuple[Step, ...] = ()
-    digest: DigestRule | None = None
+    digest: _Digests | None = None
     requires_tenant: bool = False
     """Whether a run without a tenant is refused, so that the files can rely on ``tenant.id``."""
 
@@ -99,6 +129,24 @@ class Workflow(Strict):
     def channels(self) -> tuple[str, ...]:
         """All its channels, in the order of their use."""
         return (*self.always, *(channel for step in self.steps for channel in step.send))
+
+    @cached_property
+    def digest_by_key(self) -> Mapping[str, DigestRule]:
+        """The digests by their places in the file, such as "digest.2"."""
+        if isinstance(self.digest, tuple):
+            return {f"digest.{number}": each for number, each in enumerate(self.digest, 1)}
+        return {"digest": self.digest} if self.digest else {}
+
+    @cached_property
+    def digests(self) -> tuple[DigestRule, ...]:
+        return tuple(self.digest_by_key.values())
+
+    @cached_property
+    def conditional(self) -> Mapping[str, DigestRule | Step]:
+        """The digests and steps that have a condition, by their places in the file."""
+        rules: dict[str, DigestRule | Step] = {**self.digest_by_key}
+        rules |= {f"steps.{number}": each for number, each in enumerate(self.steps, 1)}
+        return {key: each for key, each in rules.items() if each.condition}
 
     @property
     def own_variables(self) -> tuple[str, ...]:
@@ -116,15 +164,12 @@ class Workflow(Strict):
                 spec = CHANNEL_SPECS[channel]
                 groups = (" or ".join(spec.content[name] for name in g) for g in spec.required)
                 yield f"{channel} has no content; add {', and '.join(groups)}"
-        if self.digest and not self.steps:
-            yield "digest: needs steps, because always is never digested"
-        if self.digest and self.digest.unread and "inbox" not in self.always:
-            yield "digest.unread: needs inbox in always"
+        yield from self._digest_problems()
         used = set(self.always)
         for number, step in enumerate(self.steps, 1):
             used.update(step.send)
             if number == len(self.steps):
-                for key in sorted(step.model_fields_set - {"send"}):
+                for key in sorted(step.model_fields_set - {"send", "condition"}):
                     yield f"steps.{number}.{key}: has no effect, because no step follows"
             elif step.wait is None:
                 yield f"steps.{number}.wait: is required for every step but the last"
@@ -132,3 +177,16 @@ class Workflow(Strict):
                 yield f"steps.{number}.until: read cannot be combined with a digest"
             elif step.until == "read" and "inbox" not in used:
                 yield f"steps.{number}.until: read needs inbox in always, or in a step up to here"
+
+    def _digest_problems(self) -> Iterator[str]:
+        if self.digest == ():
+            yield "digest: is an empty list; remove it"
+        if self.digest and not self.steps:
+            yield "digest: needs steps, because always is never digested"
+        earlier: set[str | None] = set()
+        for key, rule in self.digest_by_key.items():
+            if rule.unread and "inbox" not in self.always:
+                yield f"{key}.unread: needs inbox in always"
+            if earlier & {None, rule.condition}:
+                yield f"{key}: is never used, because an earlier digest has the same if, or none"
+            earlier.add(rule.condition)

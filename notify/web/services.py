@@ -17,6 +17,7 @@ from notify.client import Client, DatedClient, MovingClient
 from notify.config import Settings
 from notify.errors import StoreUnavailable
 from notify.intake.fairness import Fairness
+from notify.operations.old_workers import OldWorkerGuard
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.stores.key_uses import KeyUses
@@ -52,6 +53,7 @@ class Services:
     key_uses: KeyUses
     repeats: Repeats
     inbox_streams: InboxStreams
+    old_workers: OldWorkerGuard = field(default_factory=OldWorkerGuard)
     archive_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(_ARCHIVE_SLOTS)
     )

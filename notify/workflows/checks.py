@@ -17,7 +17,7 @@ from notify.core.times import duration_text
 from notify.errors import ConfigError
 from notify.templates import Templates
 from notify.templates.folder import WORKFLOW
-from notify.templates.workflow import Workflow
+from notify.templates.workflow import DigestRule, Workflow
 
 _MONDAY: Final = datetime(2024, 1, 1, tzinfo=UTC)
 _START_EVERY: Final = timedelta(minutes=15)
@@ -158,10 +158,11 @@ def longest_run(workflow: Workflow) -> float:
                 quiet = quiet_period(workflow.quiet, UTC, now)
                 now = (quiet[1] if quiet else now) + wait
             longest = max(longest, now - start + _MARGIN)
-    digest = workflow.digest
-    if digest and digest.cron:
-        longest += _largest_gap(digest.cron) + _MARGIN
-    return longest.total_seconds() + (digest.wait or 0.0 if digest else 0.0)
+    return longest.total_seconds() + max(map(_longest_collection, workflow.digests), default=0.0)
+
+
+def _longest_collection(rule: DigestRule) -> float:
+    return (_largest_gap(rule.cron) + _MARGIN).total_seconds() if rule.cron else rule.wait or 0.0
 
 
 def _largest_gap(expression: str) -> timedelta:

@@ -13,7 +13,11 @@ from notify.ledger.digests import Digest
 def route_of(like: Notification) -> dict[str, Any]:
     """What a digest's run takes from an item, or from another digest. It is stored as JSON."""
     names = "recipient", "template_version", "to", "tenant", "callback", *PASSED_FIELDS
-    route = {name: value for name in names if (value := getattr(like, name))}
+    route = {
+        name: value
+        for name in (*names, "channels", "conditional")
+        if (value := getattr(like, name))
+    }
     return route | {"via": bool(like.via)}
 
 

@@ -45,9 +45,11 @@ from notify.core.tenant import Tenant
 from notify.intake.runs import check_digest_item, digest_obstacle, require_workflow
 from notify.ledger.cancellations import AcceptedAs, selectors
 from notify.ledger.digests import Digest, DigestItem, Member, Membership
+from notify.ledger.runs import NO_DIGEST
 from notify.stores import Stores
 from notify.templates import Template
 from notify.templates.workflow import DigestRule
+from notify.workflows.conditions import choose_digest, digest_choice
 from notify.workflows.digest_items import main_reason, unwanted_items
 from notify.workflows.digest_runs import digest_labels, digest_run, route_of
 from notify.workflows.digest_timers import is_timer_gone
@@ -81,16 +83,26 @@ class Digests:
 
         The workflow may have been edited, so what a run has done counts before what that says now.
         """
-        run, rule = evaluation.run, evaluation.workflow.digest
+        run, rules = evaluation.run, evaluation.workflow.digests
         if run.kind is Kind.DIGEST:
             return self._close(evaluation, retention)
-        if run.is_urgent or evaluation.state.current:
+        if evaluation.state.digest:
+            evaluation.note(*digest_choice(evaluation))
+        if run.is_urgent or evaluation.state.current or evaluation.state.digest == NO_DIGEST:
             return None
-        if rule is None and not joined_a_digest(evaluation.history):
+        if not rules and not joined_a_digest(evaluation.history):
             return None
         membership = self._store.membership(run.id)
         if membership is None or self._leaves_a_lost_digest(evaluation, membership.digest):
-            if rule is None or self._predates_the_digest(evaluation):
+            if not evaluation.may_be_digested or self._predates_the_digest(evaluation):
+                return None
+            rule: DigestRule | None = rules[0]
+            if rules[0].condition:
+                if evaluation.restoring:
+                    return Waiting(evaluation.now)
+                rule = choose_digest(evaluation, self._renderer, self._ledger.runs, retention)
+                evaluation.note(*digest_choice(evaluation))
+            if rule is None:
                 return None
             membership = self._join(evaluation, rule, retention)
         if membership is None:
@@ -134,8 +146,8 @@ class Digests:
         fitting = self._renderer.newest_fitting(evaluation, for_digest=True)
         if fitting is None:
             template.check_variables(evaluation.variables)
-        by = _by_value(fitting or template, evaluation.variables)
-        group, application = _group(item, by, evaluation.tenant), _application(item)
+        by = _by_value(fitting or template, rule, evaluation.variables)
+        group, application = _group(item, rule, by, evaluation.tenant), _application(item)
         current = self._store.open_digest(group)
         name = f"digest-{secrets.token_hex(12)}"
         return self._store.join(
@@ -308,10 +320,11 @@ def _application(item: Notification) -> str:
     return name if item.id.startswith(f"{name}:") else ""
 
 
-def _by_value(template: Template, variables: Mapping[str, Any]) -> Any:
+def _by_value(template: Template, chosen: DigestRule, variables: Mapping[str, Any]) -> Any:
     """An item's value for ``by``. The version that accepts the item knows the variable's name."""
-    rule = require_workflow(template).digest
-    if rule is None or not rule.by:
+    rules = require_workflow(template).digests
+    rule = next((each for each in rules if each.condition == chosen.condition), chosen)
+    if not rule.by or rule.by not in template.variables:
         return None
     value = variables.get(rule.by)
     return template.variables[rule.by].default if value is None else value
@@ -321,7 +334,7 @@ def _passed(run: Notification) -> dict[str, Any]:
     return {name: value for name in PASSED_FIELDS if (value := getattr(run, name))}
 
 
-def _group(item: Notification, by: Any, tenant: Tenant | None) -> str:
+def _group(item: Notification, rule: DigestRule, by: Any, tenant: Tenant | None) -> str:
     """Items share a digest if its messages would go the same way for each of them."""
     route: dict[str, Any] = {
         "application": _application(item),
@@ -332,6 +345,10 @@ def _group(item: Notification, by: Any, tenant: Tenant | None) -> str:
         "callback": item.callback,
         **_passed(item),
     }
+    if item.channels:
+        route["channels"] = item.channels
+    if rule.condition:  # unlike its position or its time, this survives other edits
+        route["digest"] = rule.condition
     if tenant:  # a digest that was open at a deletion is skipped, and must take no later item
         route["tenant"] = [tenant.id, str(tenant.deleted_at)]
     return hashlib.sha256(json.dumps(route, sort_keys=True).encode()).hexdigest()[:32]

@@ -1,6 +1,6 @@
 """``Evaluation``: what one look at a run has read, and what it adds to the run's history."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, tzinfo
 from typing import Any
@@ -57,6 +57,12 @@ class Evaluation:
     )
     invalid: dict[tuple[str, str], str] = field(default_factory=dict, repr=False)
     """Why the message for a channel and recipient cannot be built."""
+    steps_version: Template | None = None
+    """The earlier version from which ``workflow`` has its steps, if the newest does not fit."""
+    answers: dict[str, bool] = field(default_factory=dict)
+    """The results of the steps' conditions that this evaluation has worked out."""
+    restoring: bool = False
+    """Whether Redis may lack properties for now, so that conditions have to wait."""
     _noted: set[tuple[str, ...]] = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
@@ -80,6 +86,17 @@ class Evaluation:
     def quiet(self) -> tuple[str, ...]:
         """The quiet hours that apply to this run."""
         return () if self.run.is_urgent else self.person.quiet or self.workflow.quiet
+
+    def may_use(self, channels: Iterable[str]) -> bool:
+        """Whether the run's ``channels`` allow one of these."""
+        allowed = self.run.channels
+        return allowed is None or any(each in allowed for each in channels)
+
+    @property
+    def may_be_digested(self) -> bool:
+        """False if the run is urgent, or its ``channels`` would leave a digest nothing to send."""
+        channels = (channel for step in self.workflow.steps for channel in step.send)
+        return bool(self.workflow.digest) and not self.run.is_urgent and self.may_use(channels)
 
     def show(self, items: Sequence[DigestItem], count: int) -> None:
         """Makes a digest's messages show these of its ``count`` items."""

@@ -7,11 +7,13 @@ from notify.config import Settings
 from notify.core.notification import Notification
 from notify.core.quiet_hours import quiet_period
 from notify.core.times import duration_text
-from notify.intake.runs import is_digested
 from notify.recipients import mask
 from notify.stores import Stores
 from notify.templates.template import CONTENT_FIELDS
+from notify.templates.workflow import DigestRule
+from notify.workflows.conditions import answer_of, matching_digest
 from notify.workflows.digests import due_time
+from notify.workflows.evaluation import Evaluation
 from notify.workflows.router import Plan, Router
 
 
@@ -20,13 +22,15 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
 
     Raises ``InvalidNotification``, ``ConfigError`` and ``LedgerUnavailable``.
     """
-    plan = Router(settings, stores, for_preview=True).preview(run)
+    router = Router(settings, stores, for_preview=True)
+    plan = router.preview(run)
     evaluation, workflow = plan.evaluation, plan.evaluation.workflow
     quiet = quiet_period(evaluation.quiet, evaluation.zone, evaluation.now)
     steps = []
     for step in workflow.steps:
         watching = {"until": step.until, "wait": duration_text(step.wait)} if step.wait else {}
         steps.append({"send": _messages(plan, step.send), **watching})
+    rule = matching_digest(evaluation, router.renderer) if evaluation.may_be_digested else None
     return {
         "workflow": evaluation.template.name,
         "category": workflow.category,
@@ -34,17 +38,28 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
         "zone": str(evaluation.zone),
         "held_until": quiet[1].astimezone(evaluation.zone).isoformat() if quiet else None,
         "always": _messages(plan, workflow.always),
-        "digest": _digest(plan),
+        "digest": rule and _digest(evaluation, rule),
         "steps": steps,
+        **({"conditions": _conditions(evaluation, rule)} if workflow.conditional else {}),
     }
 
 
-def _digest(plan: Plan) -> dict[str, Any] | None:
+def _conditions(evaluation: Evaluation, chosen: DigestRule | None) -> list[dict[str, Any]]:
+    """The conditions that decide: those of the digests up to the chosen one, and the steps'."""
+    rows, is_choosing = [], evaluation.may_be_digested
+    for key, rule in evaluation.workflow.conditional.items():
+        if isinstance(rule, DigestRule):
+            result = rule is chosen if is_choosing else None
+            is_choosing = result is False
+        else:
+            result = answer_of(evaluation, rule)
+        if result is not None:
+            rows.append({"key": key, "condition": rule.condition, "result": result})
+    return rows
+
+
+def _digest(evaluation: Evaluation, rule: DigestRule) -> dict[str, Any]:
     """When a digest that this run opened would be due. The steps show it with this one item."""
-    evaluation = plan.evaluation
-    rule = evaluation.workflow.digest
-    if rule is None or not is_digested(evaluation.workflow, evaluation.run.priority):
-        return None
     due = due_time(rule, evaluation.now, evaluation.zone).astimezone(evaluation.zone)
     return {"due": due.isoformat(timespec="seconds"), "by": rule.by}
 

@@ -12,6 +12,7 @@ from notify.errors import ConfigError, InvalidNotification
 from notify.ledger.runs import FixedStep
 from notify.loop import Lock, in_thread
 from notify.templates import RenderedContent, Template
+from notify.templates.workflow import DigestRule, Step
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.messages import MessageBuilder, Rendered
 from notify.workflows.workflows import Workflows
@@ -46,6 +47,24 @@ class Renderer:
         """The newest version that accepts the run's variables, and those of all its items."""
         versions = self.versions(evaluation, for_digest=for_digest)
         return next((each for each in versions if all(self.fits(each, evaluation.items))), None)
+
+    def holds(self, evaluation: Evaluation, rule: Step | DigestRule) -> bool:
+        """Whether a rule's condition is true or absent. Raises ``InvalidNotification``."""
+        if (condition := rule.condition) is None:
+            return True
+        template = evaluation.steps_version or evaluation.template
+        holds = partial(
+            template.conditions.holds, condition, person=evaluation.person, tenant=evaluation.tenant
+        )
+        if evaluation.digest or not template.conditions.variables:
+            return holds({})
+        fitting = self.newest_fitting(evaluation, for_digest=False) or template
+
+        def with_variables() -> bool:
+            values = fitting.check_variables(evaluation.variables)
+            return holds({k: v for k, v in values.items() if k in template.variables})
+
+        return self._compute(evaluation.items, with_variables)
 
     def build(
         self, evaluation: Evaluation, step: FixedStep

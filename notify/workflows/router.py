@@ -41,11 +41,18 @@ from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
 from notify.ledger import HistoryEntry
-from notify.ledger.runs import FixedStep, RunState
+from notify.ledger.runs import NO_DIGEST, FixedStep, RunState
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import Command
 from notify.stores import Stores
 from notify.workflows.audiences import PeopleAudience
+from notify.workflows.conditions import (
+    decide_step,
+    exclusions,
+    lacks_tested_variables,
+    step_taken,
+    undecided_steps,
+)
 from notify.workflows.digests import Digests
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.fan_out import Continuing, FanOut
@@ -53,6 +60,7 @@ from notify.workflows.reach import reach_on
 from notify.workflows.rendering import Renderer
 from notify.workflows.routing import (
     CLOCK_TOLERANCE,
+    Ask,
     Reach,
     Send,
     Situation,
@@ -81,7 +89,10 @@ class Reads:
     def __init__(self, run: Notification, stores: Stores, *, is_new: bool) -> None:
         self.person_read = stores.people.get_command(run.recipient)
         self.tenant_read = stores.tenants.get_command(run.tenant) if run.tenant else None
-        self.state_read = None if is_new else stores.runs.get_command(run.id)
+        # After a crash, the stored answers of conditions count even if they would now differ.
+        self.state_read = (
+            None if is_new and not run.conditional else stores.runs.get_command(run.id)
+        )
         self.history_read = None if is_new else stores.ledger.attempts_command(run.id)
 
     @property
@@ -185,6 +196,8 @@ class Router:
             if evaluation.run.kind is not Kind.DIGEST:  # its items have sent these
                 self._send_always(evaluation)
             outcome: RunOutcome | None = self.digests.evaluate(evaluation, self._retention)
+            if evaluation.state.digest == NO_DIGEST:
+                _apply_lifetime(evaluation)
             outcome = outcome or self._take_steps(evaluation)
         except (ConfigError, InvalidNotification) as error:
             return PermanentFailure(Reason.INVALID, _first_line(error)), events
@@ -198,6 +211,7 @@ class Router:
         # Without its workflow it fails once, and not once for each person.
         versions = self.workflows.versions(broadcast.template or "", [broadcast.template_version])
         channels = require_workflow(next(versions)).channels
+        channels = tuple(each for each in channels if each in (broadcast.channels or channels))
         audience = PeopleAudience(broadcast, self._stores.topics)
         rate = broadcast.broadcast.get("rate")
         return self.fan_out.step(
@@ -211,6 +225,8 @@ class Router:
             raise InvalidNotification("tenant", unknown_tenant_text(reads.tenant.id))
         evaluation = self.begin(Envelope(notification=run), reads, [])
         workflow, messages = evaluation.workflow, []
+        for number in undecided_steps(evaluation):
+            decide_step(evaluation, number, self.renderer)
         for channel in workflow.channels:
             built = None
             while built is None:
@@ -248,7 +264,7 @@ class Router:
             return True
 
     def begin(self, envelope: Envelope, reads: Reads, events: list[HistoryEntry]) -> Evaluation:
-        run = envelope.notification
+        run, restoring = envelope.notification, self._ledger.consent.waiting
         if run.template is None:
             raise InvalidNotification("template", "is required: it names the workflow")
         template = next(self.workflows.versions(run.template, [run.template_version]))
@@ -271,6 +287,7 @@ class Router:
             variables={} if run.data is None else run.data,
             history=reads.history,
             events=events,
+            restoring=restoring,
         )
         if run.kind is not Kind.DIGEST:
             self._keep_steps_with_content(evaluation)
@@ -279,16 +296,20 @@ class Router:
         return evaluation
 
     def _keep_steps_with_content(self, evaluation: Evaluation) -> bool:
-        """Takes the steps of the version that renders the run, if it has no content for the newest.
+        """Takes the steps of the version that renders the run, if the newest do not fit the run.
 
-        Returns whether it did.
+        They may need content or test variables that the run lacks. Returns whether it did.
         """
         if all(each == evaluation.template.version for each in evaluation.accepted):
             return False
         newest = evaluation.workflow
         fitting = self.renderer.newest_fitting(evaluation, for_digest=bool(evaluation.digest))
-        if fitting is None or not set(newest.channels).isdisjoint(fitting.channels):
+        if fitting is None:
             return False
+        has_content = not set(newest.channels).isdisjoint(fitting.channels)
+        if has_content and not lacks_tested_variables(evaluation, fitting):
+            return False
+        evaluation.steps_version = fitting
         kept = {"category": newest.category, "quiet": newest.quiet}
         evaluation.workflow = require_workflow(fitting).model_copy(update=kept)
         return True
@@ -327,6 +348,7 @@ class Router:
             detail = f"no further step: {emptied_text(evaluation.emptied)}"
             evaluation.note(HistoryEvent(HistoryKind.NOTE, detail, cause=cause))
             return Routed()
+        has_conditions = bool(evaluation.workflow.conditional)
         while True:
             action, events = route(
                 Situation(
@@ -340,14 +362,23 @@ class Router:
                     quiet=evaluation.quiet,
                     zone=evaluation.zone,
                     expires_at=evaluation.run.expires_at,
+                    undecided=undecided_steps(evaluation) if has_conditions else (),
                 )
             )
+            if isinstance(action, Ask):
+                if evaluation.restoring:
+                    return Waiting(evaluation.now)
+                decide_step(evaluation, action.number, self.renderer)
+                reach |= exclusions(evaluation)
+                continue
             if not isinstance(action, Send):
                 evaluation.note(*events)
                 return action
             if evaluation.left_out:
                 events = [*events, *left_out_notes(evaluation.left_out)]
             planned = evaluation.workflow.steps[action.number]
+            if planned.condition:
+                events = [*events, step_taken(action.number, planned)]
             channels = untried(planned.send, evaluation.state)
             step = _new_step(evaluation, action.number, channels, reach, events)
             if planned.wait is not None:
@@ -358,7 +389,8 @@ class Router:
                 if evaluation.state.current == step:
                     self._publish_step(evaluation, step, built)
                 else:  # a receipt has just arrived, or an earlier try has fixed the step
-                    states, flooded = self._resume(evaluation)
+                    evaluation.answers.clear()
+                    (states, flooded), reach = self._resume(evaluation), self._reach(evaluation)
             else:
                 reach = self._reach(evaluation)
 
@@ -391,7 +423,7 @@ class Router:
 
     def _reach(self, evaluation: Evaluation) -> dict[str, Reach]:
         name = evaluation.workflow.category
-        return {
+        reach = {
             channel: reach_on(
                 channel,
                 evaluation.person,
@@ -405,6 +437,9 @@ class Router:
             )
             for channel in evaluation.workflow.channels
         }
+        if evaluation.workflow.conditional or evaluation.run.channels:
+            reach |= exclusions(evaluation)
+        return reach
 
     def _fix(self, evaluation: Evaluation, **steps: FixedStep) -> None:
         keep = self._retention
@@ -468,9 +503,12 @@ class Router:
 
 
 def _apply_lifetime(evaluation: Evaluation) -> None:
-    """Gives its template's expiry to a run that has a ``local_time``, or has come over AMQP."""
+    """Gives its template's expiry to a run that has a ``local_time``, has come over AMQP, or
+    joins none of its workflow's digests."""
     run, lifetime = evaluation.run, evaluation.template.lifetime
-    if lifetime is None or run.expires_at or (evaluation.workflow.digest and not run.is_urgent):
+    if lifetime is None or run.expires_at:
+        return
+    if evaluation.may_be_digested and evaluation.state.digest != NO_DIGEST:
         return
     due = evaluation.envelope.first_queued
     if run.local_time:
@@ -481,7 +519,7 @@ def _apply_lifetime(evaluation: Evaluation) -> None:
 def _until_local_time(evaluation: Evaluation) -> Waiting | None:
     """Holds a run until the person's clock shows its ``local_time``."""
     run, state = evaluation.run, evaluation.state
-    has_begun = state.always or state.steps or joined_a_digest(evaluation.history)
+    has_begun = state.always or state.steps or state.digest or joined_a_digest(evaluation.history)
     if run.local_time is None or has_begun or run.expired(evaluation.now):
         return None
     due = instant_in(run.local_time, evaluation.zone)
@@ -518,6 +556,7 @@ def _new_step(
         zone=evaluation.person.zone,
         events=[[each.kind, each.detail, each.code] for each in events],
         event_fields=[each.stored_fields for each in events],
+        answers=dict(evaluation.answers) if evaluation.answers else None,
     )
 
 

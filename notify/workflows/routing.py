@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Final, NamedTuple
 
 from notify.core.history import (
+    EXCLUDING_CAUSES,
     Cause,
     HistoryEvent,
 )
@@ -62,6 +63,8 @@ class Situation:
     quiet: tuple[str, ...] = ()
     zone: tzinfo = UTC
     expires_at: datetime | None = None
+    undecided: Sequence[int] = ()
+    """The steps whose conditions have no answer yet. ``reach`` reflects the false ones."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -72,8 +75,15 @@ class Send:
     expires: bool
 
 
+@dataclass(frozen=True, slots=True)
+class Ask:
+    """Evaluate the condition of the step with this index, and route the run again."""
+
+    number: int
+
+
 class Decision(NamedTuple):
-    action: Send | Waiting | Routed | PermanentFailure
+    action: Send | Ask | Waiting | Routed | PermanentFailure
     events: Sequence[HistoryEvent] = ()
 
 
@@ -168,14 +178,17 @@ def _next_step(situation: Situation, events: list[HistoryEvent]) -> Decision:
     is_expired = situation.expires_at is not None and now >= situation.expires_at
     left = [untried(step.send, situation.state) for step in steps]
     usable = [n for n, channels in enumerate(left) if any(reach[c].recipients for c in channels)]
+    if situation.undecided and (ask := _first_question(situation, left, usable[:1])):
+        return Decision(ask)
     for number, step in enumerate(steps[: usable[0] + 1 if usable else None]):
         channels = left[number]
-        if channels and step.until == "read" and situation.state.read:
+        awaits_read = step.until == "read" and reach[step.send[0]].obstacle is not Cause.CONDITION
+        if channels and awaits_read and situation.state.read:
             read = HistoryEvent(HistoryKind.REACHED, "read", cause=Cause.READ, step=number)
             return Decision(Routed(), [*events, read])
         events += passed_over(number, channels, reach)
         is_passed = bool(channels and usable) and number < usable[0]
-        if is_passed and step.until == "read" and _inbox_ids(situation.state) and not is_expired:
+        if is_passed and awaits_read and _inbox_ids(situation.state) and not is_expired:
             return Decision(Send(number=number, expires=True), events)
     if is_expired:
         if _is_accounted_for(situation):
@@ -187,7 +200,17 @@ def _next_step(situation: Situation, events: list[HistoryEvent]) -> Decision:
     if period := quiet_period(situation.quiet, situation.zone, now):
         until = min(period[1], situation.expires_at or period[1])
         return Decision(Waiting(until), [*events, held(period[1], situation.zone, now)])
+    if situation.undecided and (ask := _first_question(situation, left, usable[1:2])):
+        return Decision(ask)
     return Decision(Send(number=usable[0], expires=len(usable) > 1), events)
+
+
+def _first_question(
+    situation: Situation, left: Sequence[Sequence[str]], limit: Sequence[int]
+) -> Ask | None:
+    """Finds an untried step without an answer, up to the step in ``limit`` if that has one."""
+    last = limit[0] if limit else len(left)
+    return next((Ask(n) for n in situation.undecided if left[n] and n <= last), None)
 
 
 def _inbox_ids(state: RunState) -> list[str]:
@@ -212,11 +235,18 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
     """How a run ends when none of its remaining steps can be used."""
     if _is_accounted_for(situation):
         return Routed()
-    workflow = situation.workflow
-    channels = [channel for step in workflow.steps for channel in step.send] or workflow.always
-    blocked = {c: situation.reach[c] for c in channels if not situation.reach[c].recipients}
+    workflow, reach, state = situation.workflow, situation.reach, situation.state
+    excluded = {c: each for c, each in reach.items() if each.obstacle in EXCLUDING_CAUSES}
+    of_steps = [c for step in workflow.steps for c in step.send if c not in excluded]
+    channels = of_steps or [c for c in workflow.always if c not in excluded]
+    blocked = {c: reach[c] for c in channels if not reach[c].recipients}
+    if excluded and not of_steps and state.current is None:
+        if state.always:
+            return Routed()
+        if not channels or len(blocked) < len(channels):  # a digest's items have used the others
+            return Skipped(Reason.EXCLUDED, _describe(excluded))
     obstacles = {each.obstacle: each.why for each in reversed(blocked.values())}
-    detail = "; ".join(f"{channel}: {each.why}" for channel, each in blocked.items())
+    detail = _describe(blocked)
     if Cause.INVALID in obstacles:
         cause = max(each.failure_cause for each in blocked.values())
         return PermanentFailure(Reason.INVALID, detail, cause=cause)
@@ -232,3 +262,7 @@ def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
     if not blocked:
         return PermanentFailure(Reason.UNREACHABLE, "no step is left", cause=Cause.NO_STEP_LEFT)
     return PermanentFailure(Reason.UNREACHABLE, detail)
+
+
+def _describe(blocked: Mapping[str, Reach]) -> str:
+    return "; ".join(f"{channel}: {each.why}" for channel, each in blocked.items())

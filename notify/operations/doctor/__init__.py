@@ -23,6 +23,7 @@ from notify.operations.doctor import (
     endpoints,
     host,
     lost_messages,
+    old_workers,
     providers,
     queue_notes,
     rabbitmq,
@@ -126,6 +127,7 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         yield from (warning("providers-real", each) for each in sandbox_warnings(settings))
     yield from check_servers(settings, go_live)
     yield from lost_messages.check(settings)
+    yield old_workers.check(settings)
     try:
         yield archive.check_uses(archive.gather_uses(settings))
     except Unavailable as error:

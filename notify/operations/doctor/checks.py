@@ -387,6 +387,11 @@ ALL_CHECKS: Final = (
         "not-delivered",
         "the runs of these tenants send no email, unless they name another sender",
     ),
+    Check(
+        "workers-current",
+        "template-is-refused",
+        "runs with conditions are refused, or become dead letters",
+    ),
     Check("endpoints-key", "encryption-key", "deliveries to these endpoints become dead letters"),
     Check(
         "archive-same",

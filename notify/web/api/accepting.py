@@ -8,7 +8,13 @@ from typing import Final
 
 from notify.config.api_keys import ApiKey
 from notify.core.attachments import Attachment
-from notify.errors import BrokerUnavailable, LedgerUnavailable, NotifyError, Unconfirmed
+from notify.errors import (
+    BrokerUnavailable,
+    InvalidNotification,
+    LedgerUnavailable,
+    NotifyError,
+    Unconfirmed,
+)
 from notify.intake import SendRequest
 from notify.intake.accepting import Submission, accept, submit
 from notify.intake.permissions import authorize_tenant
@@ -78,6 +84,15 @@ def _authorize_tenants(stores: Stores, key: ApiKey, submissions: Sequence[Submis
             each.error = error.with_id(run.id)
 
 
+def _refuse_for_old_workers(services: Services, submissions: Sequence[Submission]) -> None:
+    for each in submissions:
+        if each.notification and (each.error is None or each.is_overdue):
+            try:
+                services.old_workers.check(each.notification, services.settings)
+            except InvalidNotification as error:
+                each.error = error.with_id(each.id)
+
+
 def accept_all(
     services: Services, key: ApiKey, submissions: Sequence[Submission], *, rate_limited: bool = True
 ) -> Allowance | None:
@@ -86,6 +101,8 @@ def accept_all(
     What is not ``rate_limited`` is not moved to the bulk queues either.
     """
     _authorize_tenants(services.stores, key, submissions)
+    if not key.test:
+        _refuse_for_old_workers(services, submissions)
     publishing = partial(publish, services, key.name if rate_limited else None)
     admissions = services.stores.admissions
     return accept(

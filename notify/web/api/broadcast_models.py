@@ -13,6 +13,7 @@ from notify.web.api.models import (
     Headers,
     Labels,
     Priority,
+    RunChannels,
     Variables,
     _Answer,
     _at_most,
@@ -74,6 +75,7 @@ class NewBroadcast(_Request):
     priority: Priority | None = None
     """A broadcast to more than 500 people uses the `bulk` queues, regardless of its priority."""
     tenant: TenantId | None = None
+    channels: RunChannels | None = None
     language: str | None = None
     """Replaces each person's own language."""
     sender: str | None = None

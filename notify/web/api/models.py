@@ -71,6 +71,11 @@ else:
     Channel = StrEnum("Channel", {name.upper(): name for name in CHANNELS})
 
 
+RunChannels = Annotated[
+    list[Channel], Field(min_length=1), BeforeValidator(as_list), _at_most(_MAX_FIELDS, "channels")
+]
+
+
 class Priority(StrEnum):
     URGENT = "urgent"
     NORMAL = "normal"
@@ -198,6 +203,9 @@ class NewNotification(_Request):
     tenant: TenantId | None = Field(default=None, examples=["acme"])
     """For the channel `person`: a stored tenant, which gives the run its branding, its sender and
     its default preferences. For `inbox`: the stored tenant whose inbox shows the item."""
+    channels: RunChannels | None = Field(default=None, examples=[["email", "inbox"]])
+    """For the channel `person`: the run uses only those of its workflow's channels that are listed
+    here. That includes `always`."""
     provider_template: Annotated[str | None, BeforeValidator(integer_as_text)] = None
     """For an SMS: a template that is stored at the provider, by its id there or by a name from the
     provider's configuration. `body` is then optional, and is sent by providers that lack it."""
@@ -507,6 +515,18 @@ class PreviewRequest(_Request):
     """A digest's items, oldest first. Each overlays `variables`."""
 
 
+class ConditionPreview(_Answer):
+    """The result of one of a workflow's conditions, for the values of a preview."""
+
+    key: str = Field(examples=["steps.1", "digest.2"])
+    """Its place in `workflow.toml`, counted from 1."""
+    condition: str
+    result: bool | None = None
+    """A step is skipped if this is false. An item joins the first digest for which it is true."""
+    error: str | None = None
+    """Why there is no result. A run that needs this condition fails as `invalid`."""
+
+
 class TemplatePreview(_Answer):
     """The content as it would be sent."""
 
@@ -524,6 +544,8 @@ class TemplatePreview(_Answer):
     """The number of segments of an SMS. Providers charge for each."""
     encoding: str | None = None
     """The encoding of an SMS."""
+    conditions: list[ConditionPreview] = Field(default_factory=list)
+    """The workflow's conditions. The content is rendered even if they would skip its channel."""
 
 
 class NewSuppression(_Request):

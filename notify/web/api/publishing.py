@@ -52,7 +52,8 @@ def _sender(
     if notification.channel == PERSON:
         with suppress(ConfigError, InvalidNotification):  # it has just been removed
             workflow = require_workflow(services.templates.get(notification.template or ""))
-            route += tuple(sorted(services.settings.channels.keys() & workflow.channels))
+            used = services.settings.channels.keys() & workflow.channels
+            route += tuple(sorted(used.intersection(notification.channels or used)))
     return f"{application}:{notification.tenant or ''}", route
 
 

@@ -54,6 +54,10 @@ def preview_template(
         if problem := prepared.segments.problem(settings.max_segments):
             raise InvalidNotification("variables", f"the text {problem}")
         content |= asdict(prepared.segments) | {"body": prepared.text}
+    conditions = template.preview_conditions(
+        given["variables"], person=request.person, tenant=request.tenant, items=request.items
+    )
+    content["conditions"] = [each._asdict() for each in conditions]
     return TemplatePreview(**content)
 
 

@@ -135,6 +135,7 @@ def _page(
         except InvalidNotification as error:
             problems[channel] = str(error)
     values |= {"samples": samples, "problems": problems, "form": form}
+    values["conditions"] = {each.key: each for each in template.preview_conditions()}
     values["broken_edit"] = services.templates.problems.get(template.name, ())
     values["test_channels"] = _test_channels(services, template)
     return render(request, "template.html", template=template, **values)

@@ -1275,6 +1275,31 @@ export interface components {
          */
         ChoiceSource: "required" | "person" | "person_for_tenant" | "tenant" | "default";
         /**
+         * ConditionPreview
+         * @description The result of one of a workflow's conditions, for the values of a preview.
+         */
+        ConditionPreview: {
+            /**
+             * Key
+             * @description Its place in `workflow.toml`, counted from 1.
+             * @example steps.1
+             * @example digest.2
+             */
+            key: string;
+            /** Condition */
+            condition: string;
+            /**
+             * Result
+             * @description A step is skipped if this is false. An item joins the first digest for which it is true.
+             */
+            result?: boolean | null;
+            /**
+             * Error
+             * @description Why there is no result. A run that needs this condition fails as `invalid`.
+             */
+            error?: string | null;
+        };
+        /**
          * CopySummary
          * @description What became of one copy of an email.
          */
@@ -1798,6 +1823,8 @@ export interface components {
             priority?: components["schemas"]["Priority"] | null;
             /** Tenant */
             tenant?: string | null;
+            /** Channels */
+            channels?: components["schemas"]["Channel"][] | null;
             /**
              * Language
              * @description Replaces each person's own language.
@@ -2005,6 +2032,16 @@ export interface components {
              * @example acme
              */
             tenant?: string | null;
+            /**
+             * Channels
+             * @description For the channel `person`: the run uses only those of its workflow's channels that are listed
+             *     here. That includes `always`.
+             * @example [
+             *       "email",
+             *       "inbox"
+             *     ]
+             */
+            channels?: components["schemas"]["Channel"][] | null;
             /**
              * Provider Template
              * @description For an SMS: a template that is stored at the provider, by its id there or by a name from the
@@ -3200,6 +3237,11 @@ export interface components {
              * @description The encoding of an SMS.
              */
             encoding?: string | null;
+            /**
+             * Conditions
+             * @description The workflow's conditions. The content is rendered even if they would skip its channel.
+             */
+            conditions?: components["schemas"]["ConditionPreview"][];
         };
         /** TemplateSummary */
         TemplateSummary: {

@@ -34,3 +34,5 @@ class Preview(JsonValue):
     provider_language: str | None = None
     segments: int | None = None
     encoding: str | None = None
+    conditions: Sequence[Mapping[str, Any]] = ()
+    """The ``key``, ``condition``, ``result`` and ``error`` of each of a workflow's conditions."""

@@ -39,6 +39,7 @@ class Fields(TypedDict, total=False):
     language: str
     to: Mapping[str, str | Sequence[str]]
     tenant: str | int
+    channels: Sequence[str]
     provider_template: str
     provider_variables: Mapping[str, str] | Sequence[str]
     provider_language: str

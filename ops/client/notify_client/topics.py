@@ -1,6 +1,6 @@
 """Topics, and the broadcasts that are sent to them."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import islice
@@ -22,6 +22,7 @@ class BroadcastFields(TypedDict, total=False):
     exclude: Iterable[str | int]
     priority: Literal["urgent", "normal", "bulk"]
     tenant: str | int
+    channels: Sequence[str]
     language: str
     sender: str
     reply_to: str

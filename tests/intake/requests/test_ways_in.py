@@ -81,7 +81,10 @@ CASES = [
         RUN | {"to": INLINE, "language": "de"},
         {"data": ORDER["variables"], "to": INLINE | {"sms": "+491701234567", "language": "de"}},
     ),
-    (RUN | FOR_MESSAGES | {"tenant": "acme"}, {"data": ORDER["variables"]}),
+    (
+        RUN | FOR_MESSAGES | {"tenant": "acme", "channels": ["email", "sms"]},
+        {"data": ORDER["variables"]},
+    ),
 ]
 
 
@@ -141,7 +144,7 @@ def options_of(request):
             options += [f"{option}={key}={text}" for key, text in value.items()]
         elif name == "to":
             options += [f"--to={column[3:]}={text}" for column, text in to_cells(value).items()]
-        elif name in ("cc", "bcc"):
+        elif name in ("cc", "bcc", "channels"):
             options += [f"--{name}={each}" for each in value]
         elif name == "attachments":
             options += [f"--attach={each['folder']}/{each['file']}" for each in value]
@@ -192,7 +195,7 @@ def by_csv(site, shop, requests):
         row |= to_cells(row.pop("to", {}))
         variables = row.pop("provider_variables", {})
         row |= {f"provider_variable.{name}": value for name, value in variables.items()}
-        row |= {name: "; ".join(row[name]) for name in ("cc", "bcc") if name in row}
+        row |= {name: "; ".join(row[name]) for name in ("cc", "bcc", "channels") if name in row}
         if "data" in row:
             row["data"] = json.dumps(row["data"])
     path = site.directory / "rows.csv"
@@ -311,7 +314,7 @@ def test_the_cases_use_every_field_of_a_request():
     elsewhere.add("broadcast")  # it has its own ways in: see tests/workflows/topics
     assert {name for request, _ in CASES for name in request} | elsewhere == set(FIELDS)
     public = {each.name for each in fields(Notification) if each.init}
-    assert public - {"via"} <= {each.name for each in fields(SendRequest)}
+    assert public - {"via", "conditional"} <= {each.name for each in fields(SendRequest)}
 
 
 def test_a_client_may_set_what_an_api_key_may_not(site, shop):

@@ -1,0 +1,84 @@
+"""The comparisons of a workflow's conditions, which are stricter than those of a template's files.
+
+A missing value equals nothing, and has no order. Text that is compared with a number is an error,
+because a number that was stored as text would otherwise never match, and nobody would notice.
+"""
+
+import operator
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date, datetime
+from decimal import Decimal
+from itertools import pairwise
+from typing import Any, Final
+
+from jinja2 import TemplateRuntimeError
+
+from notify.templates.links import unmark
+from notify.templates.variables import NotGiven
+
+_Comparison = Callable[[Any, Any], bool]
+_TYPE_NAMES: Final = (
+    (bool, ""),  # a property may be false for some people, and text for others
+    (str, "text"),
+    (int | float | Decimal, "a number"),
+    (datetime, "a time"),
+    (date, "a date"),
+    (list | tuple, "a list"),
+)
+
+
+def compare(values: Sequence[Any], operators: Sequence[str]) -> bool:
+    """Evaluates a chain such as ``1 < a <= 3``. The operators have the names of Jinja2's parser."""
+    pairs = zip(operators, pairwise(values), strict=True)
+    return all(_OPERATORS[name](*pair) for name, pair in pairs)
+
+
+def _type_name(value: Any) -> str:
+    return next((name for kind, name in _TYPE_NAMES if isinstance(value, kind)), "")
+
+
+def _checked(comparison: _Comparison) -> _Comparison:
+    def apply(left: Any, right: Any) -> bool:
+        if isinstance(left, NotGiven) or isinstance(right, NotGiven):
+            return False
+        first, second = _type_name(left), _type_name(right)
+        if first and second and first != second:
+            raise TemplateRuntimeError(f"{first} cannot be compared with {second}")
+        return comparison(unmark(left), unmark(right))
+
+    return apply
+
+
+_equals: Final = _checked(operator.eq)
+
+
+def _is_in(value: Any, container: Any) -> bool:
+    if isinstance(container, str):
+        return _checked(operator.contains)(container, value)
+    alike = [each for each in container if _type_name(each) == _type_name(value)]
+    return any(_equals(value, each) for each in alike or container)
+
+
+_OPERATORS: Final[Mapping[str, _Comparison]] = {
+    "eq": _equals,
+    "ne": lambda left, right: not _equals(left, right),
+    "lt": _checked(operator.lt),
+    "lteq": _checked(operator.le),
+    "gt": _checked(operator.gt),
+    "gteq": _checked(operator.ge),
+    "in": _is_in,
+    "notin": lambda value, container: not _is_in(value, container),
+}
+_TEST_NAMES: Final = {
+    "eq": "== eq equalto",
+    "ne": "!= ne",
+    "lt": "< lt lessthan",
+    "lteq": "<= le",
+    "gt": "> gt greaterthan",
+    "gteq": ">= ge",
+    "in": "in",
+}
+COMPARISON_TESTS: Final = {
+    test: _OPERATORS[name] for name, tests in _TEST_NAMES.items() for test in tests.split()
+}
+"""The same comparisons for ``is`` and ``selectattr``."""

@@ -1,0 +1,155 @@
+"""Checks, compiles and evaluates the ``if`` of a workflow's steps and digests."""
+
+from collections.abc import Collection, Iterator, Mapping
+from decimal import Decimal
+from typing import Any, Final, NamedTuple
+
+from jinja2 import nodes
+
+from notify.core.person import Person
+from notify.core.properties import PROPERTY_NAME
+from notify.core.tenant import Tenant
+from notify.errors import InvalidNotification
+from notify.templates.comparisons import COMPARISON_TESTS, compare
+from notify.templates.environment import TemplateEnvironment
+from notify.templates.formats import FormatOptions
+from notify.templates.jinja2_internals import NodeTransformer
+from notify.templates.positions import filtered
+from notify.templates.profiles import person_values, tenant_values
+from notify.templates.workflow import DigestRule, Step, Workflow
+
+_FIELDS: Final = {"person": [*vars(person_values(None))], "tenant": [*vars(tenant_values(None))]}
+
+
+class ConditionResult(NamedTuple):
+    """A condition in a preview. ``key`` is its place in the file, such as "steps.1"."""
+
+    key: str
+    condition: str
+    result: bool | None
+    error: str | None = None
+
+    @property
+    def text(self) -> str:
+        return self.error or str(self.result).lower()
+
+
+class WorkflowConditions:
+    """The compiled conditions of one version of a workflow. Thread-safe."""
+
+    def __init__(self, workflow: Workflow | None, declared: Collection[str]) -> None:
+        self._rules = workflow.conditional if workflow else {}
+        self._files: dict[str | None, str] = {}
+        self.variables: set[str] = set()
+        """The declared variables that the conditions use."""
+        self.step_variables: set[str] = set()
+        self.problems: list[str] = []
+        if workflow and self._rules:
+            self._environment = _ConditionEnvironment()
+            for key, rule in self._rules.items():
+                found = self._compile(key, rule, declared, bool(workflow.digest))
+                self.problems += (f"{key}.if: {problem}" for problem in found)
+
+    def holds(
+        self, condition: str, values: Mapping[str, Any], person: Person, tenant: Tenant | None
+    ) -> bool:
+        """Evaluates a condition with checked variables. Raises ``InvalidNotification``."""
+        values = {"person": person_values(person), "tenant": tenant_values(tenant), **values}
+        try:
+            return bool(self._environment.render(self._files[condition], values, FormatOptions()))
+        except ValueError as error:
+            problem = f"{str(error).partition(': ')[2]}, in the condition {condition}"
+            raise InvalidNotification("template", problem) from None
+
+    def results(
+        self, values: Mapping[str, Any], person: Person, tenant: Tenant | None
+    ) -> Iterator[ConditionResult]:
+        """Evaluates every condition, first those of the digests."""
+        for key, rule in self._rules.items():
+            condition = rule.condition or ""
+            try:
+                yield ConditionResult(key, condition, self.holds(condition, values, person, tenant))
+            except InvalidNotification as error:
+                yield ConditionResult(key, condition, None, error.problem)
+
+    def _compile(
+        self, key: str, rule: Step | DigestRule, declared: Collection[str], has_digest: bool
+    ) -> Iterator[str]:
+        source = f"{{% if {rule.condition} %}}1{{% endif %}}"
+        file = self._files[rule.condition] = f"{key}.txt"
+        parsed = self._environment.add(file, source)
+        if parsed.problems:
+            yield from (problem for _, problem in parsed.problems)
+            return
+        yield from _name_problems(self._environment.parse(source), declared)
+        used = {name for name in parsed.variables if name in declared}
+        self.variables |= used
+        if isinstance(rule, Step):
+            self.step_variables |= used
+            if used and has_digest:
+                yield (
+                    f"cannot test the variable {min(used)!r}, because a digest has many items;"
+                    " test it in the digest's condition"
+                )
+
+
+def _name_problems(tree: nodes.Template, declared: Collection[str]) -> Iterator[str]:
+    """Finds unknown names, which would otherwise fail a run or never be true."""
+    for name in dict.fromkeys(each.name for each in tree.find_all(nodes.Name)):
+        if name not in declared and name not in _FIELDS:
+            yield f"variable {name!r} is not declared; text needs quotes"
+    if tree.find(nodes.Call):
+        yield "cannot call a function; use a filter on a value"
+    for node in tree.find_all((nodes.Getattr, nodes.Getitem)):
+        owner, *path = _path(node.node)
+        if owner not in _FIELDS or owner in declared:
+            continue
+        if not isinstance(node, nodes.Getattr):
+            if path in ([], ["properties"]):
+                yield f"write a property as {owner}.properties.NAME"
+        elif not path:
+            if node.attr not in _FIELDS[owner]:
+                yield f"{owner}.{node.attr} is unknown; {owner} has {', '.join(_FIELDS[owner])}"
+        elif path != ["properties"] or not PROPERTY_NAME.fullmatch(node.attr):
+            yield f"{'.'.join(_path(node))} is not a possible property"
+
+
+def _path(node: nodes.Node) -> list[str]:
+    if isinstance(node, nodes.Getattr):
+        return [*_path(node.node), node.attr]
+    return [node.name if isinstance(node, nodes.Name) else ""]
+
+
+class _ConditionEnvironment(TemplateEnvironment):
+    value_problem = "an operator or a filter cannot use these values"
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.filters.update(_compare=compare, _decimal=Decimal, _list=list)
+        self.tests.update(COMPARISON_TESTS)
+
+    def rewrite(self, tree: nodes.Template) -> None:
+        _Rewriter().visit(tree)
+        super().rewrite(tree)
+
+
+class _Rewriter(NodeTransformer):
+    """Replaces the constructs that could be true or false by accident."""
+
+    def visit_Compare(self, node: nodes.Compare) -> nodes.Node:
+        self.generic_visit(node)
+        at = {"lineno": node.lineno, "environment": node.environment}
+        values = nodes.List([node.expr, *(each.expr for each in node.ops)], **at)
+        return filtered(values, "_compare", nodes.Const([each.op for each in node.ops], **at))
+
+    def visit_Const(self, node: nodes.Const) -> nodes.Node:
+        """Variables and properties are decimals, and no float equals the decimal 19.99."""
+        if not isinstance(node.value, float):
+            return node
+        node.value = repr(node.value)
+        return filtered(node, "_decimal")
+
+    def visit_Filter(self, node: nodes.Filter) -> nodes.Node:
+        """These filters return generators, which are true even if they are empty."""
+        self.generic_visit(node)
+        return filtered(node, "_list") if node.name in ("map", "selectattr") else node

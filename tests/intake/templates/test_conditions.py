@@ -1,0 +1,123 @@
+"""What a workflow's conditions mean, and which of them a check refuses."""
+
+import json
+
+import pytest
+
+from notify import InvalidNotification, Notification
+from notify.intake import SendRequest, build
+from notify.templates import Templates, check_templates
+from notify.workflows.checks import longest_run
+from tests.support.workflows.people_site import write_workflow
+
+FILES = {
+    "template.toml": """description = "Test"
+        [variables]
+        code = { type = "line", sample = "1" }
+        total = { type = "number", sample = 19.99 }
+        day = { type = "date", sample = 2027-01-01 }
+        tags = { type = "list", of = "line", sample = ["a/b"] }""",
+    "sms.txt": "{{ total }} {{ day }} {{ tags|join }}",
+}
+PROPERTIES = {"site": "a.com", "seats": 5, "zip": "42", "paid": False, "rate": 0.1}
+EMAIL = 'steps = [{ send = ["email"] }]\n'
+
+
+def step_if(condition):
+    return f'steps = [{{ send = ["sms"], if = {json.dumps(condition)} }}]\n'
+
+
+def templates_with(directory, workflow, files=FILES):
+    write_workflow(directory, "w", workflow, files=files)
+    return Templates(directory / "templates")
+
+
+@pytest.mark.parametrize(
+    ("condition", "expected"),
+    [
+        ("$site == 'a.com' and '.com' in $site and 'a/b' in tags", "true"),
+        ("1 < $seats <= 5 and\n not $paid", "true"),
+        ("total == 19.99 and $rate * 3 == 0.3 and 1.5 < 2", "true"),
+        ("$seats in ['many', 5]", "true"),
+        ("$paid == 'yes'", "false"),
+        ("tags|selectattr('0', 'eq', 'x')", "false"),
+        ("tenant or tenant.properties.plan == 'pro'", "false"),
+        ("$no or $no == '' or $no == false or $no == 0 or $no == none", "false"),
+        ("$no == $other or $no in [$other] or $no is eq($other)", "false"),
+        ("$no > 1 or $no <= 1 or $no in 'text' or 'a' in $no", "false"),
+        ("$no != 'a' and $no not in ['a'] and $no is undefined and $no|default(3) == 3", "true"),
+        ("$zip > 5", "text cannot be compared with a number"),
+        ("$zip == 42", "text cannot be compared with a number"),
+        ("$zip not in [42]", "text cannot be compared with a number"),
+        ("$seats is ne('5')", "a number cannot be compared with text"),
+        ("day == '2027-01-01'", "a date cannot be compared with text"),
+        ("$zip + 1", "an operator or a filter cannot use these values"),
+        ("$no + 1", "a value is missing"),
+        ("tags[3] == 'a'", "the list has no item at this index"),
+    ],
+)
+def test_a_condition_is_true_or_false_or_an_error(tmp_path, condition, expected):
+    template = templates_with(tmp_path, step_if(condition.replace("$", "person.properties.")))
+    (found,) = template.get("w").preview_conditions(person={"properties": PROPERTIES}, tenant={})
+    assert found.text.startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("workflow", "problem"),
+    [
+        (step_if("plan == 'pro'"), "steps.1.if: variable 'plan' is not declared"),
+        (step_if("person.plan"), "person.plan is unknown; person has name, properties"),
+        (step_if("tenant.properties.Plan"), "tenant.properties.Plan is not a possible property"),
+        (step_if("person.properties.a.b"), "is not a possible property"),
+        (step_if("person.properties['a']"), "write a property as person.properties.NAME"),
+        (step_if("code.lower()"), "cannot call a function"),
+        (step_if("code|safe"), "unknown filter"),
+        (step_if("code = 'a'"), "steps.1.if: expected token"),
+        (step_if("code > 1"), "steps.1.if: with the samples, text cannot be compared"),
+        (step_if("code or " * 70 + "code"), "at most 500 characters"),
+        *((step_if(e), "must be an expression") for e in (" ", True, "{{ code }}", "1 %}{% else")),
+        (step_if("code") + 'digest = { wait = "1m" }', "cannot test the variable 'code'"),
+        (step_if("count > 1") + 'digest = { wait = "1m" }', "'count' is not declared"),
+        (EMAIL + "digest = []", "digest: is an empty list"),
+        (EMAIL + 'digest = [{ wait = "1m" }, { wait = "2m" }]', "digest.2: is never used"),
+        (EMAIL + 'digest = [{ if = "code" }]', "digest.1: needs exactly one of wait and cron"),
+        (EMAIL + 'digest = [{ wait = "1m", by = "x" }]', "digest.1.by: must name a variable"),
+        (EMAIL + 'digest = { wait = "1m", if = "x" }', "digest.if: variable 'x'"),
+    ],
+)
+def test_a_check_names_the_key_and_the_problem(tmp_path, workflow, problem):
+    templates_with(tmp_path, workflow)
+    (found,) = check_templates(tmp_path / "templates")
+    assert problem in found.partition("workflow.toml: ")[2]
+
+
+def test_a_variable_may_be_used_only_by_a_condition(tmp_path):
+    templates_with(tmp_path, step_if("total and day and tags"), FILES | {"sms.txt": "Hello"})
+    assert check_templates(tmp_path / "templates") == []
+
+
+def test_the_longest_digest_limits_a_run(tmp_path):
+    rules = 'digest = [{ wait = "1m", if = "code" }, { wait = "1h" }]'
+    assert longest_run(templates_with(tmp_path, EMAIL + rules).get("w").workflow) == 3600
+
+
+def test_a_repeat_is_a_duplicate_after_a_condition_was_added_but_not_with_other_channels(tmp_path):
+    def run(workflow, channels):
+        fields = {"template": "w", "variables": {"code": "7"}, "channels": channels}
+        request = SendRequest(channel="person", recipient="u1", **fields)
+        return build(request, templates_with(tmp_path, workflow, {}))
+
+    hashes = set()
+    for channels, same in ((None, None), (["sms", "email"], "Email; sms,sms"), ("sms", {"sms"})):
+        first, repeat = run(EMAIL, channels), run(step_if("code"), same)
+        assert ("conditional" in first.to_dict(), repeat.to_dict()["conditional"]) == (False, True)
+        assert first.content_hash == repeat.content_hash
+        assert first.request_hash == repeat.request_hash
+        hashes |= {first.content_hash, first.request_hash}
+    assert len(hashes) == 6
+
+
+@pytest.mark.parametrize("channels", [[], "", ["fax"], ["person"], [["sms"]], {"sms": False}, 1])
+def test_channels_must_name_channels(channels):
+    with pytest.raises(InvalidNotification, match=r"^channels: must list one or more of email"):
+        Notification(channel="person", recipient="u1", template="w", channels=channels)

@@ -29,10 +29,15 @@ def quiet_now():
     return f"{now - timedelta(hours=1):%H:%M}-{now + timedelta(hours=2):%H:%M}"
 
 
+def if_paid(steps):
+    return steps.replace('["sms"]', '["sms"], if = "person.properties.paid"')
+
+
 class Cell:
     """One notification. ``run`` is the id of the run that sends its SMS.
 
-    ``uses`` may be "tenant" or "topic", which then has the cell's name.
+    ``uses`` may be "tenant" or "topic", which then has the cell's name. With "condition", the SMS
+    and the digest depend on a property.
     """
 
     def __init__(self, site, place, uses=""):
@@ -46,6 +51,8 @@ class Cell:
         if uses == "tenant":
             Tenants.on(site.stores, by="test").put(self.name)
             self.fields["tenant"] = self.name
+        elif uses == "condition":
+            site.people.update(self.who.id, properties={"paid": True})
         elif uses == "topic":
             Topics.on(site.stores, by="test").change(self.name, add=[self.who.id])
             self.fields |= addressed_to([self.name])
@@ -53,6 +60,8 @@ class Cell:
 
     def write(self, steps, category=None):
         text = f"{self.place.rule}\n{steps}"
+        if self.uses == "condition":
+            text = if_paid(text).replace("digest = {", 'digest = { if = "person.properties.paid",')
         files = {"sms.txt": "Old {{ code }}", "de/sms.txt": "Alt {{ code }}"}
         files["sms.txt"] += "{{ tenant.name }}" if self.uses == "tenant" else ""
         files |= {"inbox.txt": "Hello"} if "inbox" in text else {}

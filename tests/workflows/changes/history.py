@@ -33,6 +33,12 @@ EVERY_STEP = [
     '[{ send = ["sms"], until = "delivered", wait = "20m" }, { send = ["email"] }]',
     '[{ send = ["inbox", "sms"], until = "delivered", wait = "20m" }, { send = ["email"] }]',
 ]
+# In every version of a workflow with conditions, only those who pay get an SMS.
+SMS_IF_PAID = '["sms"], if = "person.properties.paid"'
+CHOICE_OF_DIGESTS = """digest = [
+  { wait = "30m", max_items = 100, if = "person.properties.paid" },
+  { wait = "5m", max_items = 100, if = "code[-1] in '02468'" },
+]"""
 VARIABLES = [("code",), ("code", "who"), ("code", "where")]
 ENDPOINTS = ("a", "b")
 
@@ -40,7 +46,7 @@ ENDPOINTS = ("a", "b")
 class History:
     """``log`` has a line for each thing that has happened, to explain a failure."""
 
-    tenant_share, collision_share = 0.2, 0.08
+    tenant_share, collision_share, channels_share = 0.2, 0.08, 0.15
 
     def __init__(self, notify, seed):
         self.notify, self.site, self.queues = notify, notify.site, notify.queues
@@ -55,7 +61,8 @@ class History:
         self.tenant, self.topic_names = f"tenant{seed}", (f"a{seed}", f"b{seed}")
         self._create_tenant()
         self.people = [self._create_person(f"person{seed}-{number}") for number in range(3)]
-        self.workflows = dict.fromkeys((f"plain{seed}", f"digest{seed}", f"digest-steps{seed}"))
+        kinds = "plain", "digest", "digest-steps", "plain-if", "digest-if"
+        self.workflows = dict.fromkeys(f"{kind}{seed}" for kind in kinds)
         for name in self.workflows:
             self.write(name)
 
@@ -115,6 +122,15 @@ class History:
         person.on = self.random.random() < 0.7
         self.site.people.set_preferences(person.id, {"news": {"*": person.on}})
         self._note("chose", person)
+
+    def change_plan(self):
+        person = self._person()
+        person.paid = not person.paid
+        self.site.people.update(person.id, properties={"paid": person.paid})
+        self._note("changed the plan", person)
+        for target in self.model.targets.values():
+            if target.person is person and "-if" in target.workflow:
+                target.sms_answers.add(person.paid)
 
     def sleep(self):
         person, now = self._person(), self.queues.now()
@@ -297,6 +313,9 @@ class History:
         always = self.random.choice(["", 'always = ["inbox"]'])
         rule = 'digest = { wait = "30m", max_items = 100 }' if is_digest else always
         steps = self.random.choice(EVERY_STEP if "steps" in name else STEPS)
+        if "-if" in name:
+            steps = steps.replace('["sms"]', SMS_IF_PAID)
+            rule = CHOICE_OF_DIGESTS if is_digest else rule
         write_workflow(self.site.config, name, f"{rule}\nsteps = {steps}", files=files)
         self._note("wrote", name, variables, rule, steps)
 
@@ -306,13 +325,21 @@ class History:
         tenant = self.tenant if not workflow or self.random.random() < self.tenant_share else None
         labels = {"group": self._group()} | ({APPLICATION_LABEL: "shop"} if workflow else {})
         fields = self.model.requests[f"shop:{code}"] = {"labels": labels, "tenant": tenant}
-        self._note("requesting", code, workflow or "event", labels["group"], tenant)
+        if workflow and self.random.random() < self.channels_share:
+            fields["channels"] = self.random.sample(["sms", "email", "inbox"], 2)
+        self._note("requesting", code, workflow or "event", fields)
         values = dict.fromkeys(self.workflows.get(workflow, ()), "a") | {"code": code}
         return f"shop:{code}", values, fields
 
     def _expect_run(self, id, request, person, workflow, topics=None):
         self.model.targets[id] = Target(
-            id, request, person, topics=topics, sends_every_step="steps" in workflow
+            id,
+            request,
+            person,
+            topics=topics,
+            sends_every_step="steps" in workflow,
+            workflow=workflow,
+            sms_answers={person.paid or "-if" not in workflow},
         )
 
     def _maybe_take(self, id):

@@ -3,6 +3,7 @@
 from collections import Counter, defaultdict
 
 from notify.core.family import parent_id
+from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.labels import UNTIL_LABEL
 from notify.core.outcomes import Reason
@@ -172,6 +173,8 @@ class Comparison:
         model.expect(story.state in final, f"ended as {story.state}", id)
         model.expect(story.reason != Reason.INVALID, "could not be rendered", id)
         for event in story.run:
+            if event.cause == Cause.CONDITION and id in model.targets:
+                model.expect(False in model.targets[id].sms_answers, "its condition was true", id)
             if event.kind == HistoryKind.MESSAGE and event.state in SENT_STATES:
                 model.expect(event.id in self.arrived, "its timeline says sent", event.id)
         if story.state is State.CANCELLED or story.reason in (Reason.CANCELLED, Reason.LEFT_TOPIC):

@@ -25,6 +25,7 @@ class ModelPerson:
     sms: str | None
     email: str | None
     on: bool = True
+    paid: bool = False
     quiet: tuple = ()
     topics: set = field(default_factory=set)
 
@@ -40,6 +41,9 @@ class Target:
     topics: set | None = None
     """Those through which a broadcast still reaches the person; None if it needs none."""
     sends_every_step: bool = False
+    workflow: str = ""
+    sms_answers: set = field(default_factory=set)
+    """The values that the condition of its SMS has had since the request."""
 
 
 class Arrival(NamedTuple):
@@ -124,5 +128,8 @@ class Model:
         address = person.id if channel == "inbox" else getattr(person, channel)
         self.expect(recipient == address, "sent to another address", id)
         self.expect(person.on, "sent after an opt-out", id)
+        self.expect(channel != "sms" or True in target.sms_answers, "its condition was false", id)
+        channels = self.requests[target.request].get("channels", [channel])
+        self.expect(channel in channels, "sent outside its channels", id)
         is_quiet = channel != "inbox" and quiet_period(person.quiet, UTC, now)
         self.expect(not is_quiet, "sent in quiet hours", id)

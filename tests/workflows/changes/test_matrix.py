@@ -20,6 +20,7 @@ from tests.support.workflows.waiting_places import (
     UNREAD_DIGEST,
     Cell,
     ItemCell,
+    if_paid,
     quiet_now,
     wake,
 )
@@ -103,6 +104,10 @@ def leave_topic(cell):
     Topics.on(cell.site.stores, by="test").change(cell.name, remove=[cell.who.id])
 
 
+def end_the_plan(cell):
+    cell.site.people.update(cell.who.id, properties={"paid": False})
+
+
 def category(name):
     return f'[{name}]\ntitle = "Test"\n'
 
@@ -141,6 +146,10 @@ CHANGES = {
     "steps swapped": Change(
         lambda c: c.write('steps = [{ send = ["sms"], wait = "1h" }, { send = ["email"] }]')
     ),
+    "condition added": Change(
+        lambda cell: cell.write(if_paid(cell.place.steps)), NOTHING, reason="excluded"
+    ),
+    "condition becomes false": Change(end_the_plan, NOTHING, reason="excluded", uses="condition"),
     "category added": Change(move_to_a_new_category),
     "category removed": Change(
         lambda cell: edit_categories(cell, remove=cell.name), NOTHING, NOTHING, "invalid"
@@ -258,7 +267,8 @@ def last_record(cell):
 @pytest.mark.parametrize(("change", "place"), APPLYING)
 def test_a_change_has_one_result_wherever_the_notification_waits(change, place, matrix):
     cell, rule = matrix[0][change, place], CHANGES[change]
-    expected = rule.before if cell.place.rendered else rule.later
+    is_answered = rule.uses == "condition" and place == "between steps"  # with the first step
+    expected = rule.before if cell.place.rendered or is_answered else rule.later
     assert cell.received() == expected
     assert len(cell.site.accepted(cell.who.email)) == (place == "between steps")
     if expected == NOTHING and rule.reason and (change, place) not in NEVER_PUBLISHED:

@@ -27,6 +27,7 @@ WEIGHTS = {
     History.edit: 3,
     History.move: 2,
     History.choose: 1,
+    History.change_plan: 3,
     History.sleep: 1,
     History.follow_or_leave: 2,
     History.replace_tenant: 0.3,
@@ -74,7 +75,7 @@ def history(site, request):
 
 def send_simply(history, workflow):
     del history.people[1:]
-    history.tenant_share = history.collision_share = 0
+    history.tenant_share = history.collision_share = history.channels_share = 0
     history.send(workflow)
 
 
@@ -164,7 +165,7 @@ def split_a_digest(history):
     """Returns a digest that has just been split."""
     name, digests = f"digest{history.seed}", history.notify.stores.digests
     del history.people[1:]
-    history.tenant_share, history.collision_share = 1, 0
+    history.tenant_share, history.collision_share, history.channels_share = 1, 0, 0
     for variables in (("code", "who"), ("code", "where")):
         history.write(name, variables)
         history.send(name)

@@ -66,6 +66,7 @@ from notify.core.consent import ErasureNote
 from notify.core.kinds import Kind
 from notify.core.labels import (
     PERSON_LABEL,
+    REPLY_FROM_LABEL,
     InternalLabels,
 )
 from notify.core.record import NotificationRecord
@@ -146,7 +147,7 @@ class Erasure:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LetterHead:
     """Whom a letter is for, as hashes: its recipient, its run's person, its copies, and the people
-    whom its broadcast lists."""
+    whom its broadcast lists. For the callback with a reply, ``key`` is the replying number's."""
 
     seq: int
     key: str | None
@@ -167,16 +168,18 @@ class PrivacyStore(Database):
     """
 
     def letters(self, keys: Sequence[str], people: Sequence[str] = ()) -> Iterator[ArchivedLetter]:
-        """Yield the letters addressed to the person, oldest first.
+        """Yield the letters addressed to the person, and those with their replies, oldest first.
 
         With the hashes of ``people``, also the messages of their runs, to whatever address.
         """
         columns = DEAD_LETTERS.c
-        theirs: ColumnElement[bool] = columns.recipient_key.in_(keys)
-        if people:
-            labelled = LABELS.c.name == PERSON_LABEL, LABELS.c.value.in_(people)
-            seqs = select(columns.seq).where(theirs), select(LABELS.c.dead_seq).where(*labelled)
-            theirs = columns.seq.in_(union(*seqs))
+        labelled = (
+            select(LABELS.c.dead_seq).where(LABELS.c.name == name, LABELS.c.value.in_(values))
+            for name, values in ((PERSON_LABEL, people), (REPLY_FROM_LABEL, keys))
+            if values
+        )
+        addressed = select(columns.seq).where(columns.recipient_key.in_(keys))
+        theirs = columns.seq.in_(union(addressed, *labelled))
         rows = (from_row(row._asdict()) for row in self._pages(select(DEAD_LETTERS).where(theirs)))
         return (row for row in rows if row.letter.kind is not Kind.BROADCAST)
 
@@ -185,8 +188,9 @@ class PrivacyStore(Database):
         for ``letters``."""
         columns, listed = NOTIFICATIONS.c, NOTIFICATION_LABELS.c
         theirs: ColumnElement[bool] = columns.recipient_key.in_(keys)
-        if people:
-            labelled = listed.label.in_([label_key(PERSON_LABEL, each) for each in people])
+        labels = [label_key(PERSON_LABEL, each) for each in people]
+        if labels := labels + [label_key(REPLY_FROM_LABEL, each) for each in keys]:
+            labelled = listed.label.in_(labels)
             # Only the latest generation of an id is listed by its labels.
             latest = select(columns.id).where(columns.seq.in_(select(listed.seq).where(labelled)))
             seqs = (select(columns.seq).where(each) for each in (theirs, columns.id.in_(latest)))
@@ -239,13 +243,14 @@ class PrivacyStore(Database):
             return [
                 LetterHead(
                     seq=seq,
-                    key=key,
-                    person=key if channel == PERSON else _labelled_person(labels),
+                    key=_as_hash(internal.reply_from) or key,
+                    person=key if channel == PERSON else _as_hash(internal.person),
                     copies=tuple(c.recipient_key for c in stored_copies(values)),
                     listed=listed_keys(values.get("broadcast")),
                 )
                 for seq, channel, key, labels, text in rows
                 for values in [json.loads(text or "{}")]
+                for internal in [InternalLabels(json.loads(labels))]
             ]
 
     def mentions(self, keys: Sequence[str], names: NameTest) -> Iterator[Mention]:
@@ -437,15 +442,16 @@ def _erasure_row(
 
 
 def is_record_of(record: NotificationRecord, keys: Sequence[str], people: Sequence[str]) -> bool:
-    """Whether the record is addressed to one of ``keys``, or is a message to one of ``people``."""
+    """Whether the record is to or from one of ``keys``, or is a message to one of ``people``."""
     if record.kind is Kind.BROADCAST:  # A person may have its placeholder as their id.
         return False
-    return record.recipient_key in keys or InternalLabels(record.labels).person in people
+    labels = InternalLabels(record.labels)
+    return record.recipient_key in keys or labels.reply_from in keys or labels.person in people
 
 
-def _labelled_person(labels: str) -> str | None:
+def _as_hash(label: str | None) -> str | None:
     """A foreign publisher may have put anything into the label."""
-    return _if_matching(_HASH, InternalLabels(json.loads(labels)).person)
+    return _if_matching(_HASH, label)
 
 
 def _is_row(table: Table, key: Sequence[Any]) -> list[ColumnElement[bool]]:

@@ -8,6 +8,7 @@
 - ``settling`` stores receipts, and applies their effects to Redis.
 - ``inbox`` stores the items of the in-app inbox, which ``archiver`` takes from their queue.
 - ``callbacks`` publishes the outbox of status callbacks.
+- ``reply_texts`` turns SMS replies into callbacks.
 - ``retention`` purges old data.
 
 The SQL that these jobs run is in ``archive``.

@@ -1,11 +1,13 @@
 """The archiver's work on STOP and START: applies them, and reports a STOP to an application."""
 
 import logging
+from datetime import datetime
 from typing import Final
 
 from notify.archive.callbacks import add_opt_out_callback
 from notify.archive.records import RecordFilter, RecordStore
-from notify.core.replies import Reply
+from notify.core.record import NotificationRecord, State
+from notify.core.replies import Reply, ReplyText
 from notify.directory.suppressions import SuppressionList
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.recipients import hash_recipient, mask
@@ -14,7 +16,7 @@ from notify.telemetry.logs import event
 log = logging.getLogger(__name__)
 
 # Among so many of the latest notifications to the number, we look for the one that was answered.
-_SEARCHED: Final = 50
+_SEARCHED: Final = 250
 
 
 def carry_out_reply(reply: Reply, suppressions: SuppressionList, records: RecordStore) -> None:
@@ -29,13 +31,28 @@ def carry_out_reply(reply: Reply, suppressions: SuppressionList, records: Record
         raise StoreUnavailable(f"a reply waits for Redis: {error}") from error
     fields = event(provider=reply.provider, recipient=mask(reply.sender), keyword=reply.keyword)
     log.info("reply applied", extra=fields)
-    if not (reply.stop and suppressed):
-        return
+    if reply.stop and suppressed and (record := answered_sms(reply, records)):
+        add_opt_out_callback(records, record, "stop", reply.at, reply.identity)
+
+
+def answered_sms(reply: Reply | ReplyText, records: RecordStore) -> NotificationRecord | None:
+    """Returns the last SMS that the reply's provider sent to its number before the reply.
+
+    The time of sending decides, because a reminder may have been created weeks earlier.
+    """
     key = hash_recipient(reply.channel, reply.sender)
     wanted = RecordFilter(recipient_key=key, channel=reply.channel, limit=_SEARCHED)
-    for record in records.find(wanted).records:
-        # A vendor's times may be whole seconds.
-        sent_before = record.sent_at and record.sent_at.replace(microsecond=0) <= reply.at
-        if sent_before and record.provider == reply.provider:
-            add_opt_out_callback(records, record, "stop", reply.at, reply.identity)
-            return
+    earlier = {
+        at: record
+        for record in records.find(wanted).records
+        if record.provider == reply.provider
+        and (at := _sending_time(record))
+        and at.replace(microsecond=0) <= reply.at  # a vendor's times may be whole seconds
+    }
+    return earlier[max(earlier)] if earlier else None
+
+
+def _sending_time(record: NotificationRecord) -> datetime | None:
+    """An SMS that the provider never confirmed has no ``sent_at``, but may have been answered."""
+    may_have_arrived = record.state in (State.UNKNOWN, State.DELIVERED)
+    return record.sent_at or (record.changed_at if may_have_arrived else None)

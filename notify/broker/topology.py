@@ -19,7 +19,8 @@ RETURN_EXCHANGE: Final = "notify.return"
 DEAD: Final = "notify.dead"
 RECEIPTS: Final = "notify.receipts"
 INBOX: Final = "notify.inbox"
-ARCHIVER_QUEUES: Final = (DEAD, RECEIPTS, INBOX)
+REPLIES: Final = "notify.replies"
+ARCHIVER_QUEUES: Final = (DEAD, RECEIPTS, INBOX, REPLIES)
 """What the archiver may consume. Each queue is fed by an exchange of the same name."""
 
 
@@ -91,22 +92,32 @@ class Topology:
         )
         if version < (4, 0):
             return (work,)
-        if all(queue.name != INBOX for queue in self.queues):
-            return (work, dead)
-        return (work, dead, replace(dead, name="notify-inbox", pattern=r"^notify\.inbox$"))
+        optional = (
+            replace(dead, name=each.name.replace(".", "-"), pattern=f"^{re.escape(each.name)}$")
+            for each in self.queues
+            if each.name in (INBOX, REPLIES)
+        )
+        return (work, dead, *optional)
 
 
-def archiver_queues(pairs: Sequence[tuple[str, str]]) -> tuple[str, ...]:
-    """The archiver's queues on a site with these (channel, priority) pairs."""
-    has_inbox = any(channel == INBOX_CHANNEL for channel, _ in pairs)
-    return tuple(name for name in ARCHIVER_QUEUES if name != INBOX or has_inbox)
+def archiver_queues(pairs: Sequence[tuple[str, str]], *, replies: bool = False) -> tuple[str, ...]:
+    """The archiver's queues on a site with these (channel, priority) pairs.
+
+    ``replies`` says whether a provider has a ``replies_callback``.
+    """
+    needed = {INBOX: any(channel == INBOX_CHANNEL for channel, _ in pairs), REPLIES: replies}
+    return tuple(name for name in ARCHIVER_QUEUES if needed.get(name, True))
 
 
 def build(
-    pairs: Sequence[tuple[str, str]], retry_delays: Sequence[int], delivery_limit: int
+    pairs: Sequence[tuple[str, str]],
+    retry_delays: Sequence[int],
+    delivery_limit: int,
+    *,
+    replies: bool = False,
 ) -> Topology:
     """The topology with a work queue for each (channel, priority), and the delay queues."""
-    archived = archiver_queues(pairs)
+    archived = archiver_queues(pairs, replies=replies)
     exchanges = [
         *(Exchange(name=name) for name in archived),
         Exchange(name=EXCHANGE),

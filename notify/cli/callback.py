@@ -10,17 +10,21 @@ from notify.cli.context import FAILED, Context, echo, pass_context
 from notify.cli.provider_trial import send_directly
 from notify.config.callbacks import EventName
 from notify.core.callbacks import (
+    RECEIVED,
     RESULT_EVENTS,
     callback_for,
     opt_out_callback_for,
+    reply_callback_for,
     result_callback_for,
 )
 from notify.core.consent import OPTED_OUT
 from notify.core.notification import Notification, new_id
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.record import NotificationRecord, Result, State
+from notify.core.replies import ReplyText
 from notify.core.runs import PERSON
 from notify.errors import NotFound
+from notify.recipients import hash_recipient
 
 
 @click.group()
@@ -32,10 +36,10 @@ def callback() -> None:
 @click.argument("name")
 @click.option(
     "--state",
-    type=click.Choice(get_args(EventName)),
+    type=click.Choice((*get_args(EventName), RECEIVED)),
     default="delivered",
     show_default=True,
-    help="Report this state or result.",
+    help="Report this state or result, or with received an SMS reply.",
 )
 @pass_context
 @click.pass_context
@@ -76,6 +80,25 @@ def _event(example: NotificationRecord, name: str) -> Notification:
         cause = Reason.UNREACHABLE.value if name == Result.MISSED else None
         run = replace(example, channel=PERSON, result=Result(name), result_cause=cause)
         return result_callback_for(run, 1, example.changed_at)
+    if name == RECEIVED:
+        return reply_callback_for(_reply_to(example), example)
     if name == OPTED_OUT:
         return opt_out_callback_for(example, "stop", example.changed_at)
     return callback_for(replace(example, state=State(name)))
+
+
+def _reply_to(example: NotificationRecord) -> ReplyText:
+    fictional_number = "+12025550100"
+    return ReplyText(
+        channel="sms",
+        provider="example",
+        callback=example.callback or "",
+        sender=fictional_number,
+        sender_key=hash_recipient("sms", fictional_number),
+        text="YES",
+        partial=False,
+        keyword=None,
+        at=example.changed_at,
+        received_at=example.changed_at,
+        identity=new_id(),
+    )

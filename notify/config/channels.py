@@ -254,6 +254,15 @@ class SmsSettings(ChannelSettings):
     texts: TextSettings = TextSettings()
     caps: tuple[DestinationCap, ...] = Field(default=(), max_length=100)
 
+    @property
+    def replies_callbacks(self) -> dict[str, str]:
+        """The ``replies_callback`` of each provider that has one, by the provider's name."""
+        return {
+            each.name: each.replies_callback
+            for each in self.providers
+            if isinstance(each, ProfileProvider) and each.replies_callback
+        }
+
 
 def _usable_folder(path: Path) -> Path:
     """The folder need not exist on this host: only workers and publishers read it."""

@@ -95,6 +95,13 @@ def load_draft(
     return settings
 
 
+def load_before_adding_callback(directory: Path, environ: Mapping[str, str], name: str) -> Settings:
+    """Loads a configuration whose providers may already name a callback that is yet to be added."""
+    loader = _Loader(directory, environ)
+    loader.draft_callback = name
+    return loader.load()
+
+
 def load_profiles(directory: Path, needed: str = "") -> dict[str, Profile]:
     """The built-in and the site's own profiles. Raises ``ConfigError`` if ``needed`` is invalid."""
     loader = _Loader(directory, os.environ)
@@ -174,6 +181,7 @@ class _Loader:
         # What is about to be written: the texts of files, and secrets by their files' names.
         self.drafts: dict[Path, str] = {}
         self.draft_secrets: Mapping[str, SecretStr] = {}
+        self.draft_callback: str | None = None
         # The variables to which the files refer, and the variable that has set each key.
         self.referenced: set[str] = set()
         self.set_by: dict[tuple[str, ...], str] = {}
@@ -213,6 +221,7 @@ class _Loader:
         categories = dict(self.read_categories())
         api_keys = self.read_api_keys() or {}
         self._check_callbacks_of(api_keys, callbacks)
+        self._check_replies_callbacks(channels.get("sms"), callbacks)
         if settings is None or main in self.problems or folder in self.problems:
             raise ConfigError([line for found in self.problems.values() for line in found])
         problems = {
@@ -329,6 +338,16 @@ class _Loader:
             if key.callback and key.callback not in callbacks:
                 problem = f"{id}.callback: is not a name in {CALLBACKS_FILE}"
                 self._add_problem(API_KEYS.path(self.root, self.environ), problem)
+
+    def _check_replies_callbacks(self, sms: ChannelSettings | None, known: Container[str]) -> None:
+        """A missing callback is no error of the channel, so that SMS and STOP go on working."""
+        path = self.root / CALLBACKS_FILE
+        if self.for_application or path in self.problems or not isinstance(sms, SmsSettings):
+            return
+        for provider, name in sms.replies_callbacks.items():
+            if name not in known and name != self.draft_callback:
+                problem = f"is missing, but is the replies_callback of the provider {provider}"
+                self._add_problem(path, f"{name}: {problem}")
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""

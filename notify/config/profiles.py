@@ -546,6 +546,8 @@ class ReplySpec(Strict):
     # How a sender without "+" is read. National numbers are those of texts.default_region.
     numbers: Literal["international", "national"] = "international"
     text: Paths = Field(min_length=1)
+    # The keyword that the vendor has recognized. It is judged instead of the text.
+    keyword: Paths = ()
     # What the vendor's repeats of a reply share.
     id: Paths = ()
     at: Paths = ()

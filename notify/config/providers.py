@@ -75,7 +75,8 @@ from notify.core.kinds import (
     CALLBACK_PREFIX,
     Kind,
 )
-from notify.core.notification import Notification
+from notify.core.labels import InternalLabels
+from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE, Notification
 from notify.core.outcomes import CannotSend, no_provider_can_send
 from notify.core.placeholders import (
     ENDPOINT_HOST,
@@ -260,6 +261,9 @@ class ProfileProvider(AnyProvider):
     provider that adds its own link. Otherwise such an email goes to the next provider."""
     receipts_topics: tuple[TopicArn, ...] = ()
     """The ARNs of the Amazon SNS topics from which receipts are accepted."""
+    replies_callback: str | None = None
+    """For SMS: the name in callbacks.toml that gets every reply, as the event "sms.received".
+    Without it, no reply's text is stored."""
     url_file: SecretFile | None = None
     """A file with the URL to which requests go, instead of the recipient's URL."""
     allow: Networks = ()
@@ -364,6 +368,16 @@ class ProfileProvider(AnyProvider):
                     f"templates.{name}: header, buttons and authentication are not used by the"
                     f" profile {self.profile.name}"
                 )
+        return self
+
+    @model_validator(mode="after")
+    def _check_replies(self) -> Self:
+        if self.replies_callback is None:
+            return self
+        if self.profile.replies is None:
+            raise ValueError(f"replies_callback: the profile {self.profile.name} reads no replies")
+        if not CALLBACK_NAME.fullmatch(self.replies_callback):
+            raise ValueError(f"replies_callback: must be a name of {CALLBACK_NAME_RULE}")
         return self
 
     def _check_aws_role(self) -> None:
@@ -864,6 +878,8 @@ def candidates(providers: Sequence[_Settings], notification: Notification) -> li
         name = Device.parse(notification.recipient).provider
         return [each for each in providers if each.name == name]
     matching = [each for each in providers if each.matches and accepts(each, notification)]
+    if notification.channel == "webhook" and InternalLabels(notification.labels).reply_from:
+        return matching  # a provider with a fixed URL must not get a reply for an unknown callback
     return matching or [each for each in providers if not each.matches]
 
 

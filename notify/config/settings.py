@@ -45,10 +45,10 @@ from notify.config.types import (
 )
 from notify.config.web import ApiSettings, ConsoleSettings
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, ChannelName
+from notify.core.keywords import keyword_form
 from notify.core.memories import DEFAULT_RETENTION, Retentions
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS, Reason
-from notify.core.replies import keyword_form
 from notify.core.runs import PERSON
 from notify.errors import ConfigError
 
@@ -291,7 +291,7 @@ class SuppressionSettings(Strict):
         *("QUIT", "REVOKE", "OPTOUT", "OPT OUT", "ARRET"),
     )
     """An SMS reply that is one of these suppresses its sender. Case, accents and punctuation do not
-    matter."""
+    matter. Except for CANCEL and END, neither do courtesy, repetition and a signature."""
     start_words: tuple[_Keyword, ...] = ("START", "UNSTOP")
     """An SMS reply that is one of these removes its sender's earlier opt-out."""
 
@@ -471,6 +471,12 @@ class Settings(OldSettings):
         """Retention and browser access of the inbox; the defaults without such a channel."""
         channel = self.channels.get("inbox")
         return channel.inbox if isinstance(channel, InboxChannel) else InboxSettings()
+
+    @property
+    def forwards_replies(self) -> bool:
+        """Whether a provider has a ``replies_callback``."""
+        sms = self.channels.get("sms")
+        return isinstance(sms, SmsSettings) and bool(sms.replies_callbacks)
 
     def queues(self) -> list[tuple[str, str]]:
         """Every (channel, priority) in a fixed order, of channels whose file is wrong too."""

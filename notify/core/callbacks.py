@@ -8,9 +8,11 @@ from typing import Any, Final, Literal
 from notify.core.consent import OPTED_OUT
 from notify.core.endpoints import endpoint_of
 from notify.core.kinds import CALLBACK_PREFIX
+from notify.core.labels import REPLY_FROM_LABEL
 from notify.core.notification import CALLBACK_NAME, Notification
 from notify.core.placeholders import callback_host
 from notify.core.record import NotificationRecord, Result, State
+from notify.core.replies import ReplyText
 
 OptOutReason = Literal["unsubscribe", "complaint", "stop"]
 
@@ -18,6 +20,8 @@ CALLBACK_PROVIDER_PREFIX: Final = "callback-"
 """Each callback has a provider of its own, with this before its name."""
 RESULT_EVENTS: Final = (Result.REACHED, Result.MISSED)
 """The results of a run to which a callback can subscribe."""
+RECEIVED: Final = "received"
+"""The ``state`` of the event that carries a reply."""
 # The order in which the states of one generation can follow each other.
 _RANKS: Final = {
     State.FAILED: 1,
@@ -132,8 +136,40 @@ def endpoint_disabled_callback(delivery: Notification, reason: str, at: datetime
     return _webhook(delivery, event, "endpoint.disabled", at, data).for_request(request_hash)
 
 
+def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) -> Notification:
+    """The webhook that carries a reply. It names the ``answered`` SMS only to its own application.
+
+    A vendor's repeat is a duplicate, even if it has another time or follows another SMS.
+    """
+    own = answered if answered and answered.callback == reply.callback else None
+    event = f"{RECEIVED} {reply.identity}"
+    data = {
+        "id": _webhook_id(event),
+        "state": RECEIVED,
+        "sequence": 0,
+        "at": reply.at.isoformat(),
+        "channel": reply.channel,
+        "provider": reply.provider,
+        "reason": None,
+        "sender": reply.sender,
+        "text": reply.text,
+        "partial": reply.partial,
+        "keyword": reply.keyword,
+        "in_reply_to": own.id if own else None,
+        "labels": dict(own.labels) if own else {},
+    }
+    webhook = _webhook(reply, event, f"sms.{RECEIVED}", reply.at, data)
+    labels = {**webhook.labels, REPLY_FROM_LABEL: reply.sender_key}
+    webhook = webhook.evolve(labels=labels, created_at=reply.received_at)
+    return webhook.for_request(reply.identity[:16])
+
+
+def _webhook_id(event: str) -> str:
+    return CALLBACK_PREFIX + hashlib.sha256(event.encode()).hexdigest()[:32]
+
+
 def _webhook(
-    record: NotificationRecord | Notification,
+    record: NotificationRecord | Notification | ReplyText,
     event: str,
     kind: str,
     at: datetime,
@@ -141,7 +177,7 @@ def _webhook(
 ) -> Notification:
     name = record.callback or ""
     return Notification(
-        id=CALLBACK_PREFIX + hashlib.sha256(event.encode()).hexdigest()[:32],
+        id=_webhook_id(event),
         channel="webhook",
         recipient=f"https://{callback_host(name)}/",
         data={"type": kind, "timestamp": at.isoformat(), "data": data},

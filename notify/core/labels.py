@@ -27,6 +27,8 @@ APPLICATION_LABEL: Final = "notify.application"
 Python program may begin an id with anything."""
 ENDPOINT_LABEL: Final = "notify.endpoint"
 EVENT_TYPE_LABEL: Final = "notify.event"
+REPLY_FROM_LABEL: Final = "notify.reply_from"
+"""The hash of the number whose reply a callback carries. An erasure of the number covers it."""
 IN_BATCH: Final = "notify.batch"
 """The label that names a row's batch if the row has a label ``batch`` of its own."""
 
@@ -45,6 +47,7 @@ class LabelRule(Flag):
 INTERNAL_LABELS: Final = {
     "batch": LabelRule.NOT_FROM_KEYS,
     IN_BATCH: LabelRule.NOT_FROM_KEYS,
+    REPLY_FROM_LABEL: LabelRule.NOT_FROM_KEYS,
     "replay": LabelRule.NOT_FROM_KEYS,
     "schedule": LabelRule.NOT_FROM_KEYS,
     "planned": LabelRule.NOT_FROM_KEYS,
@@ -78,6 +81,10 @@ class InternalLabels:
     @property
     def person(self) -> str | None:
         return self._labels.get(PERSON_LABEL)
+
+    @property
+    def reply_from(self) -> str | None:
+        return self._labels.get(REPLY_FROM_LABEL)
 
     @property
     def category(self) -> str | None:
@@ -137,7 +144,7 @@ def is_own_label(name: str) -> bool:
 
 def is_personal_label(name: str) -> bool:
     """Whether its value identifies a person, and must therefore stay out of URLs."""
-    return name == PERSON_LABEL
+    return name in (PERSON_LABEL, REPLY_FROM_LABEL)
 
 
 def without_labels(labels: Mapping[str, str], *names: str) -> dict[str, str]:

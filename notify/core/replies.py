@@ -1,10 +1,13 @@
-"""STOP and START: a recipient's reply, as it travels on the queue of receipts."""
+"""A recipient's reply, as it travels from the API to the archiver.
+
+STOP and START use the queue of receipts. Texts have a queue of their own, because the archivers of
+0.5 and earlier would take any other reply for START.
+"""
 
 import json
-import unicodedata
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
-from typing import Final, get_type_hints
+from typing import Final, TypeVar, get_type_hints
 
 from notify.core.channels import CHANNELS
 from notify.core.message import CONTENT_TYPE, Message
@@ -14,6 +17,7 @@ from notify.errors import MessageError
 VERSION: Final = 1
 REPLY_TYPE: Final = "notify.reply"
 """The AMQP type that tells a reply from a receipt."""
+_TEXT_TYPE: Final = "notify.reply-text"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
@@ -32,43 +36,66 @@ class Reply:
     identity: str
 
 
-_TYPES: Final = get_type_hints(Reply)
+@dataclass(frozen=True, kw_only=True, slots=True, repr=False)
+class ReplyText:
+    """Any reply to a provider that has a ``replies_callback``."""
+
+    channel: str
+    provider: str
+    callback: str
+    sender: str
+    sender_key: str
+    """The hash of the number."""
+    text: str
+    partial: bool
+    """Whether the text is only a part of what was sent."""
+    keyword: str | None
+    """"stop" or "start", if the reply was taken as that."""
+    at: datetime
+    received_at: datetime
+    """By the site's clock, so that it can be compared with an erasure."""
+    identity: str
+    """A hash that the vendor's repeats of this event share."""
 
 
-def keyword_form(text: str) -> str:
-    """Returns a text as keywords are compared: its words in capitals, without accents.
-
-    Punctuation and symbols separate words, unless the text has nothing else.
-    """
-    letters = (
-        each if unicodedata.category(each)[0] in "LMN" else " "
-        for each in unicodedata.normalize("NFKD", text)
-        if not "\u0300" <= each <= "\u036f" and not "\ufe00" <= each <= "\ufe0f"
-    )
-    words = unicodedata.normalize("NFC", "".join(letters)).split() or text.split()
-    return " ".join(words).upper()
+_Value = TypeVar("_Value", Reply, ReplyText)
+_FIELD_TYPES: Final = {each: get_type_hints(each) for each in (Reply, ReplyText)}
 
 
-def encode_reply(reply: Reply) -> Message:
-    """Builds the message for the exchange ``notify.receipts``."""
+def encode_reply(reply: Reply | ReplyText) -> Message:
+    """Builds the message for the exchange ``notify.receipts``, or ``notify.replies``."""
+    kind = REPLY_TYPE if isinstance(reply, Reply) else _TEXT_TYPE
     return Message(
         body=json.dumps({"v": VERSION, **asdict(reply)}, default=datetime.isoformat).encode(),
         headers={},
-        properties={"content_type": CONTENT_TYPE, "delivery_mode": 2, "type": REPLY_TYPE},
+        properties={"content_type": CONTENT_TYPE, "delivery_mode": 2, "type": kind},
         routing_key=f"{reply.channel}.{reply.provider}",
     )
 
 
 def decode_reply(body: bytes) -> Reply:
     """Reads what ``encode_reply`` made. Raises ``MessageError``, which quotes nothing of it."""
+    return _decode(body, Reply)
+
+
+def decode_reply_text(body: bytes) -> ReplyText:
+    """Like ``decode_reply``, for a message of ``notify.replies``."""
+    return _decode(body, ReplyText)
+
+
+def _decode(body: bytes, cls: type[_Value]) -> _Value:
+    types = _FIELD_TYPES[cls]
     try:
         values = read_json(body)
-        values["at"] = datetime.fromisoformat(values["at"]).astimezone(UTC)
-        typed = all(isinstance(values[name], kind) for name, kind in _TYPES.items())
-        if values["v"] != VERSION or not typed or values["channel"] not in CHANNELS:
+        for name, kind in types.items():
+            if kind is datetime:
+                values[name] = datetime.fromisoformat(values[name]).astimezone(UTC)
+            if not isinstance(values[name], kind):
+                raise TypeError
+            if kind is str and name != "text" and not values[name].isprintable():
+                raise ValueError
+        if values["v"] != VERSION or values["channel"] not in CHANNELS:
             raise ValueError
-        if not all(values[name].isprintable() for name, kind in _TYPES.items() if kind is str):
-            raise ValueError
-        return Reply(**{name: values[name] for name in _TYPES})
+        return cls(**{name: values[name] for name in types})
     except (KeyError, OverflowError, TypeError, ValueError):
         raise MessageError(f"it is not a reply of version {VERSION}") from None

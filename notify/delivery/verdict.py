@@ -15,6 +15,7 @@ from notify.core.broadcasts import LEFT_TEXT
 from notify.core.family import emptied_text
 from notify.core.history import Cause
 from notify.core.kinds import Kind
+from notify.core.labels import InternalLabels
 from notify.core.memories import MEMORIES, Memory, Retentions, outlived
 from notify.core.message import Envelope
 from notify.core.notification import Notification
@@ -133,6 +134,8 @@ def _judge_kind(facts: ClaimFacts) -> Verdict:
     match kind := facts.envelope.kind:
         case Kind.PLAIN:
             return _erased(facts) or _stopped(facts) or _judge_plain(facts)
+        case Kind.CALLBACK if InternalLabels(facts.envelope.notification.labels).reply_from:
+            return _erased(facts) or _stopped(facts) or PROCEED
         case Kind.CALLBACK | Kind.HEARTBEAT:
             return _stopped(facts) or PROCEED
         case Kind.MESSAGE:

@@ -230,7 +230,9 @@ class SuppressionList:
                 erased_at is not None and notification.created_at <= erased_at,
             )
 
-        keys = f"{self._suppressions}:{channel}:{name}", mark_key(self._prefix, name)
+        # The callback with a reply is erased with the number that has replied.
+        sender = InternalLabels(notification.labels).reply_from if channel == _WEBHOOK else None
+        keys = f"{self._suppressions}:{channel}:{name}", mark_key(self._prefix, sender or name)
         return scripts.STANDING.command(keys, (), parse, read_only=True)
 
     def stopping(self, notification: Notification) -> Suppression | None:

@@ -17,7 +17,7 @@ from notify.config import PROCESSES, Settings, load_settings
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.destinations import is_sandbox
 from notify.config.folders import private_file
-from notify.config.load import WEBHOOK_SANDBOX
+from notify.config.load import WEBHOOK_SANDBOX, load_before_adding_callback
 from notify.config.provider_warnings import provider_warnings
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import ConfigError
@@ -153,7 +153,8 @@ def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:
     if source.resolve() == config.resolve():
         source = (config / MAIN_FILE).readlink().parent
     with Sandbox() as sandbox:
-        settings = load_settings(source, environment(_NOT_STARTED, sandbox, config.parent, _NAME))
+        environ = environment(_NOT_STARTED, sandbox, config.parent, _NAME)
+        settings = load_before_adding_callback(source, environ, _APPLICATION)
     if settings.problems:
         raise ConfigError(settings.problems)
     if settings.redis.cluster_url and not servers_from_environment():

@@ -17,6 +17,7 @@ from urllib.parse import parse_qsl, quote, quote_plus, unquote, urlsplit
 
 from notify.core.devices import Device
 from notify.core.email_fields import Mailbox
+from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.recipients import canonical
 
@@ -50,11 +51,12 @@ support system team test unknown usenet user users webmaster welcome
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PrivateData:
     """The values to redact: ``secrets`` and ``texts`` also where they are quoted in part, and
-    ``words`` only as whole words."""
+    ``words`` only as whole words. With ``everything``, nothing of a response is kept."""
 
     secrets: tuple[str, ...] = ()
     texts: tuple[str, ...] = ()
     words: tuple[str, ...] = ()
+    everything: bool = False
 
 
 def private_to(notification: Notification, secrets: Iterable[str] = ()) -> PrivateData:
@@ -91,6 +93,8 @@ def private_to(notification: Notification, secrets: Iterable[str] = ()) -> Priva
             "\n".join(leaves[_MAX_LEAVES:]),
         ),
         words=tuple(filter(None, map(_private_word, addresses))),
+        # A reply such as "NO" is too short to be recognized in the application's response.
+        everything=InternalLabels(notification.labels).reply_from is not None,
     )
 
 
@@ -105,6 +109,8 @@ def _private_word(address: str) -> str | None:
 
 def excerpt(answer: bytes, private: PrivateData) -> str:
     """Return at most 300 redacted, printable characters from a response's first 2,000 bytes."""
+    if private.everything and answer:
+        return _MASK
     text = answer[:_MAX_INPUT].decode(errors="replace")
     short = _limit_total(each for each in private.texts if len(each) <= len(text))
     text = _hide_whole(text, [*_encodings(private.secrets), *_encodings(short)])

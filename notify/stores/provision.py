@@ -24,7 +24,12 @@ _UNNOTED: Final = (
 def wanted(settings: Settings) -> Topology:
     """The topology for this configuration."""
     broker = settings.broker
-    return topology.build(settings.queues(), broker.retry_delays, broker.delivery_limit)
+    return topology.build(
+        settings.queues(),
+        broker.retry_delays,
+        broker.delivery_limit,
+        replies=settings.forwards_replies,
+    )
 
 
 def declare_all(settings: Settings) -> str | None:

@@ -330,6 +330,11 @@ class ArchiverMetrics(ProcessMetrics):
             " (its person) or unreadable",
             "outcome",
         )
+        self.replies = self._counter(
+            "notify_replies",
+            "SMS replies taken from RabbitMQ: forwarded (including repeats), erased or unreadable",
+            "outcome",
+        )
         self.callback_seconds = self._gauge(
             "notify_callbacks_oldest_waiting_seconds",
             "Age of the oldest unpublished callback, or 0",

@@ -209,14 +209,15 @@ groups:
       # A page, because nobody is suppressed for a bounce or a complaint meanwhile.
       - alert: NotifyArchiverStopped
         expr: >-
-          min(max by (role) (notify_queue_consumers{role=~"dead|receipts|inbox"})) == 0
+          min(max by (role) (notify_queue_consumers{role=~"dead|receipts|inbox|replies"})) == 0
           unless on () max(notify_archive_up) == 0
         for: 3m
         labels: {severity: page}
         annotations:
           summary: "no archiver is running"
           description: >-
-            The queue notify.dead, notify.receipts or notify.inbox has no consumer. Without an archiver,
+            The queue notify.dead, notify.receipts, notify.inbox or notify.replies has no consumer.
+            Without an archiver,
             bounces and complaints suppress nobody, workflows fall back as if nothing was delivered,
             inbox items and callbacks wait, and records are dropped beyond archive.max_backlog.
           runbook_url: "{{ $externalURL }}/user/notify/archiver-stopped.md"
@@ -237,7 +238,7 @@ groups:
       - alert: NotifyArchiverLate
         expr: >-
           max(notify_archive_oldest_waiting_seconds) > 300
-          or max(notify_queue_messages{role=~"dead|receipts|inbox",state="ready"}) > 5000
+          or max(notify_queue_messages{role=~"dead|receipts|inbox|replies",state="ready"}) > 5000
         for: 10m
         labels: {severity: ticket}
         annotations:

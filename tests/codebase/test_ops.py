@@ -11,7 +11,7 @@ from notify.broker.topology import Policy, build
 from notify.cli.main import cli
 
 ROOT = Path(__file__).parents[2]
-TOPOLOGY = build([("sms", "normal"), ("inbox", "normal")], [1], 10)
+TOPOLOGY = build([("sms", "normal"), ("inbox", "normal")], [1], 10, replies=True)
 UNITS = sorted((ROOT / "systemd").glob("notify-*.service"))
 
 

@@ -33,7 +33,7 @@ class ViewedMessage:
         """The status that it reports, if it is one of Notify's own callbacks."""
         match self.received.channel, self.json:
             case "webhook", {"type": str(kind), "data": {"id": str(), "state": str()} as data}:
-                return dict(data) if kind.startswith("notification.") else None
+                return dict(data) if kind.startswith(("notification.", "sms.received")) else None
         return None
 
     @property
@@ -53,6 +53,8 @@ class ViewedMessage:
 
     @property
     def summary(self) -> str:
+        if self.reported and "text" in self.reported:
+            return f"Reply: {self.reported['text']}"[:200]
         if self.reported:
             return f"{self.reported['id']} is {self.reported['state']}"
         return self.received.subject or self.received.body[:200]

@@ -146,12 +146,12 @@ def email_file(feed: _Feed, number: int, index: int) -> Response:
 
 @router.post("/{number}/reply")
 def reply(
-    request: Request, feed: _Feed, number: int, text: Annotated[Literal["STOP", "START"], Form()]
+    request: Request, feed: _Feed, number: int, text: Annotated[str, Form(min_length=1)]
 ) -> Response:
     sender = _of_channel(feed, number, "sms").received.recipient
-    record_action(request, "sandbox reply", text, f"from {mask(sender)}")
+    record_action(request, "sandbox reply", f"to message {number}", f"from {mask(sender)}")
     feed.sandbox.reply(sender, text)
-    return redirect(url("/sandbox", show=number), f"{mask(sender)} has replied {text}.")
+    return redirect(url("/sandbox", show=number), f"{mask(sender)} has replied.")
 
 
 def _of_channel(feed: ArrivalFeed, number: int, channel: str) -> ViewedMessage:

@@ -284,7 +284,9 @@ class PersonalData:
         except ManagementUnavailable:
             return None
         channels = () if person.people else self._settings.channels
-        others = tuple(f"notify.{name}." for name in channels if name != person.channel)
+        may_have_replied = person.channel == "sms" and self._settings.forwards_replies
+        own = (person.channel, "webhook") if may_have_replied else (person.channel,)
+        others = tuple(f"notify.{name}." for name in channels if name not in own)
         counts = {
             name: status.ready + status.unacknowledged + status.held_back
             for name, status in queues.items()

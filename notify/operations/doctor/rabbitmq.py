@@ -90,7 +90,7 @@ def gather(settings: Settings) -> RabbitFacts:
     with suppress(LedgerUnavailable), Stores(settings) as stores:
         paused = paused_queues(settings, stores.ledger)
     consumed = {
-        *archiver_queues(settings.queues()),
+        *archiver_queues(settings.queues(), replies=settings.forwards_replies),
         *(work_queue(channel, each) for channel, each in settings.queues()),
     }
     with closing(Management(settings.broker)) as api:

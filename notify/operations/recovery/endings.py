@@ -130,8 +130,11 @@ def _with_state(record: NotificationRecord) -> NotificationRecord:
 def _erased(page: Sequence[Stranded], stores: Stores) -> set[str]:
     """Returns the ids of those whose person or address was erased after they were accepted."""
     personal = (Kind.PLAIN, Kind.RUN, Kind.MESSAGE, Kind.DIGEST)
-    records = [each.record for each in page if each.record.kind in personal]
-    keys = {each.id: InternalLabels(each.labels).person or each.recipient_key for each in records}
+    records, keys = [each.record for each in page], {}
+    for each in records:
+        labels = InternalLabels(each.labels)
+        own = labels.person or each.recipient_key
+        keys[each.id] = own if each.kind in personal else labels.reply_from
     wanted = {*filter(None, keys.values())}
     people, addresses = stores.people.get_many(wanted), stores.erasures.times(wanted)
     found = {

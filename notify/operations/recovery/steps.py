@@ -8,7 +8,7 @@ from itertools import chain
 from notify.archiver.consent import ConsentKeeper
 from notify.archiver.mover import move_waiting
 from notify.archiver.restores import advance_counters
-from notify.broker.topology import INBOX, RECEIPTS
+from notify.broker.topology import INBOX, RECEIPTS, REPLIES, work_queue
 from notify.directory.watch import HOLD_REMEDY
 from notify.errors import LedgerUnavailable
 from notify.operations.recovery.archive import advance_change_counter, reconcile_archive
@@ -113,6 +113,14 @@ def caveats(evidence: LossEvidence) -> Iterator[str]:
         )
     if any(losses.of_queue(each, evidence.horizon) for each in (INBOX, RECEIPTS)):
         yield "Inbox items and receipts that waited for the archiver are lost, and not listed."
+    carriers = (REPLIES, work_queue("webhook", "normal"))
+    if evidence.stores.settings.forwards_replies and any(
+        losses.of_queue(each, evidence.horizon) for each in carriers
+    ):
+        yield (
+            "SMS replies that had not reached the application are lost, and may not be listed."
+            " Look them up at the provider."
+        )
     if evidence.has_redis_lost:
         yield (
             "If the archive was restored too, then opt-outs, erasures, cancellations and"

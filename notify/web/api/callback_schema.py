@@ -173,3 +173,48 @@ def endpoint_disabled(
     webhook_signature: _Signature,
 ) -> None:
     """Posted to the application that sent the event, whatever its callback's `events` are."""
+
+
+class SmsReply(BaseModel):
+    """An SMS that a provider has received. Unlike other events, it has a number and content."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    id: str
+    """The event's own id, which is the same for every repeat of the reply."""
+    state: Literal["received"]
+    sequence: Literal[0]
+    at: datetime
+    """The provider's time, or else that of the arrival at Notify."""
+    channel: str
+    provider: str
+    reason: str | None
+    """Always null."""
+    sender: str = Field(examples=["+491701234567"])
+    text: str
+    partial: bool
+    """Whether the text is only a part of a long SMS."""
+    keyword: Literal["stop", "start"] | None
+    """Set if Notify has taken the reply as an opt-out or an opt-in."""
+    in_reply_to: str | None
+    """The id of the latest SMS to the number through this provider, if it named this callback."""
+    labels: dict[str, str]
+    """The labels of the SMS `in_reply_to`."""
+
+
+class SmsReplyBody(BaseModel):
+    """An event in the format of Standard Webhooks."""
+
+    type: Literal["sms.received"]
+    timestamp: datetime
+    data: SmsReply
+
+
+@router.post("sms-received", response_class=Response, response_description=_ACKNOWLEDGED)
+def sms_received(
+    body: SmsReplyBody,
+    webhook_id: _Id,
+    webhook_timestamp: _Timestamp,
+    webhook_signature: _Signature,
+) -> None:
+    """Posted to a provider's `replies_callback`, whatever that callback's `events` are."""

@@ -2,7 +2,8 @@
 
 Neither Redis nor the archive is asked, because some vendors wait less than a second. The archiver
 finds out later which notification a receipt belongs to. STOP and START replies are queued too, and
-are also applied in Redis at once, so that they work while the archiver is down.
+are also applied in Redis at once, so that they work while the archiver is down. The texts of
+replies follow on their own queue, so that a fault there holds up no STOP.
 """
 
 import logging
@@ -19,12 +20,12 @@ from fastapi.routing import APIRoute
 
 from notify.broker import Outgoing
 from notify.broker.publisher import publish_outcome
-from notify.broker.topology import RECEIPTS
+from notify.broker.topology import RECEIPTS, REPLIES
 from notify.config import AnyProvider, Settings
 from notify.config.profiles import ReceiptSpec
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, encode_receipt
-from notify.core.replies import Reply, encode_reply
+from notify.core.replies import Reply, ReplyText, encode_reply
 from notify.errors import (
     ConfigError,
     ForgedReceipt,
@@ -56,6 +57,7 @@ _CONFIRM_TIMEOUT: Final = 4.0
 _CHALLENGE: Final = {"WWW-Authenticate": "URL-Token"}
 # A body up to this many bytes is read on the event loop, which is quicker than passing it on.
 _SMALL_BODY: Final = 4096
+_Queued = DeliveryReceipt | Reply | ReplyText
 
 
 class _PlainRoute(APIRoute):
@@ -134,10 +136,13 @@ async def _take(
     # This comes first because some vendors do not repeat a reply that RabbitMQ fails to take.
     if replies := [each for each in results if isinstance(each, Reply)]:
         await run_in_threadpool(_apply_replies, services, replies)
-    if events := [each for each in results if not isinstance(each, IgnoredEvent)]:
-        kind = RECEIPTS, scope.channel, scope.provider
-        await app.state.group_commit.join(kind, events, partial(_publish, services))
+    for exchange, types in ((RECEIPTS, (DeliveryReceipt, Reply)), (REPLIES, (ReplyText,))):
+        if events := [each for each in results if isinstance(each, types)]:
+            kind = exchange, scope.channel, scope.provider
+            await app.state.group_commit.join(kind, events, partial(_publish, services, exchange))
     for result in results:
+        if isinstance(result, ReplyText):  # another result stands for the same event
+            continue
         if isinstance(result, Reply):
             state = "stop" if result.stop else "start"
         else:
@@ -152,14 +157,15 @@ def _read(
     scope: ReceiptScope,
     provider: AnyProvider,
     spec: ReceiptSpec,
-) -> list[DeliveryReceipt | Reply | IgnoredEvent]:
+) -> list[_Queued | IgnoredEvent]:
     if exceeded := RECEIPT_LIMITS.exceeded_by(outline_of(request.body)):
         raise ProblemError("too-large", f"the body has more than {exceeded}")
     now = request.received_at
-    return [
-        read_reply(event, provider, scope, settings, now) or read_receipt(event, spec, scope, now)
-        for event in read_events(request, provider, spec)
-    ]
+    results: list[_Queued | IgnoredEvent] = []
+    for event in read_events(request, provider, spec):
+        reply = read_reply(event, provider, scope, settings, now)
+        results += reply or [read_receipt(event, spec, scope, now)]
+    return results
 
 
 def _apply_replies(services: Services, replies: Iterable[Reply]) -> None:
@@ -168,17 +174,17 @@ def _apply_replies(services: Services, replies: Iterable[Reply]) -> None:
             services.stores.suppressions.apply_reply(reply)
 
 
-def _publish(services: Services, requests: Iterable[Iterable[DeliveryReceipt | Reply]]) -> None:
+def _publish(services: Services, exchange: str, requests: Iterable[Iterable[_Queued]]) -> None:
     """Raises unless all events are confirmed. The vendor then repeats them, which does no harm."""
     messages = [
-        encode_reply(each) if isinstance(each, Reply) else encode_receipt(each)
+        encode_receipt(each) if isinstance(each, DeliveryReceipt) else encode_reply(each)
         for events in requests
         for each in events
     ]
     if len(messages) == 1:  # ``publish_many`` needs a connection to itself
-        services.stores.publisher.publish(RECEIPTS, messages[0], timeout=_CONFIRM_TIMEOUT)
+        services.stores.publisher.publish(exchange, messages[0], timeout=_CONFIRM_TIMEOUT)
         return
-    items = (Outgoing(key=None, exchange=RECEIPTS, message=each) for each in messages)
+    items = (Outgoing(key=None, exchange=exchange, message=each) for each in messages)
     for published in services.stores.publisher.publish_many(items, timeout=_CONFIRM_TIMEOUT):
         services.metrics.publishes.labels(publish_outcome(published.error)).inc()
         if published.error is not None:

@@ -922,6 +922,26 @@ export interface webhooks {
         patch?: never;
         trace?: never;
     };
+    "sms-received": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sms Received
+         * @description Posted to a provider's `replies_callback`, whatever that callback's `events` are.
+         */
+        post: operations["sms_receivedsms_received_post"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
 }
 export interface components {
     schemas: {
@@ -2966,6 +2986,88 @@ export interface components {
              * @example quiet_hours
              */
             cause?: string | null;
+        };
+        /**
+         * SmsReply
+         * @description An SMS that a provider has received. Unlike other events, it has a number and content.
+         */
+        SmsReply: {
+            /**
+             * Id
+             * @description The event's own id, which is the same for every repeat of the reply.
+             */
+            id: string;
+            /**
+             * State
+             * @constant
+             */
+            state: "received";
+            /**
+             * Sequence
+             * @constant
+             */
+            sequence: 0;
+            /**
+             * At
+             * Format: date-time
+             * @description The provider's time, or else that of the arrival at Notify.
+             */
+            at: string;
+            /** Channel */
+            channel: string;
+            /** Provider */
+            provider: string;
+            /**
+             * Reason
+             * @description Always null.
+             */
+            reason: string | null;
+            /**
+             * Sender
+             * @example +491701234567
+             */
+            sender: string;
+            /** Text */
+            text: string;
+            /**
+             * Partial
+             * @description Whether the text is only a part of a long SMS.
+             */
+            partial: boolean;
+            /**
+             * Keyword
+             * @description Set if Notify has taken the reply as an opt-out or an opt-in.
+             */
+            keyword: ("stop" | "start") | null;
+            /**
+             * In Reply To
+             * @description The id of the latest SMS to the number through this provider, if it named this callback.
+             */
+            in_reply_to: string | null;
+            /**
+             * Labels
+             * @description The labels of the SMS `in_reply_to`.
+             */
+            labels: {
+                [key: string]: string;
+            };
+        };
+        /**
+         * SmsReplyBody
+         * @description An event in the format of Standard Webhooks.
+         */
+        SmsReplyBody: {
+            /**
+             * Type
+             * @constant
+             */
+            type: "sms.received";
+            /**
+             * Timestamp
+             * Format: date-time
+             */
+            timestamp: string;
+            data: components["schemas"]["SmsReply"];
         };
         /**
          * State
@@ -8351,6 +8453,35 @@ export interface operations {
         requestBody: {
             content: {
                 "application/json": components["schemas"]["DisabledEndpointBody"];
+            };
+        };
+        responses: {
+            /** @description Any 2xx status acknowledges the event, and 410 disables the callback. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    sms_receivedsms_received_post: {
+        parameters: {
+            query?: never;
+            header: {
+                /** @description The same for every retry of an event. */
+                "webhook-id": string;
+                /** @description Seconds since 1970. */
+                "webhook-timestamp": number;
+                /** @description As defined by Standard Webhooks. */
+                "webhook-signature": string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SmsReplyBody"];
             };
         };
         responses: {

@@ -19,7 +19,7 @@ from notify_client.people import Person
 from notify_client.preferences import Category, CategoryPreferences, ChannelPreference, Links
 from notify_client.previews import Preview
 from notify_client.request import Attachment, Fields, Notification
-from notify_client.results import Accepted, CallbackEvent, Status, Suppression
+from notify_client.results import Accepted, CallbackEvent, ReplyEvent, Status, Suppression
 from notify_client.tenants import Tenant
 from notify_client.topics import BroadcastStatus, MissedRun
 
@@ -50,6 +50,7 @@ __all__ = [
     "Person",
     "Preview",
     "RateLimited",
+    "ReplyEvent",
     "Status",
     "Suppression",
     "Tenant",

@@ -7,7 +7,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 
 from notify_client.errors import InvalidCallback
-from notify_client.results import CallbackEvent
+from notify_client.results import CallbackEvent, ReplyEvent
 
 
 def verify_callback(
@@ -16,7 +16,7 @@ def verify_callback(
     """Returns the event in a raw request body, or raises ``InvalidCallback``.
 
     The request's timestamp may be off by ``tolerance`` seconds. A ``secret`` that is empty or not
-    base64 raises ``ValueError``.
+    base64 raises ``ValueError``. An SMS reply is a ``ReplyEvent``.
     """
     found = {name.lower(): value for name, value in headers.items()}
     try:
@@ -30,7 +30,8 @@ def verify_callback(
     if abs(time.time() - timestamp) > tolerance:
         raise InvalidCallback(f"The timestamp is off by more than {tolerance:g} seconds")
     try:
-        return CallbackEvent.from_json(json.loads(body)["data"])
+        data = json.loads(body)["data"]
+        return (ReplyEvent if data["state"] == "received" else CallbackEvent).from_json(data)
     except (AttributeError, KeyError, TypeError, ValueError):
         raise InvalidCallback("The body is not a status event") from None
 

@@ -15,7 +15,7 @@ _LINE: Final = r"[^\x00-\x1f\x7f-\x9f\u2028\u2029]"
 _TYPE: Final = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
 _RESERVED_LABEL: Final = (
     r"batch|replay|schedule|planned|callback"
-    r"|notify\.(batch|run|person|until|application|tenant|broadcast)"
+    r"|notify\.(batch|run|person|until|application|tenant|broadcast|reply_from)"
 )
 _RESERVED_HEADER: Final = (
     "(webhook|content|proxy)-.*|accept(-encoding)?|connection|expect|host|http2-settings|te"

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from datetime import datetime
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -119,6 +119,23 @@ class CallbackEvent(_Outcome):
     tenant: str | None = None
     endpoint: str | None = None
     result_sequence: int | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReplyEvent(CallbackEvent):
+    """An SMS that a provider has received, with the ``state`` "received" and the ``sequence`` 0.
+
+    ``id`` is the event's own, and is the same for every repeat.
+    """
+
+    sender: str = field(repr=False)
+    text: str = field(repr=False)
+    partial: bool = False
+    """Whether the text is only a part of a long SMS."""
+    keyword: Literal["stop", "start"] | None = None
+    """Set if Notify has taken the reply as an opt-out or an opt-in."""
+    in_reply_to: str | None = None
+    """The id of the latest SMS to the number, if it named this callback. ``labels`` are its own."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
 from hashlib import sha256
-from typing import Any, Final, Unpack
+from typing import Any, Final, Literal, Unpack
 from urllib.parse import unquote
 from uuid import uuid4
 
@@ -111,20 +111,52 @@ class FakeClient(Client):
     ) -> tuple[bytes, dict[str, str]]:
         """Returns the body and headers of a signed callback with a state, or a run's ``result``."""
         status = without_family(self._server.find(id))
-        at, event_id, now = status["changed_at"], uuid4().hex, int(time.time())
+        at = status["changed_at"]
         hidden = ("recipient",) if result else ("recipient", "result", "result_cause")
         data = {name: value for name, value in status.items() if name not in hidden} | {"at": at}
         if result:
             data |= {"state": data["result"], "reason": data.get("result_cause")}
             data |= {"sequence": 0, "result_sequence": data["sequence"]}
-        kind = "run" if result else "notification"
-        event = {"type": f"{kind}.{data['state']}", "timestamp": at, "data": data}
-        body = json.dumps(event).encode()
-        return body, {
-            "webhook-id": event_id,
-            "webhook-timestamp": str(now),
-            "webhook-signature": sign(body, event_id, now, secret),
+        return _signed("run" if result else "notification", data, secret)
+
+    def reply_callback(
+        self,
+        sender: str,
+        text: str,
+        secret: str,
+        *,
+        in_reply_to: str | None = None,
+        keyword: Literal["stop", "start"] | None = None,
+    ) -> tuple[bytes, dict[str, str]]:
+        """Like ``callback``, for an SMS reply. It suppresses nobody, whatever its ``keyword``."""
+        answered = self._server.find(in_reply_to) if in_reply_to else {}
+        data = {
+            "id": f"status:{uuid4().hex}",
+            "state": "received",
+            "sequence": 0,
+            "at": datetime.now(UTC).isoformat(),
+            "channel": "sms",
+            "provider": "fake",
+            "reason": None,
+            "sender": sender,
+            "text": text,
+            "partial": False,
+            "keyword": keyword,
+            "in_reply_to": answered.get("id"),
+            "labels": answered.get("labels", {}),
         }
+        return _signed("sms", data, secret)
+
+
+def _signed(kind: str, data: Mapping[str, Any], secret: str) -> tuple[bytes, dict[str, str]]:
+    event_id, now = uuid4().hex, int(time.time())
+    event = {"type": f"{kind}.{data['state']}", "timestamp": data["at"], "data": data}
+    body = json.dumps(event).encode()
+    return body, {
+        "webhook-id": event_id,
+        "webhook-timestamp": str(now),
+        "webhook-signature": sign(body, event_id, now, secret),
+    }
 
 
 class _FakeServer(Transport):

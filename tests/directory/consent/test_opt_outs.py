@@ -1,6 +1,5 @@
 """From a vendor's event, a reply or an API call to what is sent, with real processes."""
 
-import hmac
 import json
 from contextlib import closing
 from dataclasses import replace
@@ -15,51 +14,27 @@ from notify_client import verify_callback
 from notify.archive.actions import list_actions
 from notify.broker.topology import RECEIPTS
 from notify.config import load_settings
-from notify.config.receipts import ReceiptScope
 from notify.core.notification import Notification
 from notify.core.replies import Reply, encode_reply
 from notify.operations.api_keys import create_key
 from notify.stores import Stores
 from notify.testing.sandbox import Sandbox, SandboxClient
 from tests.support.deployment import Deployment, sms
-from tests.support.providers.receipt_signing import Telnyx, base64
+from tests.support.providers.replying import (
+    SECRET,
+    TELNYX,
+    VENDORS,
+    plivo,
+    telnyx,
+    twilio,
+    url_of,
+    vonage,
+)
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("opt-outs")]
 
-SECRET, TELNYX = "k" * 44, Telnyx()
-# These providers only take replies: no number in the tests is in their country.
-VENDORS = """
-[[providers]]
-name = "twilio"
-type = "profile"
-profile = "twilio"
-countries = ["+352"]
-values = { account = "AC1", sender = "Notify" }
-secrets.auth_token_file = "secret"
-[[providers]]
-name = "vonage"
-type = "profile"
-profile = "vonage"
-countries = ["+352"]
-values = { key = "k", sender = "Notify" }
-secrets = { api_secret_file = "secret", signature_secret_file = "secret" }
-[[providers]]
-name = "telnyx"
-type = "profile"
-profile = "telnyx"
-countries = ["+352"]
-values = { sender = "+15550100" }
-secrets = { api_key_file = "secret", public_key_file = "telnyx" }
-[[providers]]
-name = "plivo"
-type = "profile"
-profile = "plivo"
-countries = ["+352"]
-values = { auth_id = "MA1", sender = "Notify" }
-secrets.auth_token_file = "secret"
-"""
 KEYS = {
     "crm": {"scopes": ["suppress", "suppressions"]},
     "old": {"scopes": ["send", "read", "reveal", "suppress", "people"]},
@@ -114,10 +89,6 @@ def site(tmp_path_factory, servers):
 @pytest.fixture
 def number():
     return f"+{next(_numbers)}"
-
-
-def url_of(site, provider, channel="sms", *notification):
-    return site.settings.receipts.address(ReceiptScope(channel, provider, *notification)).url
 
 
 def email(address, **values):
@@ -191,6 +162,7 @@ def test_stop_stops_every_sms_is_reported_to_the_last_sender_and_start_undoes_it
     logs = "".join(each.text() for each in site.processes)
     assert "tomorrow" not in logs
     assert number not in logs
+    assert "notify.replies" not in site.cli("queues").stdout
 
 
 def test_the_opt_out_callback_is_off_by_default(site, number):
@@ -202,43 +174,6 @@ def test_the_opt_out_callback_is_off_by_default(site, number):
     site.sandbox.reply(other, "STOP")
     eventually(lambda: opt_outs(site, "shop", later), "the later callback")
     assert opt_outs(site, "plain", id) == []
-
-
-def twilio(site, sender, text, secret=SECRET, **more):
-    from twilio.request_validator import RequestValidator
-
-    url = url_of(site, "twilio")
-    form = {"MessageSid": uuid4().hex, "SmsStatus": "received", "From": sender, "Body": text} | more
-    headers = {"X-Twilio-Signature": RequestValidator(secret).compute_signature(url, form)}
-    return requests.post(url, data=form, headers=headers, timeout=30)
-
-
-def vonage(site, sender, text, secret=SECRET, **more):
-    from vonage_http_client import Auth
-
-    fields = {"messageId": uuid4().hex, "msisdn": sender[1:], "text": text, "type": "text"} | more
-    auth = Auth(api_key="k", signature_secret=secret, signature_method="sha256")
-    fields["sig"] = auth.sign_params(fields)
-    return requests.get(url_of(site, "vonage"), params=fields, timeout=30)
-
-
-def telnyx(site, sender, text):
-    from telnyx.types import MessagingInboundMessagePayload
-
-    fields = {"id": uuid4().hex, "from": {"phone_number": sender}, "text": text}
-    payload = MessagingInboundMessagePayload.model_validate(fields).to_dict(mode="json")
-    body = json.dumps({"data": {"event_type": "message.received", "payload": payload}}).encode()
-    return requests.post(url_of(site, "telnyx"), body, headers=TELNYX.headers(body), timeout=30)
-
-
-def plivo(site, sender, text):
-    url, form = (
-        url_of(site, "plivo"),
-        {"MessageUUID": uuid4().hex, "From": sender[1:], "Text": text},
-    )
-    signature = base64(hmac.digest(SECRET.encode(), f"{url}054".encode(), "sha256"))
-    headers = {"X-Plivo-Signature-V2": signature, "X-Plivo-Signature-V2-Nonce": "054"}
-    return requests.post(url, data=form, headers=headers, timeout=30)
 
 
 @pytest.mark.parametrize("vendor", [telnyx, plivo])

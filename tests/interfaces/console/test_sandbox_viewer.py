@@ -131,11 +131,15 @@ def test_an_sms_has_its_segments_and_a_button_replies_stop(site, page):
     expect(message).to_contain_text(re.compile(r"Segments\s*2\s*Encoding\s*UCS-2, because of Ж"))
     with Stores(site.settings) as stores:
         message.get_by_role("button", name="Reply STOP").click()
-        expect(page.get_by_role("status")).to_contain_text("has replied STOP")
+        expect(page.get_by_role("status")).to_contain_text("has replied")
         eventually(lambda: stores.suppressions.get("sms", text.recipient), "the opt-out")
         check_page(page, "sandbox-sms")
         message.get_by_role("button", name="Reply START").click()
         eventually(lambda: not stores.suppressions.get("sms", text.recipient), "the opt-in")
+        page.reload()
+        message.get_by_role("textbox", name="Reply").fill("Please stop texting me")
+        message.get_by_role("button", name="Send reply").click()
+        eventually(lambda: stores.suppressions.get("sms", text.recipient), "the typed opt-out")
 
 
 def test_a_push_and_a_signed_webhook(site, page):

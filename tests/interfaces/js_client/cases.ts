@@ -19,6 +19,7 @@ import {
   type Notification,
   NotifyError,
   RateLimited,
+  type ReplyEvent,
   TooLate,
   Unavailable,
   verifyCallback,
@@ -377,6 +378,15 @@ const cases: Record<string, () => Promise<void>> = {
     await client.cancel("item-c", { withdraw: true });
     assert.equal((await (await fetch(await inbox.url(person))).json()).unread, 1);
     assert.equal(await inbox.markAllRead(person), 1);
+  },
+
+  async verifiesAReply() {
+    const { body, headers } = await eventually(async () => (await received("/hook/desk"))[0]);
+    const event = verifyCallback(body, headers, process.env.NOTIFY_CALLBACK_SECRET!);
+    if (event.state !== "received") throw new Error(`The state is ${event.state}`);
+    const reply: ReplyEvent = event;
+    assert.deepEqual([reply.sender, reply.text, reply.keyword], ["+12025550100", "YES", null]);
+    assert.match(reply.in_reply_to ?? "", /^test-/);
   },
 
   async verifiesARealCallback() {

@@ -86,7 +86,9 @@ def variables(servers, tmp_path_factory):
         (config / "callbacks.toml").write_text(
             f'[billing]\nurl = "{sandbox.http_url}/hook/billing"\n'
             f'secret_file = "{directory}/secret"\nevents = ["sent"]\n'
+            f'[desk]\nurl = "{sandbox.http_url}/hook/desk"\nsecret_file = "{directory}/secret"\n'
         )
+        assert site.cli("callback", "test", "desk", "--state", "received").returncode == 0
         keys = {
             name: create_key(config, **{"name": name, "scopes": ["send", "read"]} | values)[1]
             for name, values in KEYS.items()

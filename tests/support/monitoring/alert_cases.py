@@ -477,6 +477,15 @@ def _more() -> list[Case]:
         ),
         case(
             "NotifyArchiverStopped",
+            "fires for an archiver that does not know the replies",
+            {
+                f"notify_queue_consumers{{{DEAD}}}": "1x20",
+                'notify_queue_consumers{queue="notify.replies",role="replies"}': "0x20",
+            },
+            _page(),
+        ),
+        case(
+            "NotifyArchiverStopped",
             "fires if only receipts are not taken",
             {
                 f"notify_queue_consumers{{{DEAD}}}": "1x20",

@@ -1,0 +1,58 @@
+"""Finds the stop word or the start word in an SMS reply. Pure."""
+
+import re
+import unicodedata
+from collections.abc import Collection
+from typing import Final
+
+# "Please cancel" is more likely about an appointment than about all SMS.
+_ONLY_ALONE: Final = ("CANCEL", "END")
+_COURTESY: Final = (
+    *("PLEASE", "PLS", "PLZ", "KINDLY", "SORRY", "HI", "HELLO", "CHEERS"),
+    *("THANKS", "THANK YOU", "THANK U", "THANKYOU", "THX", "MANY THANKS", "THANKS A LOT"),
+    *("THANK YOU VERY MUCH", "THANK YOU SO MUCH", "MERCI", "SVP", "S IL VOUS PLAIT"),
+)
+_COMPLEMENTS: Final = (
+    *("ME", "NOW", "TEXTING", "MESSAGING", "CONTACTING", "SENDING", "THIS NUMBER"),
+    *("TEXTS", "MESSAGES", "THESE TEXTS", "THESE MESSAGES"),
+)
+# Phones turn two hyphens into an em dash.
+_SIGNATURE: Final = re.compile(r"--|\u2014|\bsent\s+from\b", re.IGNORECASE)
+
+
+def keyword_form(text: str) -> str:
+    """Returns a text as keywords are compared: its words in capitals, without accents.
+
+    Punctuation and symbols separate words, unless the text has nothing else.
+    """
+    letters = (
+        each if unicodedata.category(each)[0] in "LMN" else " "
+        for each in unicodedata.normalize("NFKD", text)
+        if not "\u0300" <= each <= "\u036f" and not "\ufe00" <= each <= "\ufe0f"
+    )
+    words = unicodedata.normalize("NFC", "".join(letters)).split() or text.split()
+    return " ".join(words).upper()
+
+
+def find_keyword(
+    text: str, stop_words: Collection[str], start_words: Collection[str]
+) -> str | None:
+    """Returns the keyword that a reply stands for. Both lists are in ``keyword_form``.
+
+    A start word counts only alone. A stop word also counts if the rest is courtesy, repetition, a
+    complement such as "texting me", or a signature.
+    """
+    whole = keyword_form(text)
+    if whole in stop_words or whole in start_words:
+        return whole
+    unsigned = keyword_form(_SIGNATURE.split(text, maxsplit=1)[0])
+    return _stop_word_in(unsigned, stop_words) or _stop_word_in(whole, stop_words)
+
+
+def _stop_word_in(words: str, stop_words: Collection[str]) -> str | None:
+    known = {*stop_words, *_COURTESY, *_COMPLEMENTS}
+    longest_first = "|".join(map(re.escape, sorted(known, key=len, reverse=True)))
+    phrases: list[str] = re.findall(rf"(?:{longest_first})(?!\S)|\S+", words)
+    if not known.issuperset(phrases):
+        return None
+    return next((each for each in phrases if each in stop_words and each not in _ONLY_ALONE), None)

@@ -134,9 +134,9 @@ def test_an_sms_has_its_segments_and_a_button_replies_stop(site, page):
         expect(page.get_by_role("status")).to_contain_text("has replied")
         eventually(lambda: stores.suppressions.get("sms", text.recipient), "the opt-out")
         check_page(page, "sandbox-sms")
-        message.get_by_role("button", name="Reply START").click()
+        with page.expect_event("load"):
+            message.get_by_role("button", name="Reply START").click()
         eventually(lambda: not stores.suppressions.get("sms", text.recipient), "the opt-in")
-        page.reload()
         message.get_by_role("textbox", name="Reply").fill("Please stop texting me")
         message.get_by_role("button", name="Send reply").click()
         eventually(lambda: stores.suppressions.get("sms", text.recipient), "the typed opt-out")

@@ -136,9 +136,13 @@ def test_a_person_chooses_the_digest_frequency(site, load):
     def digest_of(id, summary):
         recipe.choose("ada", summary)
         recipe.on_comment(id, "ada", "Plans", "Bo", "Later")
-        digest = eventually(lambda: site.client.status(f"comment-{id}-ada").digest, "its digest")
-        waiting = eventually(lambda: site.client.status(digest).waiting, "the digest's time")
-        return digest, datetime.fromisoformat(waiting["until"]).astimezone(ZoneInfo(zone))
+
+        def joined():
+            item = site.client.status(f"comment-{id}-ada")
+            return item.digest and item.waiting and item.waiting["until"] and item
+
+        item = eventually(joined, "its digest's time")
+        return item.digest, datetime.fromisoformat(item.waiting["until"]).astimezone(ZoneInfo(zone))
 
     (daily, morning), (weekly, monday) = digest_of(1, "daily"), digest_of(2, "weekly")
     assert daily != weekly == digest_of(3, "weekly")[0]

@@ -17,6 +17,7 @@ from notify.broker.management import Management
 from notify.broker.topology import DEAD, Policy
 from notify.config import BrokerSettings
 from notify.errors import ManagementUnavailable
+from notify.local.application import replies_urls
 from notify.testing.sandbox import Answer
 from tests.support.deployment import ROOT, Deployment, sms
 from tests.support.waiting import eventually
@@ -53,6 +54,11 @@ def site(tmp_path, sandbox, vhost):
     servers = replace(vhost.servers, management_url=http)
     options = {"providers": {"inbox": "\n"}}
     made = Deployment(tmp_path / "site", sandbox, servers, amqp, vhost.name, options)
+    config, hook = made.directory / "config", f"{sandbox.http_url}/hook/desk"
+    with (config / "channels/sms.toml").open("a") as file:
+        file.write('replies_callback = "desk"\n')
+    (config / "callbacks.toml").write_text(f'[desk]\nurl = "{hook}"\nsecret_file = "env:DESK"\n')
+    made.environ["DESK"] = "k" * 44
     assert made.cli("queues", "declare").returncode == 0
     made.environ["NOTIFY_BROKER_URLS"] = create_user(vhost, "notify-worker")[0]
     yield made
@@ -84,6 +90,9 @@ def test_every_process_and_the_commands_work_with_them(site, vhost, sandbox):
     for process in processes:
         site.until_logged(process, '"event":"ready"')
     processes += [site.archiver(), site.api()]
+    sandbox.post_replies_to(*replies_urls(load_settings(environ=site.environ)))
+    sandbox.reply("+491701234599", "YES")
+    sandbox.wait_for(1, 60, "/hook/desk")
 
     def until(id, state):
         def reached():

@@ -2,35 +2,35 @@
 
 import secrets
 from collections.abc import Mapping
+from typing import Final
 
-from sqlalchemy import Connection, insert, select
-from sqlalchemy.dialects import postgresql, sqlite
+from sqlalchemy import Connection, insert, select, text
 
 from notify.archive.database import Database
 from notify.archive.schema import META
 from notify.core.archive_meta import CHECKPOINT, EARLIER_ARCHIVE, IDENTITY, LAST_CONSENT
 
+_ROWS: Final = select(META)
+# SQLAlchemy would compile its own form of an upsert anew for each call.
+_RAISE: Final = text(
+    "INSERT INTO meta (name, value) VALUES (:name, :value)"
+    " ON CONFLICT (name) DO UPDATE SET value = excluded.value WHERE meta.value < excluded.value"
+)
+
 
 def meta_rows(connection: Connection) -> dict[str, int]:
-    return {row.name: row.value for row in connection.execute(select(META))}
+    return {row.name: row.value for row in connection.execute(_ROWS)}
 
 
 def read_meta(archive: Database) -> dict[str, int]:
-    with archive.reading() as connection:
-        return meta_rows(connection)
+    return {row.name: row.value for row in archive.query(_ROWS)}
 
 
 def raise_meta(archive: Database, values: Mapping[str, int]) -> None:
     """Stores these values in one transaction. A row that is higher stays as it is."""
-    dialect = postgresql if archive.dialect == "postgresql" else sqlite
     with archive.writing() as connection:
         for name, value in sorted(values.items()):
-            new = dialect.insert(META).values(name=name, value=value)
-            connection.execute(
-                new.on_conflict_do_update(
-                    index_elements=["name"], set_={"value": value}, where=META.c.value < value
-                )
-            )
+            connection.execute(_RAISE, {"name": name, "value": value})
 
 
 def identify(connection: Connection) -> dict[str, int]:

@@ -4,6 +4,7 @@
 
 - ``archiver`` takes dead letters and receipts from RabbitMQ (through ``consumer``) in batches.
   Dead letters pass through ``letters`` on their way into the archive.
+- ``poller`` polls Redis and the archive for the other jobs, and wakes those that have work.
 - ``mover`` moves the workers' records from Redis.
 - ``settling`` stores receipts, and applies their effects to Redis.
 - ``inbox`` stores the items of the in-app inbox, which ``archiver`` takes from their queue.

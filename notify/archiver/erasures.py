@@ -13,6 +13,7 @@ from datetime import datetime
 from notify.archive import PrivacyStore
 from notify.archive.consent import last_change
 from notify.archive.erasing import LetterHead
+from notify.archiver.poller import Poll
 from notify.core.deadletter import DeadLetter
 from notify.core.kinds import Kind
 from notify.core.person import Person
@@ -20,6 +21,10 @@ from notify.stores import Stores
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
+
+
+def has_unchecked_letters(poll: Poll) -> bool:
+    return poll.archive.last_letter not in (0, poll.checked_letter)
 
 
 class LateLetters:

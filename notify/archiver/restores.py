@@ -1,17 +1,17 @@
 """The archiver's jobs that keep ``ledger.counters``, and that end the hold of an unmarked copy."""
 
 import logging
-import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from notify.archive.meta import raise_meta, read_meta
+from notify.archiver.poller import Poller
 from notify.core.archive_meta import COUNTED, COUNTER, LAST_CONSENT, LAST_RECORD
 from notify.errors import Unavailable
 from notify.stores import Stores
 from notify.stores.loss_check import compare_with_archive
-from notify.telemetry.jobs import Job, repeating
+from notify.telemetry.jobs import Job
 from notify.telemetry.logs import event, recurring
 
 log = logging.getLogger(__name__)
@@ -19,23 +19,32 @@ log = logging.getLogger(__name__)
 RestoreRedis: TypeAlias = Callable[[Stores, Callable[[], None]], None]
 """Restores results and schedules, and ends the hold. It calls its second argument for each page."""
 
-_INTERVAL: Final = 0.25
-
 
 def advance_counters(stores: Stores) -> None:
     """Makes every earlier copy of Redis recognizable, if the archive has changed since the last
     call. Raises ``Unavailable``."""
     archived = read_meta(stores.database)
-    changes = archived[LAST_CONSENT] + archived[LAST_RECORD]
-    if changes > archived.get(COUNTED, 0):
+    if _has_changed(archived):
         rows = stores.ledger.counters.advance(archived, stores.settings.redis)
         if COUNTER in rows:
-            raise_meta(stores.database, rows | {COUNTED: changes})
+            raise_meta(stores.database, rows | {COUNTED: _changes(archived)})
 
 
-def restore_jobs(stores: Stores, restore: RestoreRedis, stop: threading.Event) -> dict[str, Job]:
+def _changes(archived: Mapping[str, int]) -> int:
+    return archived[LAST_CONSENT] + archived[LAST_RECORD]
+
+
+def _has_changed(archived: Mapping[str, int]) -> bool:
+    return _changes(archived) > archived.get(COUNTED, 0)
+
+
+def restore_jobs(stores: Stores, restore: RestoreRedis, poller: Poller) -> dict[str, Job]:
+    advancing = poller.job(
+        lambda: advance_counters(stores), lambda poll: _has_changed(poll.archive.meta)
+    )
+
     def counting(on_alive: Callable[[], None]) -> None:
-        repeating(lambda: advance_counters(stores), _INTERVAL, stop)(on_alive)
+        advancing(on_alive)
         with suppress(Unavailable):
             advance_counters(stores)
 
@@ -49,7 +58,7 @@ def restore_jobs(stores: Stores, restore: RestoreRedis, stop: threading.Event) -
         restore(stores, on_alive)
         log.warning("results and schedules are restored", extra=event())
 
-    return {
-        "counters": counting,
-        "restores": lambda on_alive: repeating(lambda: step(on_alive), _INTERVAL, stop)(on_alive),
-    }
+    def restoring(on_alive: Callable[[], None]) -> None:
+        poller.job(lambda: step(on_alive), lambda poll: poll.may_be_behind)(on_alive)
+
+    return {"counters": counting, "restores": restoring}

@@ -2,7 +2,7 @@
 
 import logging
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -56,7 +56,9 @@ class ReceiptArchive:
         metrics: ArchiverMetrics,
         *,
         writers: int = 1,
+        on_stored: Callable[[], None] = lambda: None,
     ) -> None:
+        self._on_stored = on_stored
         self._writers = writers
         self._records = records
         self._ledger = ledger
@@ -71,6 +73,7 @@ class ReceiptArchive:
         """Store and apply a batch, and return how many events were new."""
         receipts = [each for each in items if isinstance(each, DeliveryReceipt)]
         new = self._records.add_receipts(receipts, writers=self._writers) if receipts else 0
+        self._on_stored()
         self._metrics.receipts_unused.labels("unreadable").inc(items.count(None))
         self._metrics.receipts_unused.labels("repeated").inc(len(receipts) - new)
         for each in receipts:

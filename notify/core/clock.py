@@ -34,10 +34,11 @@ class SiteClock:
         wall = self._wall()
         return datetime.fromtimestamp(wall + self._offset(wall), UTC)
 
-    def measure(self, ask: Callable[[], float]) -> None:
-        """``ask`` returns Redis's time, which was read at an unknown moment during the call.
+    def measure(self, ask: Callable[[], float]) -> float:
+        """Measures the offset, and returns the measurement's uncertainty in seconds.
 
-        So the offset changes only if the response contradicts it, and a slow one does no harm.
+        ``ask`` returns Redis's time, which was read at an unknown moment during the call. So the
+        offset changes only if the response contradicts it, and a slow one does no harm.
         """
         asked, theirs, wall = self._steady(), ask(), self._wall()
         answered = self._steady()
@@ -45,6 +46,7 @@ class SiteClock:
         most = least + answered - asked
         possible = (each for each in (self._offset(wall), 0.0) if least <= each <= most)
         self._measured = next(possible, (least + most) / 2), wall, answered
+        return most - least
 
     def _offset(self, wall: float) -> float:
         if self._measured is None:

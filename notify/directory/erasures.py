@@ -121,9 +121,12 @@ class ErasedAddresses:
 
     def checked(self) -> int:
         """Returns the number that ``note_checked`` has stored, or 0."""
-        read: Command[str | None] = Command("GET", f"{self._own}checked", read_only=True)
-        self._redis.execute(read)
-        return int(read.reply or 0)
+        self._redis.execute(read := self.checked_command())
+        return read.reply
+
+    def checked_command(self) -> Command[int]:
+        key = f"{self._own}checked"
+        return Command("GET", key, parse=lambda reply: int(reply or 0), read_only=True)
 
     def note_checked(self, seq: int) -> None:
         self._redis.execute(Command[bool]("SET", f"{self._own}checked", seq))

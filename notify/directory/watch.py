@@ -25,7 +25,7 @@ never had an archiver gives workers no position to remember, so nothing waits fo
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
 from notify.core.clock import site_now
 from notify.core.notification import Notification
@@ -157,10 +157,15 @@ class ConsentWatch:
         # Threads may race here. At worst a lower position is remembered until the next claim.
         self.seen, self.waiting = max(self.seen, position), bool(waiting)
 
-    def check(self) -> bool:
-        """Looks for a loss as a claim does, and returns whether notifications wait."""
+    def check(self, *others: Command[Any]) -> bool:
+        """Looks for a loss as a claim does, and returns whether notifications wait.
+
+        ``others`` are executed in the same round trip.
+        """
         asked = site_now()
-        position, waiting, durable, held = self._redis.run(_WATCH, [self.key], [self.known])
+        watch: Command[Any] = _WATCH.command([self.key], [self.known])
+        self._redis.execute(watch, *others)
+        position, waiting, durable, held = watch.reply
         self.note(position, waiting)
         self.note_durable(int(durable or 0))
         self.is_held = bool(held)

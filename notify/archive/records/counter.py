@@ -19,13 +19,12 @@ from notify.archive.meta import identify, raise_meta, read_meta
 from notify.archive.records.rows import CHANGES
 from notify.archive.records.writing import lock_records
 from notify.archive.schema import META, NOTIFICATIONS
-from notify.core.archive_meta import CHECKPOINT, IDENTITY
+from notify.core.archive_meta import CHECKPOINT, IDENTITY, LAST_RECORD
 from notify.core.times import micros
 
 _PAGE: Final = 1000
 # No archive uses numbers this fast, so the clock gives one above all that a lost archive has used.
 _NUMBERS_PER_SECOND: Final = 10_000_000
-_COUNTER: Final = select(META.c.value).where(CHANGES)
 
 
 def read_checkpoint(connection: Connection) -> int:
@@ -34,8 +33,8 @@ def read_checkpoint(connection: Connection) -> int:
 
 def move_checkpoint(archive: Database, known: int) -> int:
     """Takes Redis's checkpoint, and returns the one that Redis should have."""
-    with archive.reading() as connection:
-        checkpoint, counter = read_checkpoint(connection), connection.scalar(_COUNTER) or 0
+    meta = read_meta(archive)
+    checkpoint, counter = meta.get(CHECKPOINT, 0), meta[LAST_RECORD]
     if checkpoint < known:
         return known
     if checkpoint < counter:

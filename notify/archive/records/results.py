@@ -9,7 +9,7 @@ the next round. Functions raise ``StoreUnavailable``.
 """
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -17,7 +17,7 @@ from sqlalchemy import Connection, insert, select, update
 
 from notify.archive.columns import clean
 from notify.archive.database import Database, among, update_rows
-from notify.archive.records.digest_items import any_unlinked
+from notify.archive.pending import read_pending
 from notify.archive.records.result_callbacks import insert_result_callbacks
 from notify.archive.records.rows import CHANGES, label_key
 from notify.archive.records.run_facts import FamilyRecord, judge_changes
@@ -38,13 +38,18 @@ _PREVIEWED: Final = 200
 _RECORDS: Final = NOTIFICATIONS.c
 
 
+def has_unjudged(meta: Mapping[str, int]) -> bool:
+    """Whether these rows of ``meta`` show changes or earlier records that await their results."""
+    return meta.get(_FOLLOWED, 0) < meta[LAST_RECORD] or bool(meta.get(_UNFILLED))
+
+
 def update_results(archive: Database, keep_sent: float) -> bool:
     """Judge a page of new changes, and one of earlier records. Return whether more remain."""
-    with archive.reading() as connection:
-        meta = _read_cursors(connection)
+    pending = read_pending(archive)
+    meta = pending.meta
     followed, unfilled, counter = meta.get(_FOLLOWED, 0), meta.get(_UNFILLED, 0), meta[LAST_RECORD]
     # A digest's changes lead to its items only through their links.
-    if (followed >= counter and not unfilled) or any_unlinked(archive):
+    if not has_unjudged(meta) or pending.has_unlinked_items:
         return False
     if followed < counter and _follow(archive, followed, counter, _kept_since(keep_sent)):
         return True

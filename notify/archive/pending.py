@@ -1,0 +1,55 @@
+"""One statement that shows which of the archiver's jobs have work in the archive."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from sqlalchemy import Select, func, literal, literal_column, select, union_all
+
+from notify.archive.callbacks import OUTBOXES
+from notify.archive.database import Database
+from notify.archive.schema import DEAD_LETTERS, META, NOTIFICATIONS, RECEIPTS, UNLINKED
+
+_ONE: Final[Select[Any]] = select(literal_column("1")).limit(1)
+# Each order is that of a partial index, so no planner reads the table instead.
+_PROBES: Final[dict[str, Select[Any]]] = {
+    "last letter": select(func.max(DEAD_LETTERS.c.seq)),
+    "due receipts": _ONE.where(RECEIPTS.c.due).order_by(RECEIPTS.c.received_at),
+    "unlinked items": (
+        _ONE.select_from(NOTIFICATIONS).where(UNLINKED).order_by(NOTIFICATIONS.c.changed_at.desc())
+    ),
+    **{
+        f"outbox {each.name}": _ONE.where(each.c.published_at.is_(None)).order_by(
+            each.c.name, each.c.seq
+        )
+        for each in OUTBOXES
+    },
+}
+_QUERY: Final = union_all(
+    select(META.c.name, META.c.value),
+    *(select(literal(name), probe.scalar_subquery()) for name, probe in _PROBES.items()),
+)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Pending:
+    """The archive's unfinished work, whichever process has written it."""
+
+    meta: Mapping[str, int]
+    last_letter: int
+    has_due_receipts: bool
+    has_unlinked_items: bool
+    has_callbacks: bool
+
+
+def read_pending(archive: Database) -> Pending:
+    """Reads only the ends of indexes, and the table ``meta``. Raises ``StoreUnavailable``."""
+    meta = {name: value or 0 for name, value in archive.query(_QUERY)}
+    found = {name: meta.pop(name) for name in _PROBES}
+    return Pending(
+        meta=meta,
+        last_letter=found["last letter"],
+        has_due_receipts=bool(found["due receipts"]),
+        has_unlinked_items=bool(found["unlinked items"]),
+        has_callbacks=any(found[f"outbox {each.name}"] for each in OUTBOXES),
+    )

@@ -1,0 +1,98 @@
+"""The archiver's one poll of Redis and the archive, which wakes the jobs that have work.
+
+A poll is one SQL statement and one round trip to Redis. It reads states, not events, so no wake-up
+can be lost, and the work of another process is noticed as soon as this one's own.
+"""
+
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from notify.archive.pending import Pending, read_pending
+from notify.core.archive_meta import COUNTER
+from notify.directory.sync import LogPage
+from notify.errors import Unavailable
+from notify.redis_client.connection import Command
+from notify.stores import Stores
+from notify.telemetry.jobs import Job, repeating
+
+_INTERVAL: Final = 0.25
+# A job also makes a step after so many seconds without work, which shows that it is alive.
+_LONGEST_WAIT: Final = 60.0
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Poll:
+    """The state of both stores. A cluster's shards are not polled, because one may be down."""
+
+    archive: Pending
+    consent: LogPage
+    checked_letter: int
+    may_have_records: bool
+    may_be_behind: bool
+    """Whether Redis may lack results that the archive has."""
+
+
+def poll_stores(stores: Stores) -> Poll:
+    """Reads both stores, and begins a hold if Redis is behind. Raises ``Unavailable``."""
+    archive, watch = read_pending(stores.database), stores.ledger.consent
+    consent, checked = stores.consent_sync.read_command(1), stores.erasures.checked_command()
+    partitions = stores.ledger.partitions
+    records = Command[int]("XLEN", partitions.home.stream, read_only=True)
+    watch.note_durable(archive.meta.get(COUNTER, 0))
+    watch.check(consent, checked, records)
+    return Poll(
+        archive=archive,
+        consent=consent.reply,
+        checked_letter=checked.reply,
+        may_have_records=bool(records.reply or partitions.cluster),
+        may_be_behind=bool(watch.is_held or partitions.cluster),
+    )
+
+
+class Poller:
+    """Makes jobs that sleep until a poll shows work for them. ``run`` is the job that polls."""
+
+    def __init__(self, poll: Callable[[], Poll], stop: threading.Event) -> None:
+        self.stop = stop
+        self._poll = poll
+        self._poll_now = threading.Event()
+        self._waiting: dict[threading.Event, Callable[[Poll], bool]] = {}
+
+    def job(
+        self,
+        step: Callable[[], bool | None],
+        has_work: Callable[[Poll], bool],
+        pause: float = 0.0,
+    ) -> Job:
+        """Returns a job like that of ``repeating``, which waits for work after each ``pause``."""
+        woken = threading.Event()
+        self._waiting = self._waiting | {woken: has_work}
+
+        def wait() -> None:
+            woken.clear()
+            if not self.stop.is_set():
+                woken.wait(_LONGEST_WAIT)
+
+        return repeating(step, pause, self.stop, wait)
+
+    def poll_now(self) -> None:
+        """Brings the next poll forward, after a commit whose effects are urgent."""
+        self._poll_now.set()
+
+    def run(self, on_alive: Callable[[], None]) -> None:
+        while not self.stop.is_set():
+            on_alive()
+            try:
+                self._wake(self._poll())
+            except Unavailable:  # Each job finds out whether it can go on, and logs if not.
+                self._wake(None)
+            self._poll_now.wait(_INTERVAL)
+            self._poll_now.clear()
+        self._wake(None)
+
+    def _wake(self, poll: Poll | None) -> None:
+        for woken, has_work in self._waiting.items():
+            if poll is None or has_work(poll):
+                woken.set()

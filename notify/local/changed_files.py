@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -40,7 +41,13 @@ class ChangedFiles:
         found = {}
         for path in (each for pattern in _PATTERNS for each in self._source.glob(pattern)):
             try:
-                found[path] = repr(read_toml(path))
+                found[path] = _values(path, path.read_bytes())
             except (OSError, ValueError):
                 found[path] = "unreadable"
         return found
+
+
+@lru_cache(maxsize=256)
+def _values(path: Path, _content: bytes) -> str:
+    """Parses a file once for each content."""
+    return repr(read_toml(path))

@@ -1,13 +1,12 @@
 """The processes of one machine, and the environment that leads them to their servers."""
 
 import os
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final, Self
+from typing import Final, Self, TypeAlias
 from urllib.parse import urlsplit, urlunsplit
 
 from notify.broker import consumers
@@ -16,6 +15,7 @@ from notify.broker.topology import DEAD, work_queue
 from notify.config import WORKERS, Settings
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import Unavailable
+from notify.local.forks import NOTIFY, ForkedService
 from notify.local.servers import Servers, servers_from_environment
 from notify.local.servers.private import BROKER_MANAGEMENT_URL
 from notify.local.servers.process import GuardedProcess
@@ -23,6 +23,8 @@ from notify.redis_client.connection import Command, translated
 from notify.stores import Stores
 from notify.stores.provision import declare_all
 from notify.testing.sandbox import Sandbox
+
+_Process: TypeAlias = GuardedProcess | ForkedService
 
 _START_SECONDS: Final = 90.0
 _POLL_SECONDS: Final = 0.2
@@ -53,13 +55,15 @@ class Supervisor:
         logs: Path,
         environ: Mapping[str, str],
         announce: Callable[[str], None],
+        launch: type[_Process] = GuardedProcess,
     ) -> None:
+        self._launch = launch
         self._commands = commands
         self._logs = logs
         self._environ = environ
         self._announce = announce
         self._lock = threading.Lock()
-        self._running: dict[str, GuardedProcess] = {}
+        self._running: dict[str, _Process] = {}
         self._starts = dict.fromkeys(commands, 0)
         self._due: dict[str, float] = {}
         self._paused = False
@@ -129,7 +133,7 @@ class Supervisor:
         self._starts[name] += 1
         self._due.pop(name, None)
         log = self._logs / f"{name}.{self._starts[name]:04d}.log"
-        self._running[name] = GuardedProcess(
+        self._running[name] = self._launch(
             self._commands[name], log=log, cwd=Path.cwd(), env=self._environ
         )
 
@@ -140,7 +144,7 @@ class Supervisor:
                     if not process.alive():
                         self._restart_when_due(name, process)
 
-    def _restart_when_due(self, name: str, process: GuardedProcess) -> None:
+    def _restart_when_due(self, name: str, process: _Process) -> None:
         due = self._due.get(name)
         if due is None:
             self._due[name] = time.monotonic() + _RESTART_AFTER
@@ -164,7 +168,7 @@ def commands() -> dict[str, list[str]]:
 
 
 def notify(*arguments: str) -> list[str]:
-    return [sys.executable, "-m", "notify", *arguments]
+    return [*NOTIFY, *arguments]
 
 
 def api_with_viewer(sandbox: Sandbox) -> list[str]:

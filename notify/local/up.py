@@ -23,6 +23,7 @@ from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import ConfigError
 from notify.local.application import SampleApplication, replies_urls
 from notify.local.changed_files import ChangedFiles
+from notify.local.forks import ForkedService
 from notify.local.linked_config import LINKED_CONFIG, follow_channels, link_config, sync_api_keys
 from notify.local.processes import (
     Supervisor,
@@ -53,8 +54,8 @@ _NOT_STARTED: Final = Servers(
     management_url=f"http://notify:notify@{LOOPBACK}:1",
     redis_url=f"redis://{LOOPBACK}:1/0",
 )
-_POLL_SECONDS: Final = 0.2
-_STEPS_PER_COMPARISON: Final = 5
+_POLL_SECONDS: Final = 0.4
+_STEPS_PER_COMPARISON: Final = 4
 _PATIENCE: Final = 120.0
 _COLOURS: Final = ("cyan", "yellow", "green", "magenta", "blue", "bright_red")
 
@@ -114,7 +115,9 @@ def run_up(
             environ["NOTIFY_METRICS_FIRST_PORT"] = str(reserve(first_port, len(PROCESSES), stack))
         wanted = commands() | {"exporter": notify("exporter"), "api": api_with_viewer(sandbox)}
         logs = directory / "log"
-        stack.enter_context(Supervisor(wanted, logs=logs, environ=environ, announce=announce))
+        stack.enter_context(
+            Supervisor(wanted, logs=logs, environ=environ, announce=announce, launch=ForkedService)
+        )
 
         # The instructions come last, where the lines of the starting processes do not bury them.
         following, deadline = _follow_logs(logs, wanted), time.monotonic() + _PATIENCE
@@ -204,6 +207,8 @@ def _follow_logs(logs: Path, names: Iterable[str]) -> Iterator[None]:
     while True:
         time.sleep(_POLL_SECONDS)
         for path in sorted(logs.glob("*.log")):
+            if path.stat().st_size == shown.get(path, 0):
+                continue
             name = path.name.partition(".")[0]
             with path.open("rb") as log:
                 log.seek(shown.get(path, 0))

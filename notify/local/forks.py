@@ -1,0 +1,90 @@
+"""Notify's services as forks of one process, so that they share its imports and their memory."""
+
+import atexit
+import multiprocessing
+import os
+import signal
+import sys
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from runpy import run_module
+from typing import Final
+
+from notify.local.servers.guard import GRACE, signal_group
+from notify.local.servers.process import STOP_SECONDS
+
+NOTIFY: Final = (sys.executable, "-m", "notify")
+
+
+class ForkedService:
+    """A command that begins with ``NOTIFY``, with the methods of a ``GuardedProcess``.
+
+    Like that, it ends when this process does. Forks share one command line, so ``ps -o comm``
+    shows the name of the log instead, as in "notify-beat".
+    """
+
+    def __init__(
+        self, command: Sequence[str], *, log: Path, cwd: Path, env: Mapping[str, str]
+    ) -> None:
+        self.log = log
+        log.write_bytes(b"")
+        context = multiprocessing.get_context("forkserver")
+        context.set_forkserver_preload(["notify.local.preload"])
+        arguments = command[len(NOTIFY) :], log.absolute(), cwd, dict(env)
+        self._process = context.Process(target=_serve, args=arguments)
+        self._process.start()
+
+    def alive(self) -> bool:
+        return self._process.is_alive()
+
+    def ask_to_stop(self) -> None:
+        self._process.terminate()
+
+    def stop(self) -> None:
+        """Asks the service to end, and kills it if it does not."""
+        self.ask_to_stop()
+        self._process.join(STOP_SECONDS)
+        self.kill()
+
+    def kill(self) -> None:
+        self._process.kill()
+        self._process.join()
+        self.abandon()
+
+    def abandon(self) -> None:
+        """Kills the processes that the service has left behind."""
+        assert self._process.pid
+        signal_group(self._process.pid, signal.SIGKILL)
+
+
+def _serve(arguments: Sequence[str], log: Path, cwd: Path, env: Mapping[str, str]) -> None:
+    """Runs in the fork, and does what ``python -m notify`` would."""
+    os.setsid()  # Ctrl-C is for the parent, which stops the services before their servers.
+    with log.open("ab") as output:
+        for stream in (sys.stdout, sys.stderr):
+            os.dup2(output.fileno(), stream.fileno())
+    with suppress(OSError):
+        Path("/proc/self/comm").write_text(f"notify-{log.name.partition('.')[0]}")
+    os.chdir(cwd)
+    os.environ.clear()
+    os.environ.update(env)
+    # Every thread must block the signal until the service can reload; see ``notify.__main__``.
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
+    threading.Thread(target=_end_with_parent, name="parent", daemon=True).start()
+    sys.argv[1:] = arguments
+    try:
+        run_module("notify", run_name="__main__")
+    finally:
+        atexit._run_exitfuncs()  # multiprocessing would skip them
+
+
+def _end_with_parent() -> None:
+    parent = multiprocessing.parent_process()
+    assert parent
+    parent.join()
+    signal_group(os.getpid(), signal.SIGTERM)
+    time.sleep(GRACE)
+    signal_group(os.getpid(), signal.SIGKILL)

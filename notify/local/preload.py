@@ -1,0 +1,25 @@
+"""The code that several services need. The parent of ``forks`` imports this module for them."""
+
+import gc
+from importlib import import_module
+from typing import Final
+
+from notify.config import ChannelSettings, Settings
+
+_MODULES: Final = (
+    *("notify.cli.programs", "notify.local.forks", "notify.worker.process", "notify.delivery.runs"),
+    *("notify.workflows.router", "notify.archiver.process", "notify.schedules.beat"),
+    "notify.operations.exporter",
+    # The libraries import these only when they first use them.
+    *("celery.app.log", "celery.backends.base", "celery.worker.components"),
+    *("celery.worker.autoscale", "kombu.transport.pyamqp", "sqlalchemy.dialects.sqlite"),
+)
+
+gc.disable()
+for name in _MODULES:
+    import_module(name)
+for model in (Settings, ChannelSettings):
+    model.model_rebuild()
+# Otherwise each fork's first collection would touch, and so copy, all of that memory.
+gc.freeze()
+gc.enable()

@@ -8,8 +8,8 @@ Redis.
 import logging
 import threading
 import time
-from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
 from typing import Final
@@ -18,13 +18,12 @@ from notify.config import AnyProvider
 from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.limits import Limits, ProviderAccount, ProviderState, Sample
+from notify.limits.limits import Report
 from notify.loop import Lock
-from notify.telemetry.jobs import Jobs
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
 
-_REPORT_EVERY: Final = 1.0
 # So many failures are reported at once, because every further second would bring more.
 _MANY_FAILURES: Final = 5
 # How long to wait before asking again for a trial permit that another worker has.
@@ -81,6 +80,7 @@ class ProviderHealth:
         *,
         owner: str,
         lease: float,
+        report_soon: Callable[[], None] = lambda: None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.channel = channel
@@ -98,8 +98,7 @@ class ProviderHealth:
         self._samples_lock = threading.Lock()
         self._samples = {name: Sample() for name in self._providers}
         self._reporting = Lock()
-        self._report_now = threading.Event()
-        self._stopped = False
+        self._report_soon = report_soon
 
     def adopt(self, providers: Sequence[AnyProvider]) -> None:
         """Takes new settings, or a new order, for the same providers and perhaps more."""
@@ -109,63 +108,49 @@ class ProviderHealth:
             self._samples |= {name: Sample() for name in added}
             self._providers = {provider.name: provider for provider in providers}
 
-    def start(self, jobs: Jobs) -> None:
-        """Reads the providers' states, and starts the job that reports once a second."""
-        with suppress(LedgerUnavailable):
-            self.report()
-        jobs.start(f"health of {self.channel}", self._run)
-
-    def stop(self) -> None:
-        """Ends that job."""
-        self._stopped = True
-        self._report_now.set()
-
-    def _run(self, on_alive: Callable[[], None]) -> None:
-        while True:
-            self._report_now.wait(_REPORT_EVERY)
-            self._report_now.clear()
-            if self._stopped:
-                return
-            on_alive()
-            # An outage of Redis is not logged here: the claims fail too, and log it.
-            with suppress(LedgerUnavailable):
-                self.report()
-
     def report(self) -> None:
         """Writes this worker's samples to Redis, and reads the states that result.
 
         Raises ``LedgerUnavailable``, and keeps the samples for the next report then.
         """
+        with self.reporting() as report:
+            self.note_states(self._limits.report(self.channel, *report))
+
+    @contextmanager
+    def reporting(self) -> Iterator[Report]:
+        """Takes the samples for one report, and puts them back if Redis is unavailable."""
         with self._reporting:
             with self._samples_lock:
                 samples = {name: each for name, each in self._samples.items() if each != Sample()}
                 self._samples |= {name: Sample() for name in samples}
-            breakers = {name: each.breaker for name, each in self._providers.items()}
             try:
-                states = self._limits.report(self.channel, samples, breakers)
+                yield samples, {name: each.breaker for name, each in self._providers.items()}
             except LedgerUnavailable:
                 with self._samples_lock:
                     for name, sample in samples.items():
                         self._samples[name] += sample
                 raise
-            for name, state in states.items():
-                before = self._states[name]
-                # The trials of a provider that stays down are no change.
-                down = state.breaker != "closed"
-                if (before.breaker != "closed", before.mode) != (down, state.mode):
-                    log.log(
-                        logging.ERROR if down else logging.WARNING,
-                        "provider changed",
-                        extra=event(
-                            channel=self.channel,
-                            provider=name,
-                            breaker=state.breaker,
-                            mode=state.mode,
-                            by=state.by,
-                        ),
-                    )
-            self._slowed = {name for name, state in states.items() if state.slowed}
-            self._states = states
+
+    def note_states(self, states: dict[str, ProviderState]) -> None:
+        """Adopts the result of a report, and logs the changes. Call it within ``reporting``."""
+        for name, state in states.items():
+            before = self._states[name]
+            # The trials of a provider that stays down are no change.
+            down = state.breaker != "closed"
+            if (before.breaker != "closed", before.mode) != (down, state.mode):
+                log.log(
+                    logging.ERROR if down else logging.WARNING,
+                    "provider changed",
+                    extra=event(
+                        channel=self.channel,
+                        provider=name,
+                        breaker=state.breaker,
+                        mode=state.mode,
+                        by=state.by,
+                    ),
+                )
+        self._slowed = {name for name, state in states.items() if state.slowed}
+        self._states = states
 
     def record(self, reservation: Reservation, *, failed: bool, seconds: float) -> None:
         """Counts a send for the next report. The outcome of a trial is reported at once."""
@@ -182,7 +167,7 @@ class ProviderHealth:
             if reservation.trial:
                 sample.trial = "failed" if failed else "ok"
             if sample.failed >= _MANY_FAILURES:
-                self._report_now.set()
+                self._report_soon()
         if reservation.trial:
             self.return_permit(name)
             with suppress(LedgerUnavailable):

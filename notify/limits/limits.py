@@ -48,6 +48,9 @@ _SILENT_SERVER = 10
 # How long a notification waits for the outcome of another one's trial.
 _TRIAL_WAIT = 1.0
 
+Report = tuple[Mapping[str, Sample], Mapping[str, BreakerSettings]]
+"""A channel's samples and the settings of its breakers, each by provider."""
+
 
 class Limits:
     """The rate limits, throttles, holds and breakers of all processes that share a Redis server.
@@ -354,18 +357,26 @@ class Limits:
         the outcome of a trial closes it, or opens it again for twice as long. The doubling is
         forgotten once the breaker has been closed for a whole window.
         """
+        return self.report_channels({channel: (samples, settings)})[channel]
+
+    def report_channels(self, reports: Mapping[str, Report]) -> dict[str, dict[str, ProviderState]]:
+        """Like ``report``, for several channels in one command."""
         values: list[Any] = []
-        for name, breaker in settings.items():
-            sample = samples.get(name) or Sample()
+        for sample, breaker in (
+            (samples.get(name) or Sample(), breaker)
+            for samples, settings in reports.values()
+            for name, breaker in settings.items()
+        ):
             values += [sample.ok, sample.failed, sample.late_ok, sample.late_failed]
             values += [_micros(sample.seconds), sample.trial or "", int(breaker.enabled)]
             values += [_micros(breaker.window), breaker.minimum, breaker.error_rate]
             values += [_micros(breaker.open_for), _micros(breaker.longest)]
-        return self._states_of(scripts.REPORT, channel, settings, values)
+        names = {channel: settings for channel, (_, settings) in reports.items()}
+        return self._states_of(scripts.REPORT, names, values)
 
     def states(self, channel: str, names: Iterable[str]) -> dict[str, ProviderState]:
         """The states of these providers, changing nothing."""
-        return self._states_of(scripts.STATES, channel, list(names), [])
+        return self._states_of(scripts.STATES, {channel: list(names)}, [])[channel]
 
     def take_trial_permit(self, account: ProviderAccount, owner: str, seconds: float) -> bool:
         """Returns whether ``owner`` may send one notification through a half-open breaker.
@@ -432,14 +443,17 @@ class Limits:
         return [f"{self._prefix}:r:{_hash(name)}" for name in (server_of(url), url)]
 
     def _states_of(
-        self, script: Script, channel: str, names: Iterable[str], values: Sequence[Any]
-    ) -> dict[str, ProviderState]:
+        self, script: Script, providers: Mapping[str, Iterable[str]], values: Sequence[Any]
+    ) -> dict[str, dict[str, ProviderState]]:
         keys = []
-        for name in names:
-            account = ProviderAccount(channel=channel, provider=name)
-            keys += self._keys(account, "breaker", "pace", "normal", "urgent", "mode")
+        for channel, names in providers.items():
+            for name in names:
+                account = ProviderAccount(channel=channel, provider=name)
+                keys += self._keys(account, "breaker", "pace", "normal", "urgent", "mode")
         states = map(read_state, self._run(script, keys, *values))
-        return dict(zip(names, states, strict=True))
+        return {
+            channel: {name: next(states) for name in names} for channel, names in providers.items()
+        }
 
 
 def server_of(url: str) -> str:

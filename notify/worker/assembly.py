@@ -16,6 +16,7 @@ from notify.delivery.dispatch import QueuePipelines
 from notify.delivery.endpoints import DeliveryPipeline
 from notify.delivery.events import EventPipeline
 from notify.delivery.health import ProviderHealth
+from notify.delivery.health_reports import HealthReports
 from notify.delivery.inbox import InboxProvider
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.providers import Providers
@@ -56,6 +57,8 @@ class PipelineFactory:
         self._closed = threading.Event()
         self.jobs = Jobs({}, self._closed)
         self.jobs.start("clock", following_clock(self.ledger, self._closed))
+        self._reports = HealthReports(self._limits)
+        self.jobs.start("providers' health", self._reports.run)
         start_watching(self._stores, self.jobs, self._closed)
 
     def repeat(self, name: str, step: Callable[[], None], seconds: float) -> None:
@@ -92,9 +95,14 @@ class PipelineFactory:
         if name not in self._providers:
             owner = f"{socket.gethostname()}/{os.getpid()}"
             self._health[name] = ProviderHealth(
-                name, channel.providers, self._limits, owner=owner, lease=channel.send.lease
+                name,
+                channel.providers,
+                self._limits,
+                owner=owner,
+                lease=channel.send.lease,
+                report_soon=self._reports.report_soon,
             )
-            self._health[name].start(self.jobs)
+            self._reports.add(self._health[name])
             self._providers[name] = self._build_providers(name)
         providers = Providers(
             channel,
@@ -156,8 +164,7 @@ class PipelineFactory:
         return partial(RunPipeline, router=self._router)
 
     def close(self) -> None:
-        for health in self._health.values():
-            health.stop()
+        self._reports.stop()
         self.jobs.close()
         for pipeline in self._pipelines:
             pipeline.providers.close()

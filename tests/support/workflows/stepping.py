@@ -21,7 +21,7 @@ from notify.broker.topology import DEAD, INBOX
 from notify.core import deadletter
 from notify.core.inbox import decode_item
 from notify.core.message import decode
-from notify.delivery.health import ProviderHealth
+from notify.delivery.health_reports import HealthReports
 from notify.stores import Stores
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.worker.assembly import PipelineFactory
@@ -118,7 +118,7 @@ def stepped_notify(site):
         patch("notify.workflows.fan_out.PAGE", 2),
         patch("notify.workflows.workflows.READ_AGAIN_AFTER", 0),
         patch("notify.workflows.router.Router.start_keeping_versions"),
-        patch.object(ProviderHealth, "start"),
+        patch.object(HealthReports, "add"),
         closing(PipelineFactory(site.settings, lambda _: False)) as factory,
         Stores(site.settings) as stores,
         Schedules(site.settings) as schedules,

@@ -1,0 +1,52 @@
+"""The worker's job that exchanges the health of all its channels with Redis, once a second."""
+
+import threading
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from typing import Final
+
+from notify.delivery.health import ProviderHealth
+from notify.errors import LedgerUnavailable
+from notify.limits import Limits
+
+_EVERY: Final = 1.0
+
+
+class HealthReports:
+    """Reports for several channels at once. It leaves logging an outage to the claims."""
+
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
+        self._channels: tuple[ProviderHealth, ...] = ()
+        self._due = threading.Event()
+        self._stopped = False
+
+    def add(self, health: ProviderHealth) -> None:
+        """Reads a channel's states, and includes the channel in later reports."""
+        with suppress(LedgerUnavailable):
+            health.report()
+        self._channels += (health,)
+
+    def report_soon(self) -> None:
+        self._due.set()
+
+    def stop(self) -> None:
+        self._stopped = True
+        self._due.set()
+
+    def run(self, on_alive: Callable[[], None]) -> None:
+        while True:
+            self._due.wait(_EVERY)
+            self._due.clear()
+            if self._stopped:
+                return
+            on_alive()
+            if self._channels:
+                self._report(self._channels)
+
+    def _report(self, channels: tuple[ProviderHealth, ...]) -> None:
+        with suppress(LedgerUnavailable), ExitStack() as stack:
+            reports = {each.channel: stack.enter_context(each.reporting()) for each in channels}
+            states = self._limits.report_channels(reports)
+            for each in channels:
+                each.note_states(states[each.channel])

@@ -16,6 +16,7 @@ from click.core import ParameterSource
 from notify.cli.caller import Caller, FileOpener
 from notify.cli.context import FAILED, Context, echo, exit_code
 from notify.compat.cli import OLD_COMMANDS, add_old_forms, old_command
+from notify.core.key_masking import without_api_keys
 from notify.errors import NotifyError
 from notify.telemetry.logs import legible, safe_traceback, with_priority
 
@@ -138,7 +139,7 @@ def _escaped_errors() -> Iterator[None]:
     try:
         yield
     except click.ClickException as error:
-        vars(error)["message"] = legible(error.message)
+        vars(error)["message"] = legible(without_api_keys(error.message))
         if isinstance(error, click.NoSuchOption) and not error.possibilities:
             vars(error)["message"] += " If it is an id, put the options first, and -- before it."
         raise

@@ -203,7 +203,7 @@ def test_a_device_is_written_and_not_replaced(offline: Callable[..., Ran]) -> No
 def test_a_bug_is_one_line_without_its_message(
     offline: Callable[..., Ran], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("notify.cli.context.load_settings", lambda _: int("hunter2"))
+    monkeypatch.setattr("notify.config.load_settings", lambda _: int("hunter2"))
     ran = offline("dead", "list")
     assert (ran.code, ran.err.count("\n")) == (1, 1)
     assert "ValueError at test_privileges.py" in ran.err

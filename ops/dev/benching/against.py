@@ -32,9 +32,10 @@ def compare(own: Own | None, here: Stage, there: Stage) -> Findings:
         most = one.targets.get(commit)
         if least := one.rate_targets.get(commit):
             aims.append(Aim(of=one.name, to=other.name, least=least))
-        aims += [
-            Aim(of=f"{one.name}: {figure.name}", to=f"{other.name}: {figure.name}", most=most)
-            for figure in runs[one.name][0].figures
-            if figure.name.startswith("CPU")
-        ]
+        named = one.figure_targets.get(commit, {})
+        for place, figure in enumerate(runs[one.name][0].figures):
+            if figure.name.startswith("CPU") or figure.name in named:
+                end = f": {figure.name}" if place else ""
+                limit = named.get(figure.name, most)
+                aims.append(Aim(of=one.name + end, to=other.name + end, most=limit))
     return Findings(runs=runs, aims=tuple(aims))

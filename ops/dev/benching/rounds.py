@@ -22,6 +22,8 @@ class Contestant:
     """By commit, the highest wanted ratio of this contestant's CPU time to its time there."""
     rate_targets: Mapping[str, float] = field(default_factory=dict)
     """Likewise, the least that its main figure should be."""
+    figure_targets: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
+    """By commit and then by the name of a figure, the highest wanted ratio."""
 
 
 def alternate(contestants: Sequence[Contestant], rounds: int) -> dict[str, tuple[Run, ...]]:

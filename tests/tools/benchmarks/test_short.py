@@ -13,7 +13,7 @@ from benching.registry import SCENARIOS
 ROOT = Path(__file__).parents[3]
 # A few that share servers, so that several processes can run them side by side.
 GROUPS = {
-    "shipped": ("shipped",),
+    "shipped": ("shipped", "small"),
     "publishing": ("publish", "api", "email"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
     "broadcasting": ("broadcast", "status", "events"),
@@ -61,10 +61,12 @@ def test_the_short_form_compares_with_a_commit(tmp_path: Path, monkeypatch) -> N
     assert done.returncode == 0, done.stderr
     compared = re.findall(r"^\| (.+): CPU.* ÷ \1 at \w{8}: CPU", done.stdout, re.MULTILINE)
     assert compared == [
+        *("Burst of SMS", "The archiver at 30 SMS a second"),
         *("Posting an event", "Posting a templated SMS"),
         *("Worker", "`notify api`", "End to end", *["Worker with a replica"] * 2),
         *("Worker", "Worker, signed HTML", "HTML and derived text", "Plain SMS", "One-step run"),
         *("No fallbacks", "Half fall back"),
+        *["`notify up`"] * 5,
     ]
     assert done.stdout.count("Not compared") == sum(not (e.own or e.paired) for e in SCENARIOS)
 

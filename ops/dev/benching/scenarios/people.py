@@ -62,8 +62,13 @@ def own(stage: Stage) -> list[Contestant]:
 
 def _contestants(stage: Stage, ours: Ours) -> list[Contestant]:
     return [
-        Contestant(name=name, run=partial(_throughput, stage, ours, make), compared=False)
-        for name, make in ((PLAIN, text), (ONE_STEP, _run))
+        Contestant(
+            name=name,
+            run=partial(_throughput, stage, ours, make),
+            compared=False,
+            targets={"e0a0585f": most},
+        )
+        for name, make, most in ((PLAIN, text, 1.0), (ONE_STEP, _run, 0.92))
     ]
 
 

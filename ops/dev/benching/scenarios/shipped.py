@@ -13,7 +13,7 @@ from benching.children import Child, ending
 from benching.comparing import each_once
 from benching.deliveries import SECONDS
 from benching.gateway import FLUSH, SLOW_SECONDS, Watch, pace
-from benching.meters import cpu_seconds
+from benching.meters import cpu_seconds, precise_cpu_seconds
 from benching.peers import kannel
 from benching.rounds import Contestant, alternate
 from benching.shipped_site import BUSY, LIMIT, LIMITED, OTHER, ShippedSite
@@ -25,7 +25,9 @@ from benching.work import text
 _BURST, _UNFAIR, _KANNEL = "Burst of SMS", "Burst without fairness", "Burst through Kannel"
 _ALONE, _BESIDE = "Broadcast by SMS", "Broadcast beside light traffic"
 _LIMITED, _LATER = f"Broadcast at {LIMIT}/s", "Bulk SMS behind a broadcast"
-_RELEASE: Final = "f73721ff"
+_RELEASE, _LATER_RELEASE = "f73721ff", "e0a0585f"
+_STEADY_RATE: Final = 30
+_STEADY: Final = f"The archiver at {_STEADY_RATE} SMS a second"
 _SHIPPED_CONCURRENCY: Final = 32
 _LIGHT_EVERY: Final = 0.5
 _WORKER: Final = "worker normal"
@@ -41,6 +43,7 @@ def run(stage: Stage) -> Findings:
     rates = {
         _BURST: partial(_burst, site, "true"),
         _UNFAIR: partial(_burst, site, "false"),
+        _STEADY: partial(_steady, site),
         _KANNEL: partial(_burst_through_kannel, stage),
         _ALONE: partial(_broadcast, site, BUSY, None),
         _BESIDE: partial(_broadcast, site, BUSY, "normal"),
@@ -62,6 +65,13 @@ def own(stage: Stage) -> list[Contestant]:
     site, contestant = ShippedSite(stage), partial(Contestant, compared=False)
     event, sms = (partial(_posting, site, each) for each in (site.event, site.sms))
     return [
+        contestant(
+            name=_BURST,
+            run=partial(_burst, site, "true"),
+            targets={_LATER_RELEASE: 0.75},
+            rate_targets={_LATER_RELEASE: 0.95},
+        ),
+        contestant(name=_STEADY, run=partial(_steady, site), targets={_LATER_RELEASE: 0.5}),
         contestant(
             name=_ALONE, run=partial(_broadcast, site, BUSY, "urgent"), rate_targets={_RELEASE: 6}
         ),
@@ -92,6 +102,23 @@ def _burst(site: ShippedSite, fairness: str, _: int) -> Run:
         cpu, hits = cpu_seconds(pids) - cpu, [*watch.hits()]
     each_once((hit.id for hit in hits), (f"{BUSY}:{id}" for id in requests), "at the gateway")
     return _rate_and_cpu(len(hits), hits[-1].at - begun, cpu)
+
+
+def _steady(site: ShippedSite, _: int) -> Run:
+    """The archiver's CPU time while single SMS are sent at even intervals, after a warm-up."""
+    count = site.stage.sizes.burst // 4
+
+    def send(number: int) -> float:
+        begun = time.monotonic()
+        for each in range(1, number + 1):
+            client.send(text(secrets.token_hex(8)))
+            time.sleep(max(0.0, begun + each / _STEADY_RATE - time.monotonic()))
+        return time.monotonic() - begun
+
+    with site.running("archiver", _WORKER) as children, site.ours.client() as client:
+        send(count // 4)
+        cpu, seconds = precise_cpu_seconds([children[0].pid]), send(count)
+        return _rate_and_cpu(count, seconds, precise_cpu_seconds([children[0].pid]) - cpu)
 
 
 def _burst_through_kannel(stage: Stage, _: int) -> Run:

@@ -15,6 +15,12 @@ _ONE: Final[Select[Any]] = select(literal_column("1")).limit(1)
 _PROBES: Final[dict[str, Select[Any]]] = {
     "last letter": select(func.max(DEAD_LETTERS.c.seq)),
     "due receipts": _ONE.where(RECEIPTS.c.due).order_by(RECEIPTS.c.received_at),
+    "unmatched receipt": (
+        select(RECEIPTS.c.received_at)
+        .where(RECEIPTS.c.unmatched, ~RECEIPTS.c.stray)
+        .order_by(RECEIPTS.c.stray.desc(), RECEIPTS.c.received_at.desc())
+        .limit(1)
+    ),
     "unlinked items": (
         _ONE.select_from(NOTIFICATIONS).where(UNLINKED).order_by(NOTIFICATIONS.c.changed_at.desc())
     ),
@@ -37,6 +43,8 @@ class Pending:
 
     meta: Mapping[str, int]
     last_letter: int
+    last_unmatched_receipt: int
+    """When the latest receipt came that still waits for its record, or 0."""
     has_due_receipts: bool
     has_unlinked_items: bool
     has_callbacks: bool
@@ -49,6 +57,7 @@ def read_pending(archive: Database) -> Pending:
     return Pending(
         meta=meta,
         last_letter=found["last letter"],
+        last_unmatched_receipt=found["unmatched receipt"],
         has_due_receipts=bool(found["due receipts"]),
         has_unlinked_items=bool(found["unlinked items"]),
         has_callbacks=any(found[f"outbox {each.name}"] for each in OUTBOXES),

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from sqlalchemy import Connection, insert, select, update
+from sqlalchemy import Connection, bindparam, insert, select, update
 
 from notify.archive.columns import clean
 from notify.archive.database import Database, among, update_rows
@@ -36,6 +36,9 @@ _UNFILLED: Final = "results_unfilled"
 _PAGE: Final = 5000
 _PREVIEWED: Final = 200
 _RECORDS: Final = NOTIFICATIONS.c
+_MOVE: Final = update(META).where(
+    META.c.name == bindparam("cursor"), META.c.value == bindparam("old")
+)
 
 
 def has_unjudged(meta: Mapping[str, int]) -> bool:
@@ -81,9 +84,8 @@ def note_conflicts(connection: Connection, letters: Iterable[DeadLetter]) -> Non
 
 
 def _follow(archive: Database, after: int, counter: int, kept_since: datetime) -> bool:
-    page = select(_RECORDS.change).where(_RECORDS.change.between(after + 1, counter))
     with archive.reading() as connection:
-        last = connection.scalar(page.order_by(_RECORDS.change).offset(_PAGE).limit(1)) or counter
+        last = _end_of_page(connection, after, counter)
         judged = judge_changes(connection, after, last, kept_since)
     with archive.writing() as connection:
         if judged or not after:
@@ -112,6 +114,13 @@ def _read_cursors(connection: Connection) -> dict[str, int]:
     return {row.name: row.value for row in connection.execute(query)}
 
 
+def _end_of_page(connection: Connection, after: int, counter: int) -> int:
+    if counter - after <= _PAGE:
+        return counter
+    page = select(_RECORDS.change).where(_RECORDS.change.between(after + 1, counter))
+    return connection.scalar(page.order_by(_RECORDS.change).offset(_PAGE).limit(1)) or counter
+
+
 def _before_page(connection: Connection, last: int, size: int) -> int:
     """Return the number of the change that precedes the ``size`` changes up to ``last``, or 0."""
     page = select(_RECORDS.change).where(_RECORDS.change <= last).order_by(_RECORDS.change.desc())
@@ -120,8 +129,7 @@ def _before_page(connection: Connection, last: int, size: int) -> int:
 
 def _move(connection: Connection, cursor: str, old: int, new: int) -> bool:
     """Return False if another archiver has moved the cursor first."""
-    unmoved = update(META).where(META.c.name == cursor, META.c.value == old)
-    return bool(connection.execute(unmoved.values(value=new)).rowcount)
+    return bool(connection.execute(_MOVE, {"cursor": cursor, "old": old, "value": new}).rowcount)
 
 
 def _store(

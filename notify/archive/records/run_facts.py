@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
-from sqlalchemy import ColumnElement, Connection, select
+from sqlalchemy import Connection, bindparam, select
 
 from notify.archive.columns import clean
 from notify.archive.database import among
@@ -20,6 +20,13 @@ from notify.core.results import Judgment, Outcome, RunFacts, judge_run, without_
 from notify.core.runs import PERSON
 
 _RECORDS: Final = NOTIFICATIONS.c
+_CHANGED: Final = select(_RECORDS.id, _RECORDS.channel).where(
+    _RECORDS.change.between(bindparam("first"), bindparam("last")),
+    (_RECORDS.channel == PERSON)
+    | _RECORDS.labels.contains(RUN_LABEL)
+    | (_RECORDS.reason == str(Reason.ERASED)),  # An erasure drops a message's labels.
+    _RECORDS.result_change.is_distinct_from(_RECORDS.change),
+)
 _COLUMNS: Final = (
     *("id", "state", "reason", "code", "channel", "labels", "attempts", "digest", "seq", "change"),
     *("result", "result_cause", "result_concerns"),
@@ -56,13 +63,7 @@ def judge_changes(
 
 def _changed_parents(connection: Connection, after: int, last: int) -> Iterator[str]:
     """Yield the ids of the runs and digests that have changed, or whose messages have."""
-    # An erasure drops a message's labels.
-    is_message = _RECORDS.labels.contains(RUN_LABEL) | (_RECORDS.reason == str(Reason.ERASED))
-    is_news: ColumnElement[bool] = _RECORDS.result_change.is_distinct_from(_RECORDS.change)
-    query = select(_RECORDS.id, _RECORDS.channel).where(
-        _RECORDS.change.between(after + 1, last), (_RECORDS.channel == PERSON) | is_message, is_news
-    )
-    for id, channel in connection.execute(query).all():
+    for id, channel in connection.execute(_CHANGED, {"first": after + 1, "last": last}).all():
         yield id if channel == PERSON else id.rpartition(":")[0]
 
 

@@ -70,6 +70,8 @@ from notify.core.runs import left_its_digest
 from notify.core.status import DEAD_STATES
 
 _MAX_CLOCK_SKEW: Final = timedelta(days=1)
+_LOCK: Final = select(META.c.value).where(CHANGES).with_for_update()
+_COUNT: Final = update(META).where(CHANGES)
 
 
 def lock_records(connection: Connection) -> int:
@@ -81,8 +83,7 @@ def lock_records(connection: Connection) -> int:
     if turn := current_turn(connection):
         return turn.change
     exclude_turns(connection)
-    query = select(META.c.value).where(CHANGES).with_for_update()
-    return int(connection.execute(query).scalar_one())
+    return int(connection.execute(_LOCK).scalar_one())
 
 
 class _StoredRecords:
@@ -224,7 +225,7 @@ def _merge(
     else:
         count_changes(connection, counted)
         count_failures(connection, failures)
-        connection.execute(update(META).where(CHANGES).values(value=change))
+        connection.execute(_COUNT, {"value": change})
     with delivery_changes(connection) as deliveries:
         for old, new in replaced:
             deliveries.replace(old, new)

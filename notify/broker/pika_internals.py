@@ -6,11 +6,12 @@ write several frames at once, or to survive a header that it cannot decode.
 
 import struct
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any, Final
 
 import pika
 from pika.adapters.select_connection import IOLoop
-from pika.data import decode_short_string, decode_value, encode_table
+from pika.data import decode_short_string, decode_value, encode_short_string, encode_value
 
 from notify.core.deadletter import UNDECODABLE
 from notify.core.message import Message
@@ -88,8 +89,21 @@ class MessageProperties(pika.BasicProperties):
 
     def _table(self, headers: Mapping[str, Any]) -> bytes:
         pieces: list[bytes] = []
-        encode_table(pieces, headers)
-        return b"".join(pieces[1:])
+        for name, value in headers.items():
+            if type(value) is str:  # as most are; pika would make four calls for it
+                text = value.encode()
+                pieces += _encoded_name(name), b"S", _SIZE.pack(len(text)), text
+            else:
+                pieces.append(_encoded_name(name))
+                encode_value(pieces, value)
+        return b"".join(pieces)
+
+
+@lru_cache(maxsize=128)
+def _encoded_name(name: str) -> bytes:
+    pieces: list[bytes] = []
+    encode_short_string(pieces, name)
+    return b"".join(pieces)
 
 
 class TolerantProperties(pika.BasicProperties):

@@ -152,6 +152,7 @@ class Notification:
     _template_files: str = field(default="", init=False, repr=False, compare=False)
     _trace: str | None = field(default=None, init=False, repr=False, compare=False)
     _lifetime: timedelta | None = field(default=None, init=False, repr=False, compare=False)
+    _kind: Kind | None = field(default=None, init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
     _email_fields: tuple[str, ...] = field(default=(), init=False, repr=False, compare=False)
     # The names of those ``_OPTIONAL_FIELDS`` that have a value.
@@ -262,9 +263,11 @@ class Notification:
 
     @property
     def kind(self) -> Kind:
-        return kind_from_fields(
-            self.id, self.channel, self.labels, self.recipient, self.tenant, bool(self.broadcast)
-        )
+        if (kind := self._kind) is None:
+            fields = self.id, self.channel, self.labels, self.recipient, self.tenant
+            kind = kind_from_fields(*fields, bool(self.broadcast))
+            object.__setattr__(self, "_kind", kind)
+        return kind
 
     @property
     def email_fields(self) -> tuple[str, ...]:

@@ -9,9 +9,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+import hiredis
 import redis
 from redis.cluster import ClusterNode, NodesManager
-from redis.connection import PythonRespSerializer, SSLConnection
+from redis.connection import HiredisRespSerializer, PythonRespSerializer, SSLConnection
 from redis.crc import key_slot
 from redis.exceptions import (
     ClusterDownError,
@@ -69,12 +70,25 @@ class MajoritySentinels(Sentinel):
         return next((each for each in latest if self.check_master_state(each, service_name)), None)
 
 
+class _DirectSerializer(HiredisRespSerializer):
+    """Skips redis-py's look at each argument, which takes longer than hiredis needs to pack it."""
+
+    def pack(self, *args: Any) -> Any:
+        if isinstance(args[0], str) and " " not in args[0]:
+            try:
+                return [hiredis.pack_command(args)]
+            except TypeError:
+                pass
+        return super().pack(*args)
+
+
 class ServerConnection(redis.Connection):
     """A connection with a lifetime, which follows its password's file and its address."""
 
     _sock: Any
 
     def __init__(self, passwords: Rotating[str], **options: Any) -> None:
+        options.setdefault("command_packer", _DirectSerializer())
         super().__init__(**options)
         self._passwords = passwords
         self._opened = 0.0
@@ -228,6 +242,30 @@ class SlotMap:
         return self._pools.get(node) or self._pools.setdefault(
             node, redis.ConnectionPool(**options)
         )
+
+
+def pipelined(client: redis.Redis, commands: Sequence[Sequence[Any]]) -> list[Any]:
+    """Returns the replies of one round trip; for a refused command, that is the error.
+
+    This is cheaper than redis-py's ``Pipeline``, which also prepares retries and metrics.
+    """
+    if not commands:
+        return []
+    pool, replies = client.connection_pool, []
+    connection = pool.get_connection()
+    try:
+        connection.send_packed_command(connection.pack_commands(commands))
+        for args in commands:
+            try:
+                replies.append(client.parse_response(connection, args[0]))
+            except redis.ResponseError as refusal:
+                replies.append(refusal)
+    except BaseException:
+        connection.disconnect()  # The next command must not get an unread reply.
+        raise
+    finally:
+        pool.release(connection)
+    return replies
 
 
 def write_without_hiredis(client: redis.Redis) -> None:

@@ -26,7 +26,10 @@ from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.core.runs import PERSON
 from notify.telemetry.port import open_port
-from notify.telemetry.prometheus_client_internals import SandboxedProcessCollector
+from notify.telemetry.prometheus_client_internals import (
+    BisectingHistogram,
+    SandboxedProcessCollector,
+)
 
 log = logging.getLogger(__name__)
 
@@ -581,5 +584,5 @@ class CachedCounter(_LabelCache, Counter):
     """A counter with fast ``labels``."""
 
 
-class CachedHistogram(_LabelCache, Histogram):
+class CachedHistogram(_LabelCache, BisectingHistogram):
     """A histogram with fast ``labels``."""

@@ -38,8 +38,8 @@ class TemplateFolder:
 
     def files(self, subfolder: str = "") -> dict[str, str]:
         """The path of each content file in the folder or a subfolder, by the file's name."""
-        paths = {name: f"{subfolder}/{name}" if subfolder else name for name in CONTENT}
-        return {name: path for name, path in paths.items() if path in self.texts}
+        start = f"{subfolder}/" if subfolder else ""
+        return {name: start + name for name in CONTENT if start + name in self.texts}
 
     def content(self, channel: str, subfolder: str = "") -> dict[str, str]:
         """The path of the file for each content field; empty if a required file is missing."""

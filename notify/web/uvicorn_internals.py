@@ -10,6 +10,7 @@ import logging
 import socket
 import sys
 import time
+from itertools import count
 from typing import Final, cast
 
 import uvicorn
@@ -46,6 +47,13 @@ class WebServer(uvicorn.Server):
         )
         super().__init__(config)
         self.last_tick = time.monotonic()
+
+    async def main_loop(self) -> None:
+        """Like uvicorn's, which counts tenths of a second, but wakes only for every second one."""
+        for tenths in count(step=2):
+            if await self.on_tick(tenths):
+                return
+            await asyncio.sleep(0.2)
 
     async def on_tick(self, counter: int) -> bool:
         self.last_tick = now = time.monotonic()

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import amqp.transport
 from amqp.exceptions import AccessRefused, NotFound, RecoverableConnectionError
-from amqp.serialization import PROPERTY_CLASSES, decode_properties_basic
+from amqp.serialization import PROPERTY_CLASSES, _read_item, decode_properties_basic
 from amqp.spec import Basic
 
 from notify.config.certificates import certificate_problem, verifying_context
@@ -24,6 +24,10 @@ _ACK_FRAME: Final = struct.Struct(">BHI HHQ? B")
 _METHOD_FRAME: Final = 1
 _ACK_PAYLOAD_SIZE: Final = 13
 _FRAME_END: Final = 0xCE
+# 4.2.6.1: the flags of the first three properties, which are two short strings and the headers.
+_FIRST_PROPERTIES, _HEADERS = 0xE0, 0x20
+_LONG_STRING, _NO_VALUE = b"SV"
+_read_size: Final = struct.Struct(">I").unpack_from
 
 LoginRefused: Final = AccessRefused
 
@@ -91,10 +95,36 @@ def read_properties(content: bytes, offset: int) -> tuple[dict[str, Any], int]:
     deliveries.
     """
     try:
+        if content[offset] >= _FIRST_PROPERTIES:
+            with suppress(UnicodeDecodeError):  # py-amqp keeps such a header as bytes
+                return _read_with_headers(content, offset)
         properties, end = decode_properties_basic(content, offset)
     except Exception:
         return {}, len(content)
     return properties, end
+
+
+def _read_with_headers(content: bytes, offset: int) -> tuple[dict[str, Any], int]:
+    """Reads the text headers itself. py-amqp would take a tenth of a delivery's time for them."""
+    table = offset + 3 + content[offset + 2]
+    table += 1 + content[table]
+    headers: dict[str, Any] = {}
+    at = table + 4
+    end = at + _read_size(content, table)[0]
+    while at < end:
+        value = at + 1 + content[at]
+        name, kind = content[at + 1 : value].decode(), content[value]
+        if kind == _LONG_STRING:
+            at = value + 5 + _read_size(content, value + 1)[0]
+            headers[name] = content[value + 5 : at].decode()
+        elif kind == _NO_VALUE:
+            headers[name], at = None, value + 1
+        else:
+            headers[name], at = _read_item(content, value)
+    others = bytes([content[offset] ^ _HEADERS]) + content[offset + 1 : table] + content[at:]
+    properties, length = decode_properties_basic(others, 0)
+    properties["application_headers"] = headers
+    return properties, offset + length + at - table
 
 
 def tolerate_unreadable_properties() -> None:

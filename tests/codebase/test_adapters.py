@@ -24,7 +24,7 @@ from celery import Celery
 from celery.worker.control import Panel
 from fastapi import APIRouter, Depends, FastAPI
 from kombu.transport import pyamqp
-from prometheus_client import CollectorRegistry
+from prometheus_client import CollectorRegistry, Histogram
 from pydantic import BaseModel
 from redbeat.schedulers import acquire_distributed_beat_lock, get_redis
 
@@ -37,7 +37,10 @@ from notify.providers.email.smtplib_internals import OwnSocketSMTP
 from notify.providers.http import pycurl_internals
 from notify.redis_client import redis_internals
 from notify.schedules.redbeat_internals import SelfLockingScheduler, use_client
-from notify.telemetry.prometheus_client_internals import SandboxedProcessCollector
+from notify.telemetry.prometheus_client_internals import (
+    BisectingHistogram,
+    SandboxedProcessCollector,
+)
 from notify.templates.jinja2_internals import NodeTransformer, is_macro_or_block
 from notify.web import uvicorn_internals
 from notify.web.api.fastapi_internals import body_model, dependencies_of, methods_at
@@ -71,7 +74,7 @@ OVERRIDES = {
         "_unsupported_upgrade_warning "
         "connection_made data_received on_headers_complete on_body on_message_complete"
     ),
-    uvicorn_internals.WebServer: "on_tick shutdown",
+    uvicorn_internals.WebServer: "main_loop on_tick shutdown",
 }
 
 
@@ -135,7 +138,7 @@ def test_an_undecodable_header_costs_no_other(bad, monkeypatch):
 
 def test_properties_are_encoded_as_pika_does():
     properties = {"content_type": "a/b", "delivery_mode": 2, "timestamp": 0}
-    headers = {"id": "n", "at": datetime(2030, 1, 1, tzinfo=UTC), "list": [1, {"a": None}]}
+    headers = {"id": "nä", "at": datetime(2030, 1, 1, tzinfo=UTC), "list": [1, {"a": None}]}
     message = Message(body=b"", headers=headers, properties=properties, routing_key="")
     theirs = pika.BasicProperties(headers=headers, **properties).encode()
     assert b"".join(pika_internals.MessageProperties(message).encode()) == b"".join(theirs)
@@ -218,6 +221,24 @@ def test_py_amqp_uses_our_reader_of_properties(monkeypatch):
     assert message.properties == {}
 
 
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {},
+        {"id": "nä", "": "", "none": None, "ünicode": "x" * 300},
+        {"n": 1, "big": 2**40, "yes": True, "list": [None, {"a": "b"}], "last": "z"},
+        {"bytes": b"\xff", "at": datetime(2030, 1, 1, tzinfo=UTC)},
+    ],
+)
+@pytest.mark.parametrize("encoding", ["utf-8", None])
+@pytest.mark.parametrize("text", [b"text", b"te\xfft"])
+def test_properties_are_read_as_py_amqp_does(headers, encoding, text):
+    given = pika.BasicProperties("a/b", encoding, headers | {"t": "text"}, 2, message_id="m")
+    content = b"before" + b"".join(given.encode()).replace(b"text", text)
+    theirs = amqp.serialization.decode_properties_basic(content, 6)
+    assert amqp_internals.read_properties(content, 6) == theirs
+
+
 def test_kombu_decodes_a_body_through_our_guard():
     def received(body, **headers):
         raw = amqp.Message(body, content_type="application/json", application_headers=headers)
@@ -277,6 +298,17 @@ def test_redis_py_writes_surrogates_back_as_bytes():
     assert b"".join(packed) == b"*2\r\n$3\r\nGET\r\n$1\r\n\xff\r\n"
 
 
+@pytest.mark.parametrize(
+    "command",
+    [("SET", "ä", 1.5, 2, b"\xff"), ("CONFIG GET", "a b"), (b"GET", bytearray(b"k"))],
+)
+def test_commands_are_packed_as_redis_py_does(command):
+    ours = redis_internals.ServerConnection(Mock())
+    assert ours.pack_command(*command) == redis.Connection().pack_command(*command)
+    with pytest.raises(redis.DataError):
+        ours.pack_command(*command, None)
+
+
 def test_redis_py_asks_our_sentinels_and_takes_our_option():
     sentinels = redis_internals.MajoritySentinels([])
     state = {"is_master": True, "is_sdown": False, "is_odown": False, "num-other-sentinels": 1}
@@ -295,6 +327,16 @@ def test_sqlalchemy_writes_a_hint_for_sqlite():
     table = sqlalchemy.table("t", sqlalchemy.column("a"))
     query = table.select().with_hint(table, "INDEXED BY i", "sqlite")
     assert "FROM t INDEXED BY i" in str(query.compile(engine))
+
+
+def test_a_histogram_counts_as_that_of_prometheus_client_does():
+    def counts(kind):
+        histogram = kind("h", "", buckets=(0.1, 1), registry=None)
+        for amount in (-1, 0, 0.1, 0.11, 1, 2, float("inf")):
+            histogram.observe(amount)
+        return [each for each in histogram.collect()[0].samples if each.name != "h_created"]
+
+    assert counts(BisectingHistogram) == counts(Histogram)
 
 
 def test_prometheus_client_takes_our_boot_time(monkeypatch):

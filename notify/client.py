@@ -6,7 +6,7 @@ It needs RabbitMQ and no other server.
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from notify.broker import Outgoing, Publisher
 from notify.broker.topology import DEAD, EXCHANGE, direct_to_queue
@@ -22,7 +22,9 @@ from notify.intake.broadcasts import addressed_to
 from notify.intake.events import as_event
 from notify.intake.request import TIMING
 from notify.recipients import load_numbering_plans
-from notify.templates import Templates
+
+if TYPE_CHECKING:
+    from notify.templates import Templates
 
 _SEND_FILES_EVERY: Final = 60.0
 
@@ -49,10 +51,15 @@ class Client:
     def __init__(self, settings: Settings, *, publisher: Publisher | None = None) -> None:
         self._settings = settings
         self._publisher = publisher or Publisher(settings.broker)
-        self._templates = Templates(settings.templates)
+        self._templates = self._open_templates()
         self._files_sent: dict[tuple[str, str | None], float] = {}
         # Not in the first send: a fork during an import in another thread can hang the child.
         load_numbering_plans()
+
+    def _open_templates(self) -> "Templates | None":
+        from notify.templates import Templates
+
+        return Templates(self._settings.templates)
 
     def send(self, notification: Notification, *, timeout: float | None = None) -> str:
         """Publishes a notification, and returns its id once a majority of the brokers has it.
@@ -231,3 +238,10 @@ class InternalClient(Client):
     def _outgoing(self, notification: Notification) -> Outgoing:
         exchange, message = direct_to_queue(self._message(notification))
         return Outgoing(key=notification.id, exchange=exchange, message=message)
+
+
+class SendingClient(Client):
+    """A client for finished notifications, which starts sooner because it loads no templates."""
+
+    def _open_templates(self) -> None:
+        return None

@@ -44,7 +44,7 @@ from notify.cli.send_options import (
     time_options,
     to_option,
 )
-from notify.client import Client
+from notify.client import SendingClient
 from notify.config import ProfileProvider, SmtpProvider, candidates
 from notify.core.attachments import Attachment
 from notify.core.channels import CHANNELS
@@ -210,7 +210,7 @@ def _read_request(context: Context, given: dict[str, Any], content: ContentOptio
 
 
 def _build(context: Context, request: SendRequest) -> Notification:
-    return build(request, context.templates, context.settings)
+    return build(request, context.templates if request.needs_rendering else None, context.settings)
 
 
 def _attachment(context: Context, path: str, *, inline: bool) -> Attachment:
@@ -223,7 +223,7 @@ def _attachment(context: Context, path: str, *, inline: bool) -> Attachment:
 
 
 def _send_now(context: Context, notification: Notification, *, as_json: bool) -> None:
-    with Client(context.settings) as client:
+    with SendingClient(context.settings) as client:
         hint = f"to send this again, add --id {notification.id}: it is delivered once"
         try:
             id = client.send(notification)

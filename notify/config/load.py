@@ -34,7 +34,12 @@ from notify.config.inbox import InboxChannel
 from notify.config.person import PersonSettings
 from notify.config.platform import sqlite_file
 from notify.config.profiles import MailProfile, Profile, shipped, shipped_names
-from notify.config.providers import EndpointProvider, ProfileProvider, SmtpProvider
+from notify.config.providers import (
+    EndpointProvider,
+    ProfileProvider,
+    SmtpProvider,
+    build_provider_validators,
+)
 from notify.config.push import PushSettings
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import LogSettings, Settings
@@ -351,6 +356,7 @@ class _Loader:
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""
+        build_provider_validators()
         values = {} if self.for_application and not path.exists() else self._read(path)
         if values and (
             errors := self.old.translate_channel(

@@ -852,6 +852,12 @@ Provider = Annotated[
 ]
 
 
+def build_provider_validators() -> None:
+    """Builds the validators that all channels share. Each channel would otherwise build its own."""
+    for model in (Profile, ProfileProvider, SmtpProvider, PythonProvider, BuiltInProvider):
+        model.model_rebuild()
+
+
 _Settings = TypeVar("_Settings", bound=AnyProvider)
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import fields
 from datetime import UTC, datetime, tzinfo
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from notify.compat.intake import former_variables
 from notify.config import EmailSettings, Settings
@@ -29,15 +29,17 @@ from notify.intake.runs import check_run, is_digested, run_content, run_fields
 from notify.intake.sms import prepare_sms
 from notify.providers.http.content import check_fits
 from notify.recipients import read_recipient
-from notify.templates import Templates
 from notify.templates.languages import requested_language
-from notify.templates.template import Template
+
+if TYPE_CHECKING:
+    from notify.templates import Templates
+    from notify.templates.template import Template
 
 _PASSED_ON: Final = tuple(each.name for each in fields(Notification) if each.name in FIELDS)
 
 
 def build(
-    request: SendRequest, templates: Templates | None = None, settings: Settings | None = None
+    request: SendRequest, templates: "Templates | None" = None, settings: Settings | None = None
 ) -> Notification:
     """Normalises the recipient, renders the template, and checks every field.
 
@@ -76,7 +78,7 @@ def build(
     return notification.for_request(request.hash(notification.recipient))
 
 
-def _with_lifetime(built: Notification, request: SendRequest, template: Template) -> Notification:
+def _with_lifetime(built: Notification, request: SendRequest, template: "Template") -> Notification:
     """Applies ``expires_after``. Only the router knows when a ``local_time`` is due."""
     workflow = template.workflow if built.channel == PERSON else None
     if template.lifetime is None or built.expires_at or built.local_time:
@@ -91,7 +93,7 @@ def _with_lifetime(built: Notification, request: SendRequest, template: Template
 
 
 def _render(
-    request: SendRequest, templates: Templates | None, language: str | None
+    request: SendRequest, templates: "Templates | None", language: str | None
 ) -> dict[str, Any]:
     """Returns the fields that come from the request's template."""
     for name in (*RENDERED, "template_version"):
@@ -120,7 +122,7 @@ def _render(
     return rendered.fields | {"template": rendered.name, "template_version": rendered.version}
 
 
-def occurrence_variables(template: Template, planned: datetime, tz: tzinfo) -> dict[str, str]:
+def occurrence_variables(template: "Template", planned: datetime, tz: tzinfo) -> dict[str, str]:
     """Returns the planned time, in local time, as those variables that the template declares."""
     local = planned.astimezone(tz)
     offered = {

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from notify.config import Settings
 from notify.core.attachments import Attachment, check_attachments
@@ -20,13 +20,15 @@ from notify.core.tenant import read_tenant_id
 from notify.errors import InvalidNotification
 from notify.intake.person_fields import read_to
 from notify.intake.request import SendRequest, json_form
-from notify.templates import Template, Templates
-from notify.templates.workflow import Workflow
+
+if TYPE_CHECKING:
+    from notify.templates import Template, Templates
+    from notify.templates.workflow import Workflow
 
 _RESERVED_LABELS: Final = frozenset(labels_with(LabelRule.NOT_ON_RUNS))
 
 
-def require_workflow(template: Template) -> Workflow:
+def require_workflow(template: "Template") -> "Workflow":
     """Returns the template's workflow. Raises ``InvalidNotification`` if it has none."""
     if template.workflow is None:
         problem = f"{template.name} has no workflow.toml, which channel person needs"
@@ -34,7 +36,7 @@ def require_workflow(template: Template) -> Workflow:
     return template.workflow
 
 
-def is_digested(workflow: Workflow, priority: str | None) -> bool:
+def is_digested(workflow: "Workflow", priority: str | None) -> bool:
     return workflow.digest is not None and priority != "urgent"
 
 
@@ -50,7 +52,7 @@ def check_digest_item(run: SendRequest | Notification) -> None:
         raise InvalidNotification(field, problem)
 
 
-def _check_attached(attachments: Sequence[Attachment], template: Template) -> None:
+def _check_attached(attachments: Sequence[Attachment], template: "Template") -> None:
     if "email" not in require_workflow(template).channels:
         problem = f"need an email, but the workflow {template.name} sends none"
         raise InvalidNotification("attachments", problem)
@@ -59,7 +61,7 @@ def _check_attached(attachments: Sequence[Attachment], template: Template) -> No
 
 
 def run_content(
-    request: SendRequest, template: Template, variables: Mapping[str, Any]
+    request: SendRequest, template: "Template", variables: Mapping[str, Any]
 ) -> dict[str, Any]:
     """Checks the variables, and returns the fields of a run that come from its workflow."""
     if is_digested(require_workflow(template), request.priority):
@@ -106,7 +108,7 @@ def run_fields(
     return fields | {"to": {"language": language} | to if language else to}
 
 
-def mark_application(run: Notification, templates: Templates, name: str) -> Notification:
+def mark_application(run: Notification, templates: "Templates", name: str) -> Notification:
     """Labels an application's run if it will be digested, so that its digests stay its own."""
     if not is_digested(require_workflow(templates.get(run.template or "")), run.priority):
         return run

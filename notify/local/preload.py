@@ -5,6 +5,7 @@ from importlib import import_module
 from typing import Final
 
 from notify.config import ChannelSettings, Settings
+from notify.config.providers import build_provider_validators
 
 _MODULES: Final = (
     *("notify.cli.programs", "notify.local.forks", "notify.worker.process", "notify.delivery.runs"),
@@ -18,7 +19,8 @@ _MODULES: Final = (
 gc.disable()
 for name in _MODULES:
     import_module(name)
-for model in (Settings, ChannelSettings):
+build_provider_validators()
+for model in (Settings, ChannelSettings, *ChannelSettings.__subclasses__()):
     model.model_rebuild()
 # Otherwise each fork's first collection would touch, and so copy, all of that memory.
 gc.freeze()

@@ -28,6 +28,7 @@ _Process: TypeAlias = GuardedProcess | ForkedService
 
 _START_SECONDS: Final = 90.0
 _POLL_SECONDS: Final = 0.2
+_WATCH_SECONDS: Final = 0.5
 # As RestartSec in the units, but shorter: this machine has nothing else to do.
 _RESTART_AFTER: Final = 1.0
 ARCHIVE_PASSWORD: Final = ("NOTIFY_ARCHIVE_PASSWORD", "NOTIFY_ARCHIVE_PASSWORD_FILE")
@@ -138,7 +139,7 @@ class Supervisor:
         )
 
     def _watch(self) -> None:
-        while not self._stopping.wait(_POLL_SECONDS):
+        while not self._stopping.wait(_WATCH_SECONDS):
             with self._lock:
                 for name, process in self._running.items():
                     if not process.alive():

@@ -1,6 +1,6 @@
 """Notify's services as forks of one process, so that they share its imports and their memory."""
 
-import atexit
+import logging
 import multiprocessing
 import os
 import signal
@@ -78,7 +78,7 @@ def _serve(arguments: Sequence[str], log: Path, cwd: Path, env: Mapping[str, str
     try:
         run_module("notify", run_name="__main__")
     finally:
-        atexit._run_exitfuncs()  # multiprocessing would skip them
+        logging.shutdown()  # A fork of multiprocessing runs no exit handlers.
 
 
 def _end_with_parent() -> None:

@@ -20,7 +20,8 @@ gc.disable()
 for name in _MODULES:
     import_module(name)
 build_provider_validators()
-for model in (Settings, ChannelSettings, *ChannelSettings.__subclasses__()):
+Settings.model_rebuild()
+for model in (ChannelSettings, *ChannelSettings.__subclasses__()):
     model.model_rebuild()
 # Otherwise each fork's first collection would touch, and so copy, all of that memory.
 gc.freeze()

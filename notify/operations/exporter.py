@@ -26,6 +26,7 @@ from notify.stores import Stores
 from notify.stores.backups import BackupTime
 from notify.stores.queue_losses import QueueLosses
 from notify.telemetry.logs import event
+from notify.telemetry.memory import tune_garbage_collector
 from notify.telemetry.metrics import ExporterMetrics
 from notify.telemetry.reloading import Reloader, start_log
 from notify.telemetry.systemd import Reporter, since, tell_stopping
@@ -51,6 +52,7 @@ def run_exporter(settings: Settings) -> int:
         heartbeats = HeartbeatMonitor(settings, stores.publisher, stores.ledger, metrics)
         last_backup = BackupTime(stores.redis, prefix=settings.redis.prefix)
         metrics.serve(settings, "exporter")
+        tune_garbage_collector()
         log.info("ready", extra=event(what="exporter"))
         reporter.status(sampler.status)
         next_heartbeat = time.monotonic()

@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
-import hiredis
 import redis
 from redis.cluster import ClusterNode, NodesManager
 from redis.connection import HiredisRespSerializer, PythonRespSerializer, SSLConnection
@@ -29,6 +28,7 @@ from notify.telemetry.tls_files import tls_files
 
 # Longer values are written without being copied into one buffer, as in redis-py.
 _BUFFER_CUTOFF: Final = 6000
+_pack_command: Final = redis.connection.hiredis.pack_command  # type: ignore[attr-defined]
 
 
 class MajoritySentinels(Sentinel):
@@ -76,7 +76,7 @@ class _DirectSerializer(HiredisRespSerializer):
     def pack(self, *args: Any) -> Any:
         if isinstance(args[0], str) and " " not in args[0]:
             try:
-                return [hiredis.pack_command(args)]
+                return [_pack_command(args)]
             except TypeError:
                 pass
         return super().pack(*args)

@@ -58,10 +58,11 @@ def test_the_help_loads_no_command() -> None:
     found = loaded("from notify.cli.main import cli\ncli.main(['--help'], standalone_mode=False)\n")
     ours = {name for name in found if name.startswith("notify.cli.")}
     assert ours == {"notify.cli.caller", "notify.cli.context", "notify.cli.main"}
+    assert found & {"pydantic", "notify.config"} == set()
 
 
 def test_one_notification_loads_neither_the_archive_nor_the_schedules() -> None:
     found = loaded("import notify.cli.send")
     assert {"notify.client", "notify.broker"} <= found
-    needless = {"alembic", "celery", "redbeat", "redis", "rich", "sqlalchemy"}
+    needless = {"alembic", "celery", "jinja2", "redbeat", "redis", "rich", "sqlalchemy"}
     assert found & (needless | {"notify.batches", "notify.schedules", "notify.archive"}) == set()

@@ -1,0 +1,162 @@
+"""The archiver's poll: what it costs, what it notices, and which jobs it wakes."""
+
+import re
+import threading
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import pytest
+from sqlalchemy import event
+from sqlalchemy.engine import Engine
+
+from notify import People
+from notify.archive.records.results import has_unjudged, update_results
+from notify.archive.records.writing import save_records
+from notify.archiver.consent import ConsentKeeper
+from notify.archiver.erasures import LateLetters, has_unchecked_letters
+from notify.archiver.mover import Gathering, move_waiting
+from notify.archiver.poller import Poller, poll_stores
+from notify.archiver.restores import advance_counters
+from notify.config import load_settings
+from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.times import micros
+from notify.errors import LedgerUnavailable
+from notify.stores import Stores
+from notify.telemetry.jobs import Jobs
+from tests.support.archive.dead_letters import dead
+from tests.support.archive.records import sent
+from tests.support.deployment import sms
+from tests.support.waiting import eventually
+
+
+@pytest.fixture
+def stores(deployment, archive_url):
+    environ = deployment.environ | {"NOTIFY_ARCHIVE_URL": archive_url}
+    with Stores(load_settings(environ["NOTIFY_CONFIG"], environ)) as opened:
+        opened.database.create()
+        keeper(opened).catch_up()
+        yield opened
+
+
+def keeper(stores):
+    return ConsentKeeper(stores.consent_sync, stores.database, archiver=True)
+
+
+def work(stores):
+    poll = poll_stores(stores)
+    found = {
+        "consent": keeper(stores).has_work(poll.consent, poll.archive.meta),
+        "records": poll.may_have_records,
+        "restore": poll.may_be_behind,
+        "letters": has_unchecked_letters(poll),
+        "results": has_unjudged(poll.archive.meta),
+        "callbacks": poll.archive.has_callbacks,
+        "effects": poll.archive.has_due_receipts,
+        "unmatched": poll.archive.last_unmatched_receipt,
+    }
+    return {name for name, is_due in found.items() if is_due}
+
+
+@pytest.mark.broker
+@pytest.mark.one_redis
+def test_a_poll_shows_each_kind_of_work_until_it_is_done(stores, deployment):
+    assert work(stores) == set()
+    People.on(stores, by="shop").put("ada", sms="+491701234567")
+    assert work(stores) == {"consent"}
+    keeper(stores).catch_up()
+
+    deployment.worker()
+    deployment.send(sms())
+    eventually(lambda: work(stores) == {"records"}, "the record")
+    move_waiting(stores.stream, stores.database)
+    stores.dead_letters.add([dead("letter")])
+    assert work(stores) == {"letters", "results"}
+    LateLetters(stores).step()
+    update_results(stores.database, 86400)
+    assert work(stores) == set()
+
+    now = datetime.now(UTC)
+    receipt = DeliveryReceipt(
+        channel="sms", provider="acme", state=ReceiptState.OPTED_OUT, at=now, received_at=now
+    )
+    stores.records.add_receipts([replace(receipt, id="n", suppress=True)])
+    assert work(stores) == {"unmatched"}
+    record = sent("n", callback="shop", created_at=now, changed_at=now, sent_at=now)
+    with stores.database.writing() as connection:
+        save_records(connection, [record], stores.database.subscriptions)
+    assert work(stores) == {"callbacks", "effects", "results"}
+
+    advance_counters(stores)
+    stores.redis.client.delete(stores.ledger.consent.key)
+    assert work(stores) >= {"restore", "consent"}
+
+
+@pytest.mark.broker
+def test_a_poll_is_one_statement_that_scans_and_sorts_no_growing_table(stores):
+    statements = []
+
+    def note(_connection, _cursor, statement, parameters, *_):
+        statements.append((statement, parameters))
+
+    event.listen(Engine, "before_cursor_execute", note)
+    try:
+        poll_stores(stores)
+    finally:
+        event.remove(Engine, "before_cursor_execute", note)
+    ((statement, parameters),) = statements
+    with stores.database.reading() as connection:
+        explain = "EXPLAIN QUERY PLAN"
+        if stores.database.dialect == "postgresql":
+            explain = "EXPLAIN"
+            for step in ("seqscan", "sort"):  # which are the best plans for an empty table
+                connection.exec_driver_sql(f"SET LOCAL enable_{step} = off")
+        plan = [row[-1] for row in connection.exec_driver_sql(f"{explain} {statement}", parameters)]
+    slow = re.compile(r"Seq Scan on (?!meta)|Sort|B-TREE|SCAN (?!meta|CONSTANT|.* INDEX)")
+    assert [each for each in plan if slow.search(each)] == []
+
+
+def test_a_job_sleeps_until_a_poll_shows_its_work_or_fails():
+    stop, polls, due, steps = threading.Event(), [], set(), []
+
+    def poll():
+        polls.append(1)
+        if "outage" in due:
+            raise LedgerUnavailable("Redis is away")
+        return {*due}
+
+    def job(name):
+        return poller.job(lambda: steps.append(name), lambda found: name in found)
+
+    poller = Poller(poll, stop)
+    with Jobs({"a": job("a"), "b": job("b"), "polls": poller.run}, stop):
+        eventually(lambda: len(polls) > 2 and len(steps) > 1, "some polls")
+        assert sorted(steps) == ["a", "b"]
+        due.add("a")
+        eventually(lambda: steps.count("a") > 2, "steps of the job that has work")
+        assert steps.count("b") == 1
+        due.add("outage")
+        eventually(lambda: steps.count("b") > 1, "a step during the outage")
+
+
+@pytest.mark.parametrize(
+    ("moved", "receipt_age", "later", "is_over"),
+    [
+        (3, None, 0, True),
+        (30, None, 0.5, False),
+        (30, None, 0.75, True),
+        (30, 0, 0, True),
+        (30, 3600, 0, False),
+        (4000, None, 0, True),
+    ],
+    ids=["light", "steady", "gathered", "early receipt", "stray receipt", "backlog"],
+)
+def test_records_gather_only_under_steady_traffic(moved, receipt_age, later, is_over):
+    clock = SimpleNamespace(now=0.0)
+    gathering = Gathering(lambda: clock.now)
+    clock.now += 1
+    gathering.note_move(moved)
+    clock.now += later
+    at = 0 if receipt_age is None else micros(datetime.now(UTC) - timedelta(seconds=receipt_age))
+    archive = SimpleNamespace(last_unmatched_receipt=at)
+    assert gathering.is_over(SimpleNamespace(archive=archive, may_have_records=True)) is is_over

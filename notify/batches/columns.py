@@ -17,6 +17,7 @@ from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PERSON_ID, recipient_kind
 from notify.core.exact_json import ExactNumber
 from notify.core.recipient_syntax import trim
+from notify.core.runs import PERSON
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidNotification
 from notify.intake import SendRequest, build
@@ -121,6 +122,7 @@ class RowBuilder:
     notation: Notation = field(default_factory=Notation)
     templates: Templates | None = None
     settings: Settings | None = None
+    ignore_extra: bool = False
 
     def row(self, source: TableRow) -> Row:
         """A row without an id gets ``batch:line``."""
@@ -144,6 +146,8 @@ class RowBuilder:
         template = own.get("template", defaults.get("template"))
         if "variables" in own:
             own["variables"] = self._variables(template, own["variables"], is_json=source.is_json)
+        if self.ignore_extra and own.get("channel", defaults.get("channel")) != PERSON:
+            own.pop("channels", None)  # up to 0.5, such a column was unknown, and so was skipped
         values = defaults | own
         for name in _MAPPINGS.values():
             if name in defaults and isinstance(own.get(name), dict):

@@ -100,7 +100,11 @@ def _name_problems(tree: nodes.Template, declared: Collection[str]) -> Iterator[
             yield f"variable {name!r} is not declared; text needs quotes"
     if tree.find(nodes.Call):
         yield "cannot call a function; use a filter on a value"
-    for node in tree.find_all((nodes.Getattr, nodes.Getitem)):
+    lookups: list[nodes.Getattr | nodes.Getitem] = [
+        *tree.find_all(nodes.Getattr),
+        *tree.find_all(nodes.Getitem),
+    ]
+    for node in lookups:
         owner, *path = _path(node.node)
         if owner not in _FIELDS or owner in declared:
             continue

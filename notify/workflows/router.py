@@ -441,9 +441,16 @@ class Router:
             reach |= exclusions(evaluation)
         return reach
 
-    def _fix(self, evaluation: Evaluation, **steps: FixedStep) -> None:
-        keep = self._retention
-        evaluation.state = self._runs.fix(evaluation.run.id, evaluation.state, keep=keep, **steps)
+    def _fix(
+        self,
+        evaluation: Evaluation,
+        *,
+        always: FixedStep | None = None,
+        step: FixedStep | None = None,
+    ) -> None:
+        evaluation.state = self._runs.fix(
+            evaluation.run.id, evaluation.state, always=always, step=step, keep=self._retention
+        )
 
     def _try_to_build(self, evaluation: Evaluation, step: FixedStep) -> list[Notification] | None:
         """Builds a step's messages. If one is invalid, its recipient is ruled out, and this

@@ -221,3 +221,9 @@ def test_a_providers_template_has_a_column_for_each_variable(read):
 def test_a_misspelt_channel_is_named_and_not_quoted(read):
     row = read(f"channel,recipient\n{PHONE},sms\n", defaults={"template": "bill"})
     assert (row.column, row.problem) == ("channel", f"must be one of {', '.join(CHANNELS)}")
+
+
+def test_an_exports_own_column_channels_is_still_an_extra_one(read):
+    content = f"channel,recipient,body,Channels\nsms,{PHONE},Hello,retail\n"
+    assert read(content, ignore_extra_columns=True).notification.body == "Hello"
+    assert read(content).column == "channels"

@@ -310,7 +310,7 @@ const cases: Record<string, () => Promise<void>> = {
     await eventually(async () => (await client.broadcastStatus(id)).published === 2);
     assert.equal(await client.inbox.unreadCount(bo), 0);
 
-    const later = await client.broadcast("shipped", { order: "8" }, { topics: [topic], send_at: tomorrow() });
+    const later = await client.broadcast("shipped", { order: "8" }, { topics: [topic], channels: ["email"], send_at: tomorrow() });
     await client.cancelBroadcast(later.id);
     assert.equal((await client.broadcastStatus(later.id)).state, "cancelled");
   },

@@ -51,7 +51,7 @@ def shell(
         providers["push"] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
-    if page.stem in ("workflows", "tenants", "topics"):
+    if page.stem in ("workflows", "conditions", "tenants", "topics"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
     if page.stem == "customer-webhooks":

@@ -139,7 +139,10 @@ def test_a_person_chooses_the_digest_frequency(site, load):
 
         def joined():
             item = site.client.status(f"comment-{id}-ada")
-            return item.digest and item.waiting and item.waiting["until"] and item
+            # Until it is routed, the item has a short wait of its own.
+            return (
+                item.state == "routed" and (item.waiting or {}).get("reason") == "digest" and item
+            )
 
         item = eventually(joined, "its digest's time")
         return item.digest, datetime.fromisoformat(item.waiting["until"]).astimezone(ZoneInfo(zone))

@@ -106,7 +106,7 @@ def _to_row(letter: DeadLetter) -> dict[str, Any]:
         "code": _text(last.get("code")),
         "template": _text(content.get("template")),
         "batch": _batch_of(letter),
-        "schedule": _schedule_of(letter.id),
+        "schedule": _schedule_of(letter.id) or _applications_schedule(letter),
         "recipient_key": None
         if recipient is None
         else hash_recipient(letter.channel or "", recipient),
@@ -136,6 +136,12 @@ def _schedule_of(id: str | None) -> str | None:
     """The schedule whose occurrence has this id, or whose audience has this row."""
     occurrence = _OCCURRENCE.fullmatch(id or "") or _AUDIENCE.fullmatch(id or "")
     return occurrence[1] if occurrence else None
+
+
+def _applications_schedule(letter: DeadLetter) -> str | None:
+    """The recurring schedule of an application, whose occurrences' ids have only its hash."""
+    name, application = _text(letter.labels.get("schedule")), (letter.id or "").partition(":")[0]
+    return name if name and name.startswith(f"{application}.") else None
 
 
 def label_rows(row: Mapping[str, Any]) -> list[dict[str, Any]]:

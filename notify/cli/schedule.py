@@ -53,6 +53,7 @@ from notify.schedules.planning import preview as planned_next
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import FILE_OPTIONS, Schedule, validation_problems
 from notify.schedules.store import Entry, Schedules
+from notify.schedules.upcoming import entries_in_order
 
 when_options = options(
     click.option(
@@ -67,7 +68,9 @@ when_options = options(
     ),
     click.option("--time", metavar="HH:MM", help="Set the local time for --every-days."),
     click.option("--at", help="Fire once, such as at 2027-03-01T09:00:00+01:00."),
-    click.option("--zone", help="Use this time zone, such as Europe/Berlin (default: UTC)."),
+    click.option(
+        "--zone", help="Use this time zone, such as Europe/Berlin or person (default: UTC)."
+    ),
     click.option("--start", help="Fire nothing before this time or day."),
     click.option("--end", help="Fire nothing after this time or day."),
     click.option("--exclude", multiple=True, metavar="DATE", help="Skip this day."),
@@ -193,7 +196,7 @@ def _open(context: Context) -> Iterator[Schedules]:
 )
 @click.option(
     "--origin",
-    type=click.Choice(["command", "file", "once"]),
+    type=click.Choice(["command", "file", "once", "api"]),
     help="Select by how the schedule was created.",
 )
 @click.option(
@@ -206,13 +209,7 @@ def list_(
 ) -> None:
     """List schedules, the next to fire first."""
     with _open(context) as schedules:
-        wanted = (
-            _facts(each)
-            for each in schedules.entries()
-            if each.name.startswith(prefix)
-            and state in (None, each.state)
-            and origin in (None, each.schedule and each.schedule.origin)
-        )
+        wanted = map(_facts, entries_in_order(schedules, prefix=prefix, state=state, origin=origin))
         found, counts = list(islice(wanted, limit)), schedules.counts()
     show_rows(found, ["name", "state", "when", "next", "channel", "to", "error"], as_json=as_json)
     if not as_json:
@@ -236,7 +233,7 @@ def _facts(entry: Entry) -> dict[str, Any]:
 
 
 def _local(instant: datetime, schedule: Schedule) -> str:
-    return instant.astimezone(schedule.tz).isoformat(sep=" ", timespec="seconds")
+    return schedule.local(instant).isoformat(sep=" ", timespec="seconds")
 
 
 @schedule.command()
@@ -506,7 +503,7 @@ def apply_(
     with _open(context) as schedules:
         if copy is not None:
             planned = _restoration(context.caller, schedules, copy, with_removed)
-            rows = [{"action": "bring back", "name": each.name} for each in planned.entries]
+            rows = [{"action": "bring back", "name": name} for name in planned.entries.names]
             for name, reason in planned.left_out.items():
                 echo(f"{name}: is left out: {reason}", err=True)
             if yes:
@@ -537,7 +534,7 @@ def _restoration(
     plan = partial(files.plan_restoration, schedules, with_removed=with_removed)
     if copy:
         planned = plan(caller.absolute(Path(copy)), caller.open(Path(copy)))
-        for each in map(_readable, planned.entries):
+        for each in planned.for_many:
             _check_audience(caller, each.file, each.python)
         return planned
     path = files.copy_path(schedules.settings)

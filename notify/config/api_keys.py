@@ -36,6 +36,7 @@ Scope = Literal[
     "broadcast",
     "endpoints",
     "secrets",
+    "schedules",
 ]
 
 _BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
@@ -73,7 +74,8 @@ class ApiKey(Strict):
     suppress (add a suppression), suppressions (read and remove them),
     people (read, change and erase stored people, and send with "to"),
     tenants (read, change and delete tenants), topics (manage subscribers), broadcast,
-    endpoints (manage them, and send events), secrets (read an endpoint's secret)."""
+    endpoints (manage them, and send events), secrets (read an endpoint's secret),
+    schedules (manage the application's recurring schedules)."""
     channels: tuple[ChannelName, ...] | None = None
     """The channels on which the key may send and suppress. The default is all."""
     priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)

@@ -7,7 +7,7 @@ from typing import Annotated, Final, Literal, get_args
 from pydantic import AfterValidator, Field
 
 from notify.config import zonenames
-from notify.config.types import Networks, Strict
+from notify.config.types import Networks, Strict, Whole
 from notify.errors import ConfigError
 
 Role = Literal["viewer", "support", "operator"]
@@ -50,6 +50,8 @@ class ApiSettings(Strict):
     fairness: bool = True
     """Whether the rest of a burst goes to the bulk queues while its application, or its tenant, has
     a backlog in the normal ones. Other senders then do not wait for it."""
+    max_schedules: Whole = Field(default=100_000, ge=0)
+    """How many recurring schedules each application may store, including paused and ended ones."""
 
 
 class ConsoleSettings(Strict):

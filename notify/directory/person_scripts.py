@@ -44,12 +44,30 @@ local function owner_of(name) return redis.call('HGET', device_hash(name), 'owne
 """
 )
 
+# Makes the person's active schedules with the zone "person" due, so that the beat plans them again.
+# ``schedules.store`` describes the keys.
+_REPLAN_SCHEDULES: Final = """
+local function replan_schedules()
+  local beat = prefix .. ':beat:'
+  local due, index, from = beat .. ':schedule', beat .. ':recipients', '(' .. person
+  for _, member in ipairs(redis.call('ZRANGEBYLEX', index, from .. ':', from .. ';')) do
+    local entry = beat .. string.sub(member, #person + 2)
+    local definition = redis.pcall('HGET', entry, 'definition')
+    local follows = type(definition) == 'string' and string.find(definition, 'person_zone', 1, true)
+    if follows and (tonumber(redis.call('ZSCORE', due, entry)) or 0) > now / 1e6 then
+      redis.call('ZADD', due, math.floor(now / 1e6), entry)
+    end
+  end
+end
+"""
+
 # Further arguments: the action for the log, a device's lifetime, the most devices that a person
 # may have, and the change as JSON. Returns two flags: whether the person has changed, and whether
 # the change asks to end an opt-out of their own. Its ``opt_outs`` is "keep" to leave those, and
 # "count" to write nothing at all. The reply is empty if there would be too many properties.
 UPDATE: Final = Script(
     _PRELUDE
+    + _REPLAN_SCHEDULES
     + f"local RECIPIENT, MAX_PROPERTIES = '{BY_RECIPIENT}', {MAX_PROPERTIES}"
     + """
 local action, lifetime, max_devices = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7])
@@ -63,6 +81,7 @@ local function write(name, value)
     stored[name], set[name] = value, value
   end
 end
+local old_zone = stored.zone
 for name, value in pairs(update.fields or {}) do write(name, value) end
 
 if update.properties or update.replace_properties then
@@ -124,6 +143,7 @@ local function prefer(name, choice, known_at, known_by)
 end
 for _, each in ipairs(update.preferences or {}) do prefer(unpack(each)) end
 if update.opt_outs == 'count' then return {0, contradicts and 1 or 0} end
+if stored.zone ~= old_zone then replan_schedules() end
 
 local function renewed(value) return tonumber(string.match(value, '^%d+')) end
 -- Apps register at every start, and the history is permanent. So only the first renewal in each

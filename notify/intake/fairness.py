@@ -2,19 +2,24 @@
 
 A *sender* is an application, or one tenant of it. RabbitMQ says only how deep a queue is. But a
 queue keeps its order, so the messages that wait are those that were published last, and each API
-process remembers whose they were. Redis counts what all of them have moved.
+process and beat remembers whose they were. Redis counts what all of them have moved.
 """
 
 import threading
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
 from notify.broker.topology import work_queue
 from notify.config import Settings
+from notify.core.runs import PERSON
+from notify.errors import ConfigError, InvalidNotification
+from notify.intake.runs import require_workflow
 from notify.stores import Stores
+from notify.templates import Templates
 
 ALLOWANCE: Final = 40
 """So many notifications of one sender can wait in a normal queue before the next ones move."""
@@ -25,6 +30,27 @@ _FRESH: Final = 0.1
 
 Route = tuple[str, ...]
 """The channels in whose queues a notification and its children wait."""
+
+
+def route_of(
+    channel: str,
+    template: str | None,
+    only: Sequence[str] | None,
+    templates: Templates,
+    settings: Settings,
+) -> Route:
+    """The route of a notification. ``only`` are the ``channels`` of a run."""
+    route: Route = (channel,)
+    if channel == PERSON:
+        with suppress(ConfigError, InvalidNotification):  # it has just been removed
+            workflow = require_workflow(templates.get(template or ""))
+            used = settings.channels.keys() & workflow.channels
+            route += tuple(sorted(used.intersection(only or used)))
+    return route
+
+
+def sender_name(application: str, tenant: str | None) -> str:
+    return f"{application}:{tenant or ''}"
 
 
 @dataclass(slots=True)
@@ -54,7 +80,7 @@ class _Backlog:
 
 
 class Fairness:
-    """One for each API process. Thread-safe. If RabbitMQ does not answer, it sees no backlog."""
+    """One for each process. Thread-safe. If RabbitMQ does not answer, it sees no backlog."""
 
     def __init__(self, stores: Stores) -> None:
         self._stores = stores

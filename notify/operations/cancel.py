@@ -57,8 +57,9 @@ from notify.operations.cancel_targets import RECIPIENT_HASH
 from notify.operations.old_workers import old_worker_notes
 from notify.operations.queues import read_queues
 from notify.redis_client.connection import is_out_of_memory
+from notify.schedules.applications import pause_all
 from notify.schedules.ending import accepted_as, end_cancelled, restore_cancelled
-from notify.schedules.recipient_index import recipient_key
+from notify.schedules.recipient_index import application_key, recipient_key
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
@@ -90,8 +91,8 @@ class CancelRequest:
 
     By the last four, ``ahead`` also cancels what is published in so many seconds from now, and
     ``keep_scheduled`` spares what is stored for a later time. ``revoked`` says that an
-    application's key was revoked: only a request that says so too lifts that cancellation.
-    Raises ``UsageError``.
+    application's key was revoked, which also pauses its recurring schedules. Only a request that
+    says so too lifts that cancellation. Raises ``UsageError``.
     """
 
     kind: str
@@ -190,10 +191,10 @@ def cancel(
     if search and request.kind in (LABEL, TEMPLATE, RECIPIENT):
         # What an earlier release has just stored may be due after the cancellation has expired.
         with _unless_full(report.notes):
-            schedules.by_recipient.repair_all()
+            schedules.by_recipient.add_missing()
     if request.kind == SCHEDULE:
         _pause_schedule(schedules, report)
-    elif scheduled := _find_scheduled(schedules, report):
+    elif scheduled := _find_scheduled(schedules, report, revoked=request.revoked):
         # If this is interrupted before it has ended them, the beat does so at their times.
         last = max(before, *(e.schedule.at for e in scheduled if e.schedule and e.schedule.at))
         cancellation = replace(cancellation, kept_until=int(last.timestamp() + kept))
@@ -221,6 +222,8 @@ def cancel(
     if report.done:
         with _unless_full(report.notes):
             end_cancelled(schedules, scheduled, report.cancellation)
+    if request.revoked:
+        _pause_application(schedules, report)
 
     if request.kind == SCHEDULE or (search and request.kind not in (ID, APPLICATION)):
         _check_running_batches(stores, report)
@@ -393,7 +396,8 @@ def lift(
 def schedule_selectors(schedule: Schedule) -> list[str]:
     """Returns what a schedule's notifications can be cancelled by, as far as it is known now."""
     labels = schedule.labels | {SCHEDULE: schedule.name}
-    return selectors(schedule.name, schedule.template, labels, recipient_key(schedule))
+    id = f"{schedule.application}:{schedule.name}" if schedule.application else schedule.name
+    return selectors(id, schedule.template, labels, recipient_key(schedule))
 
 
 def _cancel_batch(stores: Stores, report: CancelReport) -> None:
@@ -437,7 +441,19 @@ def _pause_schedule(schedules: Schedules, report: CancelReport) -> None:
         report.notes.append("The schedule would be paused.")
 
 
-def _find_scheduled(schedules: Schedules, report: CancelReport) -> list[Entry]:
+def _pause_application(schedules: Schedules, report: CancelReport) -> None:
+    name = report.cancellation.value
+    if count := schedules.by_recipient.count(application_key(name)):
+        with _unless_full(report.notes):
+            if report.done:
+                pause_all(schedules, name)
+            report.notes.append(
+                f"Its recurring schedules ({count}) {'are' if report.done else 'would be'} paused;"
+                f" to review them: notify schedule list --prefix {name}."
+            )
+
+
+def _find_scheduled(schedules: Schedules, report: CancelReport, *, revoked: bool) -> list[Entry]:
     """Counts and returns the notifications of ``send_at`` that the cancellation covers."""
     cancellation, found, recurring = report.cancellation, [], []
     by_id = cancellation.kind == ID
@@ -452,7 +468,7 @@ def _find_scheduled(schedules: Schedules, report: CancelReport) -> list[Entry]:
             found.append(entry)
         elif entry.state == "active":
             recurring.append(entry.name)
-    if recurring:
+    if recurring and not revoked:
         names = ", ".join(recurring[:10]) + (", …" if recurring[10:] else "")
         report.notes.append(f"Schedules go on firing unless cancelled with --schedule: {names}")
     if not found:

@@ -9,7 +9,7 @@ class Sweeper:
 
     def __init__(self, sweep: Callable[[], Iterator[None]], every: float) -> None:
         self._sweep = sweep
-        self._every = every
+        self.every = every
         self._pages: Iterator[None] | None = None
         self._due = time.monotonic()
 
@@ -22,5 +22,5 @@ class Sweeper:
         for _ in pages:
             self._pages = pages
             return True
-        self._due = time.monotonic() + self._every
+        self._due = time.monotonic() + self.every
         return False

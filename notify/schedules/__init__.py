@@ -3,6 +3,7 @@
 - ``schedule``: the value; ``recurrence`` computes its planned instants
 - ``store``: the schedules in Redis; ``files``: those in the configuration, and the exported copy
 - ``beat``: the process; ``planning`` decides what is due, and ``firing`` publishes it
+- ``applications``: those that are stored over HTTP; ``names`` keeps them apart from the others
 - ``audience``: schedules with many recipients, whose firings are batches
 
 Touches Redis (redis-py, RedBeat), RabbitMQ through the client, the archive through ``batches``,

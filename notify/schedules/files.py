@@ -25,8 +25,9 @@ from notify.core.times import EPOCH, micros
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
 from notify.redis_client.connection import translated
+from notify.schedules.names import application_of
 from notify.schedules.schedule import Schedule, read_schedule
-from notify.schedules.store import Entry, Position, Schedules, chunks
+from notify.schedules.store import Entry, PackedEntries, Position, Schedules, chunks
 from notify.templates import Templates
 
 
@@ -95,7 +96,9 @@ def compare(schedules: Schedules) -> tuple[list[Difference], list[str]]:
     if problems:
         raise ConfigError(problems)
     differences, others, known = [], [], set()
-    for entry in schedules.entries():
+    for entry in chain.from_iterable(schedules.scan(lambda name: not application_of(name))):
+        if entry.name in known:
+            continue
         known.add(entry.name)
         new, old = wanted.get(entry.name), entry.schedule
         if old is not None and old.origin != "file":
@@ -104,6 +107,8 @@ def compare(schedules: Schedules) -> tuple[list[Difference], list[str]]:
         elif new is not None:
             if old is not None and "paused" not in new.model_fields_set:
                 new = new.evolve(paused=old.paused)
+            if old is not None and new.follows_one_person:
+                new = new.evolve(person_zone=old.person_zone)
             if old != new:
                 differences.append(Difference(name=entry.name, old=entry, new=new))
         elif old is not None:
@@ -138,6 +143,7 @@ def apply(schedules: Schedules, differences: Sequence[Difference]) -> list[str]:
 # A stamp begins with this and its time, and so sorts after the hexadecimal ones of earlier
 # releases.
 _DATED: Final = "t"
+_Row = tuple[str, Mapping[str, Any], str]
 
 
 def copy_path(settings: Settings) -> Path:
@@ -155,7 +161,7 @@ def write_copy(
         with output as file:
             head = {"copy": stamp, "at": datetime.now(UTC).isoformat()}
             file.write(json.dumps(head).encode() + b"\n")
-            for entry in schedules.entries():
+            for entry in chain.from_iterable(schedules.scan()):
                 if entry.schedule is None:
                     unreadable.append(entry.name)
                     continue
@@ -175,7 +181,9 @@ class Restoration:
 
     path: Path
     stamp: str | None
-    entries: list[Entry] = field(default_factory=list)
+    entries: PackedEntries = field(default_factory=PackedEntries)
+    for_many: list[Schedule] = field(default_factory=list)
+    """The schedules among them that read a file or call a function."""
     left_out: dict[str, str] = field(default_factory=dict)
     """The reason for each name."""
     with_removed: bool = False
@@ -188,15 +196,19 @@ def plan_restoration(
     head = file.readline()
     found = Restoration(path, _stamp_in(head), with_removed=with_removed)
     lines, with_edits = chain([head] if head else (), file), _is_ahead(schedules, found.stamp or "")
-    for entries in _newer(schedules, path, lines, with_edits=with_edits):
-        stops = schedules.stops(entries)
+    seen = set[str]()
+    for entries in _newer(schedules, path, _read_copy(path, lines), with_edits=with_edits):
+        stops, kept = schedules.stops(entries), []
         if with_removed:
             stops.facts.update({each.name: {} for each in entries})
         for entry, reason in (each.after(stops) for each in entries):
             if entry.score is None:
                 found.left_out[entry.name] = reason
-            else:
-                found.entries.append(entry)
+            elif entry.name not in seen:
+                seen.add(entry.name)
+                kept.append(entry)
+        found.entries.extend(kept)
+        found.for_many += (e.schedule for e in kept if e.schedule and e.schedule.for_many)
     return found
 
 
@@ -212,7 +224,7 @@ def restore(schedules: Schedules, planned: Restoration) -> list[str]:
         stamps = {_stamp_field(each): planned.stamp for each in paths}
         with translated(schedules.redis):
             schedules.redis.hset(_stamps_key(schedules), mapping=stamps)
-    return [each.name for each, done in zip(planned.entries, written, strict=True) if not done]
+    return [name for name, done in zip(planned.entries.names, written, strict=True) if not done]
 
 
 def _is_ahead(schedules: Schedules, stamp: str) -> bool:
@@ -223,13 +235,13 @@ def _is_ahead(schedules: Schedules, stamp: str) -> bool:
 
 
 def _newer(
-    schedules: Schedules, path: Path, lines: Iterable[bytes], *, with_edits: bool = False
+    schedules: Schedules, path: Path, rows: Iterable[_Row], *, with_edits: bool = False
 ) -> Iterator[list[Entry]]:
     """Yields pages of the copy's entries that Redis lacks, or has with an earlier watermark.
 
     ``with_edits`` adds those that differ only in their content.
     """
-    for chunk in chunks(_read_copy(path, lines)):
+    for chunk in chunks(rows):
         stored, page = schedules.read([name for name, _, _ in chunk]), []
         for entry, (name, values, meta) in zip(stored, chunk, strict=True):
             try:
@@ -255,32 +267,49 @@ def _stamp_in(head: bytes) -> str | None:
         return None
 
 
-def count_lost(schedules: Schedules) -> int:
+def count_lost(schedules: Schedules, at_most: int | None = None) -> int:
     """Counts the schedules that Redis has lost since this host's last copy; 0 without a copy."""
+    lost = 0
+    for count in lost_by_page(schedules):
+        lost += count
+        if at_most is not None and lost >= at_most:
+            return at_most
+    return lost
+
+
+def lost_by_page(schedules: Schedules) -> Iterator[int]:
+    """Like ``count_lost``, with a count for each page of the copy."""
     path = copy_path(schedules.settings)
-    try:
-        with path.open("rb") as file:
-            return count_lost_since(schedules, path, file)
-    except OSError:
-        return 0
+    with suppress(OSError), path.open("rb") as file:
+        yield from _lost_since(schedules, path, file)
 
 
 def count_lost_since(schedules: Schedules, path: Path, file: BinaryIO) -> int:
     """Counts the schedules that Redis has lost since this copy; 0 if the file is no copy."""
-    if (stamp := _stamp_in(file.readline())) is None:
-        return 0
-    with translated(schedules.redis):
-        if schedules.redis.hget(_stamps_key(schedules), _stamp_field(path)) == stamp:
-            return 0
+    return sum(_lost_since(schedules, path, file))
+
+
+def _lost_since(schedules: Schedules, path: Path, file: BinaryIO) -> Iterator[int]:
+    def known_stamp() -> object:
+        with translated(schedules.redis):
+            return schedules.redis.hget(_stamps_key(schedules), _stamp_field(path))
+
+    if (stamp := _stamp_in(file.readline())) is None or (known := known_stamp()) == stamp:
+        return
     file.seek(0)
-    lost = 0
-    for entries in _newer(schedules, path, file):
+    for rows in chunks(_read_copy(path, file)):
+        if known_stamp() != known:  # An export or a restore has just finished.
+            return
+        with translated(schedules.redis):
+            keys = [schedules.prefix + name for name, _, _ in rows]
+            scores = schedules.redis.zmscore(schedules.due_key, keys)
+        missing = (row for row, score in zip(rows, scores, strict=True) if score is None)
+        entries = [*chain.from_iterable(_newer(schedules, path, missing))]
         stops = schedules.stops(entries)
-        lost += sum(not each.meta and each.after(stops)[0].score is not None for each in entries)
-    return lost
+        yield sum(not each.meta and each.after(stops)[0].score is not None for each in entries)
 
 
-def _read_copy(path: Path, lines: Iterable[bytes]) -> Iterator[tuple[str, Mapping[str, Any], str]]:
+def _read_copy(path: Path, lines: Iterable[bytes]) -> Iterator[_Row]:
     """Yields the name, the values and the meta of each schedule in the copy."""
     for number, line in enumerate(lines, 1):
         try:

@@ -106,6 +106,7 @@ class Firing:
                 runs=position.runs + len(fired),
                 # A mere check on a running batch keeps the batch's last error.
                 error=self.error if plan.fire or plan.passed else position.error,
+                recoverable=not self.invalid,
                 running=(*running, *(fired if schedule.for_many else ())),
                 history=(*history, *position.history),
             ),

@@ -107,6 +107,16 @@ def plan(schedule: Schedule, watermark: datetime, now: datetime) -> FiringPlan:
     )
 
 
+def due_times(schedule: Schedule, after: datetime) -> Iterator[datetime]:
+    """Yields when the next occurrences are sent. Those in the same quiet hours count as one."""
+    last = None
+    while planned := schedule.next_after(after):
+        if (due := schedule.due(planned)) != last:
+            yield due
+        quiet = schedule.quiet_hours(planned)
+        after, last = quiet[1] - TICK if quiet else planned, due
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PreviewLine:
     """``due`` is None for a skipped instant. Of several in a row, only the first gets a line."""
@@ -144,4 +154,4 @@ def _notes(
         yield f"skipped: {'excluded' if local.date() in schedule.exclude else 'quiet hours'}"
     elif due != planned:
         reason = "quiet hours" if schedule.quiet_hours(planned) else "jitter"
-        yield f"{reason}: at {due.astimezone(schedule.tz).isoformat(sep=' ', timespec='seconds')}"
+        yield f"{reason}: at {schedule.local(due).isoformat(sep=' ', timespec='seconds')}"

@@ -1,5 +1,5 @@
 """The index from a recipient to the schedules that send to them, or send them a copy. It also lists
-schedules by their template and their labels, for cancelling.
+schedules by their template and their labels, for cancelling, and by the application that owns them.
 
 ``PREFIX:beat::recipients`` is a sorted set of "HASH:NAME", read by prefix. Its member "filled" says
 that it has covered all schedules once. An entry's hash has two fields for it: ``recipients``, the
@@ -14,9 +14,10 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 from notify.core.email_fields import COPY_FIELDS, Mailbox
 from notify.core.person import person_key
-from notify.ledger.cancellations import LABEL, TEMPLATE, selectors
+from notify.ledger.cancellations import APPLICATION, LABEL, TEMPLATE, selectors
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import Script, SharedRedis, translated
+from notify.schedules.names import application_of
 from notify.schedules.schedule import Schedule
 
 _PAGE: Final = 200
@@ -107,13 +108,27 @@ def selector_key(selector: str) -> str:
     return blake2b(selector.encode(errors="replace"), digest_size=8).hexdigest()
 
 
+def recurring_key(selector: str) -> str:
+    """Like ``selector_key``, for applications' recurring schedules. They are listed apart, because
+    a cancellation does not end them, and must not have to read a million of them."""
+    return selector_key(f"recurring {selector}")
+
+
+def application_key(application: str) -> str:
+    """The hash under which all recurring schedules of an application are listed."""
+    return recurring_key(f"{APPLICATION} {application}")
+
+
 def index_keys(schedule: Schedule | None) -> list[str]:
     """The hashes of a schedule's recipient, copies, listed people, template and labels. Rows of
     files are not among them."""
     if schedule is None:
         return []
-    own = selectors(schedule.name, schedule.template, schedule.labels)
-    keys = [selector_key(each) for each in own if each.startswith((LABEL, TEMPLATE))]
+    application = schedule.application
+    own = selectors("" if application else schedule.name, schedule.template, schedule.labels)
+    hashed = recurring_key if application else selector_key
+    keys = [hashed(each) for each in own if each.startswith((LABEL, TEMPLATE))]
+    keys += [application_key(application)] if application else []
     return keys + recipient_keys(schedule)
 
 
@@ -157,22 +172,23 @@ class RecipientIndex(Generic[_Entry]):
 
         If no beat has filled the index yet, the first call does.
         """
-        with translated(self._client):
-            if self._client.zscore(self._key, _FILLED) is None:
-                self.repair_all()
-            members = self._client.zrangebylex(self._key, f"({key}:", f"({key};", 0, limit or -1)
+        members = self._members(key, "", limit or -1)
         pages = (members[start : start + _PAGE] for start in range(0, len(members), _PAGE))
         found = (each for page in pages for each in self._read(self._prune(page)))
         return [each for each in found if key in index_keys(each.schedule)]
 
+    def names(self, key: str, after: str, limit: int) -> list[str]:
+        """Returns the names under this hash that sort ``after`` the given one."""
+        return [each.partition(":")[2] for each in self._members(key, after, limit)]
+
+    def count(self, key: str) -> int:
+        with translated(self._client):
+            return int(self._client.zlexcount(self._key, f"({key}:", f"({key};"))
+
     def sweep(self) -> Iterator[None]:
         """Repairs the whole index, and yields after each page."""
         for page in self._pages(self._due_key):
-            if entries := self._read(self._redis.run(_OUTDATED, (self._due_key, *page), ())):
-                keys = self._due_key, *(self._prefix + each.name for each in entries)
-                pairs = ((e.definition, " ".join(index_keys(e.schedule))) for e in entries)
-                self._redis.run(_REPAIR, keys, [text for pair in pairs for text in pair])
-                self._on_missed(entries)
+            self._repair(page)
             yield
         with translated(self._client):
             self._client.zadd(self._key, {_FILLED: 0})
@@ -184,6 +200,25 @@ class RecipientIndex(Generic[_Entry]):
         """Makes a whole ``sweep``."""
         for _ in self.sweep():
             pass
+
+    def add_missing(self) -> None:
+        """Indexes the entries that an earlier release has written, without a whole ``sweep``."""
+        for page in self._pages(self._due_key):
+            if keys := [e for e in page if not application_of(e.removeprefix(self._prefix))]:
+                self._repair(keys)
+
+    def _members(self, key: str, after: str, limit: int) -> list[str]:
+        with translated(self._client):
+            if self._client.zscore(self._key, _FILLED) is None:
+                self.repair_all()
+            return [*self._client.zrangebylex(self._key, f"({key}:{after}", f"({key};", 0, limit)]
+
+    def _repair(self, page: Sequence[str]) -> None:
+        if entries := self._read(self._redis.run(_OUTDATED, (self._due_key, *page), ())):
+            keys = self._due_key, *(self._prefix + each.name for each in entries)
+            pairs = ((e.definition, " ".join(index_keys(e.schedule))) for e in entries)
+            self._redis.run(_REPAIR, keys, [text for pair in pairs for text in pair])
+            self._on_missed(entries)
 
     def _prune(self, members: Sequence[str]) -> list[str]:
         return [*self._redis.run(_PRUNE, (self._due_key,), members)]

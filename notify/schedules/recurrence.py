@@ -12,6 +12,7 @@ from pydantic import (
     BeforeValidator,
     Field,
     ValidationInfo,
+    field_serializer,
     field_validator,
     model_validator,
 )
@@ -19,6 +20,7 @@ from pydantic import (
 from notify.config import cron
 from notify.config.types import Strict, Whole, parse_duration
 from notify.config.zonenames import remark, zone
+from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.quiet_hours import TIME_OF_DAY, parse_quiet_hours, quiet_period
 from notify.core.times import EPOCH, local_instants
 
@@ -37,8 +39,12 @@ _NO_ZONE: Final = "has no UTC offset, so zone must be given: like Europe/Berlin,
 
 
 def _check_zone(name: str) -> str:
-    zone(name)
+    _named_zone(name)
     return name
+
+
+def _named_zone(name: str | None) -> tzinfo:
+    return FIRST_ZONE if name == PERSONS_ZONE else zone(name or "UTC")
 
 
 def _check_cron(text: str) -> str:
@@ -84,9 +90,14 @@ class Recurrence(Strict):
 
     Instants are stored in UTC; one given without an offset is read in ``zone``. ``start`` and
     ``end`` may also be dates, both inclusive.
+
+    With the zone "person", the rule is planned in ``person_zone``, which the store keeps up to
+    date. Without one, as for a topic, it is planned in the first zone of the world. ``start`` and
+    ``end`` are then local times, held as instants of that first zone; ``bounds`` converts them.
     """
 
     zone: Annotated[str, AfterValidator(_check_zone)] | None = None
+    person_zone: Annotated[str, AfterValidator(_check_zone)] | None = None
     cron: Annotated[str, AfterValidator(_check_cron)] | None = None
     every: Annotated[int, BeforeValidator(_parse_interval)] | None = None
     every_days: Whole | None = Field(default=None, ge=1, le=366)
@@ -104,10 +115,12 @@ class Recurrence(Strict):
         if value is None:
             return None
         name, day = info.data.get("zone"), _parse_date(value)
-        tz = zone(name or "UTC")
+        tz = _named_zone(name)
         if day is not None and info.field_name != "at":
             if name is None:
                 raise ValueError(_NO_ZONE)
+            if not 1000 <= day.year < 9000:
+                raise ValueError("must be between the years 1000 and 9000")
             instant = _bound(day, tz, last=info.field_name == "end")
         else:
             instant = _parse_instant(value, name, tz)
@@ -117,10 +130,16 @@ class Recurrence(Strict):
             raise ValueError("must be a whole second")
         return instant
 
+    @field_serializer("start", "end", when_used="json-unless-none")
+    def _keep_local(self, instant: datetime) -> datetime:
+        return _in_first_zone(instant) if self.zone == PERSONS_ZONE else instant
+
     @model_validator(mode="after")
     def _check_combination(self) -> Self:
         if sum(getattr(self, rule) is not None for rule in RULES) != 1:
             raise ValueError(f"{', '.join(RULES)}: exactly one of them must be given")
+        if self.zone == PERSONS_ZONE and (self.every or self.at):
+            raise ValueError("zone: person needs cron or every_days")
         if self.every_days is None and self.time is not None:
             raise ValueError("time: applies only to every_days")
         missing = [key for key in ("time", "start", "zone") if getattr(self, key) is None]
@@ -135,7 +154,32 @@ class Recurrence(Strict):
 
     @property
     def tz(self) -> tzinfo:
-        return zone(self.zone or "UTC")
+        return _named_zone(self.person_zone or self.zone)
+
+    @property
+    def zone_name(self) -> str | None:
+        """The IANA name of ``tz``, if a single zone was chosen."""
+        return self.person_zone if self.zone == PERSONS_ZONE else self.zone
+
+    @property
+    def spans_zones(self) -> bool:
+        """Whether a planned instant stands for the same local time in every zone."""
+        return self.zone == PERSONS_ZONE and self.person_zone is None
+
+    @property
+    def bounds(self) -> tuple[datetime | None, datetime | None]:
+        """The instants of ``start`` and ``end``."""
+        if self.person_zone is None:
+            return self.start, self.end
+        start, end = (
+            each and cron.first_instant(_in_first_zone(each), self.tz)
+            for each in (self.start, self.end)
+        )
+        return start, end
+
+    def local(self, instant: datetime) -> datetime:
+        """An instant on the rule's clock. It has no offset if the rule ``spans_zones``."""
+        return _in_first_zone(instant) if self.spans_zones else instant.astimezone(self.tz)
 
     @property
     def smallest_gap(self) -> float | None:
@@ -148,14 +192,14 @@ class Recurrence(Strict):
     def has_times_of_day(self) -> bool:
         """Whether it recurs at certain local hours, which a change of the zone's rules moves."""
         return bool(
-            self.zone and (self.every_days or (self.cron and not cron.is_hourly(self.cron)))
+            self.zone_name and (self.every_days or (self.cron and not cron.is_hourly(self.cron)))
         )
 
     def days(self) -> dict[str, str]:
         """The dates of ``start`` and ``end``, if these are the bounds of local days."""
         found = {}
         for key, instant in (("start", self.start), ("end", self.end)):
-            if instant and self.zone:
+            if instant and self.zone not in (None, PERSONS_ZONE):
                 day = instant.astimezone(self.tz).date()
                 if instant == _bound(day, self.tz, last=key == "end"):
                     found[key] = day.isoformat()
@@ -248,10 +292,11 @@ class Recurrence(Strict):
             count = seconds // size
             parts.append(f"every {count} {unit}{'s' * (count != 1)}")
         if self.every is None or self.exclude or self.quiet:
-            parts.append(f"in {self.zone or 'UTC'}")
-        for word, instant in (("from", self.start), ("until", self.end)):
+            name = "the person's zone" if self.zone == PERSONS_ZONE else self.zone
+            parts.append(f"in {name or 'UTC'}")
+        for word, instant in zip(("from", "until"), self.bounds, strict=True):
             if instant is not None:
-                parts.append(f"{word} {instant.astimezone(self.tz).isoformat(sep=' ')}")
+                parts.append(f"{word} {self.local(instant).isoformat(sep=' ')}")
         if self.exclude:
             parts.append(f"not on {len(self.exclude)} date{'s' * (len(self.exclude) != 1)}")
         if self.quiet:
@@ -279,7 +324,7 @@ class Recurrence(Strict):
                 "every counts elapsed time, so its local time moves when the clock changes;"
                 " every_days with time keeps the local time"
             )
-        if about_zone := remark(self.zone or "UTC"):
+        if about_zone := remark(self.zone_name or "UTC"):
             yield about_zone
 
     def _has_clock_changes(self) -> bool:
@@ -292,18 +337,23 @@ class Recurrence(Strict):
         """Like ``next_after``, but ignores blackouts."""
         if self.at is not None:
             return self.at if self.at > instant else None
-        instant = max(instant, self.start - TICK) if self.start else instant
+        start, end = self.bounds
+        instant = max(instant, start - TICK) if start else instant
         try:
             if self.cron is not None:
                 planned = cron.next_after(self.cron, instant.astimezone(UTC), self.tz)
-            elif self.every_days and self.time and self.start:
-                planned = _next_day(instant, self.start, self.every_days, self.time, self.tz)
+            elif self.every_days and self.time and start:
+                planned = _next_day(instant, start, self.every_days, self.time, self.tz)
             else:
-                anchor, step = self.start or EPOCH, timedelta(seconds=self.every or 1)
+                anchor, step = start or EPOCH, timedelta(seconds=self.every or 1)
                 planned = anchor + ((instant - anchor) // step + 1) * step
         except OverflowError:
             return None
-        return None if planned is None or (self.end and planned > self.end) else planned
+        return None if planned is None or (end and planned > end) else planned
+
+
+def _in_first_zone(instant: datetime) -> datetime:
+    return instant.astimezone(FIRST_ZONE).replace(tzinfo=None)
 
 
 def _next_day(instant: datetime, start: datetime, days: int, at: str, tz: tzinfo) -> datetime:
@@ -329,6 +379,8 @@ def _parse_instant(value: Any, name: str | None, tz: tzinfo) -> datetime:
         raise ValueError("must be a date and time like 2027-03-01T09:00:00+01:00") from None
     try:
         if given.utcoffset() is not None:
+            if name == PERSONS_ZONE:
+                raise ValueError("must be a date, or a time without an offset, for the zone person")
             return given.astimezone(UTC)
         if name is None:
             raise ValueError(_NO_ZONE)

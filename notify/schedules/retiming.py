@@ -33,7 +33,8 @@ class Retimer:
         return self._sweeper.step()
 
     def _sweep(self) -> Iterator[None]:
-        for page in self._schedules.scan():
+        for entries in self._schedules.scan():
+            page = self._schedules.rezoned(entries)
             if count := sum(self._schedules.write(filter(None, map(_retimed, page)))):
                 log.info("due times recomputed", extra=event(count=count, rules=self._version))
             yield

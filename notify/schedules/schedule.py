@@ -31,6 +31,7 @@ from notify.core.email_fields import (
     split_mailboxes,
 )
 from notify.core.exact_json import compact_json, has_exact_numbers, parse_json
+from notify.core.local_time import ALL_ZONES, PERSONS_ZONE
 from notify.core.notification import Notification, read_channels
 from notify.core.provider_templates import read_provider_template, read_provider_variables
 from notify.core.runs import PERSON
@@ -40,7 +41,9 @@ from notify.intake.broadcasts import addressed_to
 from notify.intake.building import check_callback, check_sender, occurrence_variables
 from notify.intake.person_fields import read_to
 from notify.intake.request import FIELDS
+from notify.intake.runs import mark_application
 from notify.recipients import mask, read_recipient
+from notify.schedules.names import application_of
 from notify.schedules.recurrence import Recurrence
 from notify.templates import Templates
 from notify.templates.languages import read_language
@@ -119,11 +122,12 @@ class Schedule(Recurrence):
     distributed over ``spread`` seconds. Notifications expire ``expires_after`` seconds after the
     planned instant. A schedule with the ``origin`` "once" is a single notification, whose id is the
     name. Its template is ``rendered`` when it is accepted; others render theirs for each firing.
+    The origin "api" marks an application's recurring schedule. Earlier releases cannot read it.
     """
 
     v: Literal[1] = 1
     name: str
-    origin: Literal["command", "file", "once"] = "command"
+    origin: Literal["command", "file", "once", "api"] = "command"
     note: str = Field(default="", max_length=500, pattern=r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$")
     paused: bool = False
     misfire: Misfire = Misfire()
@@ -132,6 +136,8 @@ class Schedule(Recurrence):
     recipient: str | None = None
     topic: str | None = None
     broadcast: dict[str, Any] = Field(default_factory=dict)
+    rate: str | None = None
+    """The rate of the API key that has stored a schedule for a topic."""
     file: str | None = None
     encoding: str = ""
     sheet: str = ""
@@ -209,6 +215,16 @@ class Schedule(Recurrence):
         return self.recipient is None and self.topic is None
 
     @property
+    def application(self) -> str:
+        """The application that owns a recurring schedule, or an empty text."""
+        return application_of(self.name)
+
+    @property
+    def follows_one_person(self) -> bool:
+        """Whether the schedule is planned in the zone of its single recipient."""
+        return self.zone == PERSONS_ZONE and self.recipient is not None
+
+    @property
     def audience(self) -> str:
         """Describes the audience without personal data."""
         if self.topic is not None:
@@ -257,27 +273,36 @@ class Schedule(Recurrence):
     def times(self) -> dict[str, Any]:
         """The fields of the recurrence: schedules in which they are equal plan the same
         instants."""
-        return {name: getattr(self, name) for name in Recurrence.model_fields}
+        return {
+            name: getattr(self, name) for name in Recurrence.model_fields if name != "person_zone"
+        }
 
     def to_json(self, exclude: set[str] | None = None) -> str:
         """The stored form."""
         text = self.model_dump_json(exclude_defaults=True, exclude=exclude)
-        if has_exact_numbers(self.data):
-            return compact_json(json.loads(text) | {"data": self.data})
-        return text
+        exact = self._with_exact_numbers()
+        return compact_json(json.loads(text) | exact) if exact else text
+
+    def _json_fields(self) -> list[str]:
+        """The fields that are set to a caller's own JSON, whose numbers keep their digits."""
+        names = [] if self.data is None else ["data"]
+        return [*names, "variables"] if self.variables and self.application else names
+
+    def _with_exact_numbers(self) -> dict[str, Any]:
+        values = {name: getattr(self, name) for name in self._json_fields()}
+        return {name: value for name, value in values.items() if has_exact_numbers(value)}
 
     @classmethod
     def from_json(cls, text: str) -> Self:
         """Reads the stored form. Raises ``ValidationError``."""
         schedule = cls.model_validate_json(text)
-        return schedule if schedule.data is None else schedule.evolve(data=parse_json(text)["data"])
+        exact = {name: parse_json(text)[name] for name in schedule._json_fields()}
+        return schedule.evolve(**exact) if exact else schedule
 
     def to_dict(self, *, reveal: bool = True) -> dict[str, Any]:
         """The JSON form, without defaults. Without ``reveal`` recipients are masked, and content
         is reduced to its length."""
-        values = self.model_dump(mode="json", exclude_defaults=True)
-        if has_exact_numbers(self.data):
-            values["data"] = self.data
+        values = self.model_dump(mode="json", exclude_defaults=True) | self._with_exact_numbers()
         if reveal:
             return values
         # Variables that are short enough could be guessed from the hash.
@@ -305,6 +330,9 @@ REQUEST_FIELDS: Final = tuple(name for name in FIELDS if name in Schedule.model_
 
 def occurrence_id(name: str, planned: datetime) -> str:
     """The id of a firing's notification: the same whoever fires it, and whenever."""
+    if application := application_of(name):
+        # With the longest application and stamp, this still fits a broadcast's id.
+        return f"{application}:s-{sha256(name.encode()).hexdigest()[:20]}:{stamp(planned)}"
     return f"schedule:{name}:{stamp(planned)}"
 
 
@@ -329,29 +357,43 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
     """
     request = firing_request(schedule, planned)
     if schedule.rendered is None:
-        return schedule.with_expiry(build(request, templates), planned).with_trace(schedule.trace)
+        built = build(request, templates)
+        if schedule.application and built.channel == PERSON:
+            built = mark_application(built, templates, schedule.application)
+        return schedule.with_expiry(built, planned).with_trace(schedule.trace)
     built = build(request)
     if schedule.rendered.conditional:
         built = built.evolve(conditional=True)
     return built.for_request(schedule.rendered.request_hash).with_trace(schedule.trace)
 
 
-def firing_request(schedule: Schedule, planned: datetime) -> SendRequest:
-    """What a schedule with one recipient asks for at a planned instant."""
+def request_values(schedule: Schedule) -> dict[str, Any]:
+    """The fields of a ``SendRequest`` that all firings of a schedule share."""
     values = {name: getattr(schedule, name) for name in REQUEST_FIELDS} | {
         "attachments": read_attachments(list(schedule.attachments)),
-        "variables": _variables_as_text(schedule) if schedule.template is not None else {},
-        "labels": firing_labels(schedule, planned),
+        "zone": schedule.zone_name,
     }
+    if not schedule.application:  # The API's variables have their JSON types.
+        values["variables"] = _variables_as_text(schedule) if schedule.template is not None else {}
+        values["variables_as_text"] = True
     if schedule.topic is not None:
         values |= addressed_to([read_topic(schedule.topic)])
+        if schedule.rate:
+            values["broadcast"]["rate"] = f"{schedule.application}:{schedule.rate}"
+    return values
+
+
+def firing_request(schedule: Schedule, planned: datetime) -> SendRequest:
+    """What a schedule with one recipient asks for at a planned instant."""
+    values = request_values(schedule) | {"labels": firing_labels(schedule, planned)}
+    if schedule.topic is not None and schedule.spans_zones:
+        values["local_time"] = schedule.local(schedule.due(planned)).isoformat(timespec="seconds")
     return SendRequest(
         id=schedule.name if schedule.origin == "once" else occurrence_id(schedule.name, planned),
         send_at=planned,
         expires_at=schedule.expires_at(planned),
         template_version=schedule.rendered.version if schedule.rendered else None,
         prerendered=schedule.rendered is not None,
-        variables_as_text=True,
         **values,
     )
 
@@ -395,7 +437,7 @@ def read_schedule(
     if not isinstance(values, Mapping):
         raise InvalidInput("schedule: must be a table")
     given = {key: value for key, value in with_new_keys(values).items() if value is not None}
-    given = {"origin": origin} | given | {"name": name}
+    given = {"origin": origin} | given | {"name": name, "person_zone": None}
     try:
         # Check the JSON form, which is what gets stored: dates in a webhook's data become text.
         schedule = Schedule.model_validate(given)
@@ -407,6 +449,8 @@ def read_schedule(
                 )
             )
         schedule = schedule.evolve(to=read_to(schedule.to, settings.texts.default_region))
+        if schedule.follows_one_person:
+            now -= ALL_ZONES  # An end that has passed in the first zone may be ahead in theirs.
         problems = [*schedule.problems(now)] or [*_problems(schedule, settings, templates, now)]
     except ValidationError as error:
         problems = [*validation_problems(error)]
@@ -454,9 +498,23 @@ def _problems(
 ) -> Iterator[str]:
     """Yields the problems that involve several fields, the settings or a template."""
     # The name of a one-off schedule is its notification's id, and is checked as that below.
-    if schedule.origin != "once" and not _NAME.fullmatch(schedule.name):
+    is_applications = schedule.origin == "api"
+    if is_applications and (schedule.for_many or schedule.at or not schedule.application):
+        yield "origin: api is for an application's recurring schedule to a recipient or a topic"
+        return
+    is_operators = schedule.origin in ("command", "file")
+    if is_operators and not _NAME.fullmatch(schedule.name):
         yield "name: must be 1 to 64 lower-case letters, digits, '_' or '-'"
         return
+    if schedule.rate and not is_applications:
+        yield "rate: is set by an API key"
+        return
+    if schedule.zone == PERSONS_ZONE:
+        if schedule.channel != PERSON or schedule.for_many:
+            yield "zone: person needs the channel person, and a recipient or a topic"
+            return
+        if schedule.topic is not None and schedule.expires_after is not None:
+            yield "expires_after: for a topic with the zone person, set it in the template"
     if schedule.local_time and schedule.origin != "once":
         yield "local_time: is set by a send_at in the person's zone"
     if schedule.broadcast and schedule.origin != "once":
@@ -465,7 +523,7 @@ def _problems(
         if schedule.channel != PERSON:
             yield "topic: needs the channel person"
             return
-        if schedule.origin != "once" and len(schedule.name) > _MAX_NAME_WITH_TOPIC:
+        if is_operators and len(schedule.name) > _MAX_NAME_WITH_TOPIC:
             yield f"name: must be at most {_MAX_NAME_WITH_TOPIC} characters with a topic"
             return
     for name in _LABELS:

@@ -15,6 +15,7 @@ If only the content changes, due instants fire with the new content.
 """
 
 import json
+import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -34,6 +35,7 @@ from notify.config.zonenames import zone as named_zone
 from notify.core.clock import site_now
 from notify.core.consent import ERASED, person_subject
 from notify.core.local_time import instant_in
+from notify.core.memories import MEMORIES, Memory
 from notify.core.message import TASK
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
@@ -54,7 +56,7 @@ from notify.errors import (
     UsageError,
 )
 from notify.intake import SendRequest
-from notify.ledger import Ledger
+from notify.ledger import Cancellation, Ledger
 from notify.ledger.admissions import admission_keys
 from notify.ledger.cancellations import APPLICATION, LABEL, RECIPIENT, SCHEDULE
 from notify.ledger.scripts import NOTE_FUNCTIONS
@@ -62,11 +64,13 @@ from notify.redis_client.cluster import connect
 from notify.redis_client.connection import Command, Replication, Script, translated
 from notify.redis_client.durability import check_can_keep, wait_until_durable
 from notify.schedules import once
+from notify.schedules.names import application_of
 from notify.schedules.recipient_index import (
     INDEX_FUNCTIONS,
     RecipientIndex,
     index_keys,
     recipient_keys,
+    recurring_key,
     selector_key,
 )
 from notify.schedules.recurrence import RULES
@@ -100,17 +104,26 @@ CHUNK: Final = 500
 # The beat checks an entry this often while one of its batches runs.
 _BATCH_POLL: Final = timedelta(seconds=2)
 _HISTORY: Final = 20
+# An application may have a schedule for each user, and finds older occurrences in its lists.
+_APPLICATIONS_HISTORY: Final = 3
+# So many of applications' recurring schedules are read for a cancellation's report.
+_SAMPLE: Final = 50
 _Item = TypeVar("_Item")
 
 # KEYS: the sorted set, then the entries. ARGV, 7 for each entry: the expected meta ("" for none)
 # and definition ("" for any, if there is a meta); the new definition and meta ("" keeps them); the
 # new score ("" removes the entry); the hashes for the index; the ``stop_argument``. Returns 1 for
-# each entry that was written, otherwise 0.
+# each entry that was written, otherwise 0. Two more ARGV are a hash of the index, and the number of
+# its entries at which nothing is written.
 _WRITE: Final = Script(
     INDEX_FUNCTIONS
     + STOP_FUNCTIONS
     + """
 if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('ZADD', index, 0, FILLED) end
+local hash, limit = ARGV[7 * #KEYS - 6], tonumber(ARGV[7 * #KEYS - 5])
+if hash and redis.call('ZLEXCOUNT', index, '(' .. hash .. ':', '(' .. hash .. ';') >= limit then
+  return {0}
+end
 local done = {}
 for n = 2, #KEYS do
   local was, of, definition, meta, score, recipients, stop = unpack(ARGV, 7 * n - 13, 7 * n - 7)
@@ -137,13 +150,21 @@ return done
 """
 )
 # KEYS: the sorted set, the entry, and the two keys of the note that the HTTP API may have made of
-# it, unless a cluster has that. ARGV: the ``stop_argument``. Returns 0 if there was no entry.
+# it, unless a cluster has that. ARGV: the ``stop_argument``, and 1 to log it even without an entry.
+# Returns 0 if there was no entry.
 _REMOVE: Final = Script(f"""{NOTE_FUNCTIONS}{INDEX_FUNCTIONS}{STOP_FUNCTIONS}
 unindex(KEYS[2])
 local removed = redis.call('DEL', KEYS[2]) + redis.call('ZREM', KEYS[1], KEYS[2])
 if removed > 0 and KEYS[3] then delete_note(KEYS[3], KEYS[4]) end
-if removed > 0 then log_stop(ARGV[1]) end
+if removed > 0 or ARGV[2] == '1' then log_stop(ARGV[1]) end
 return removed
+""")
+# KEYS: the sorted set. ARGV: the time, and the most entries to list.
+_DUE: Final = Script("""
+local due = redis.call('ZRANGEBYSCORE', KEYS[1], 0, ARGV[1], 'LIMIT', 0, ARGV[2])
+local later = '(' .. ARGV[1]
+local following = redis.call('ZRANGEBYSCORE', KEYS[1], later, '+inf', 'WITHSCORES', 'LIMIT', 0, 1)
+return {due, following[2] or '', redis.call('TIME')}
 """)
 
 
@@ -166,6 +187,8 @@ class Position:
     runs: int = 0
     error: str = ""
     """Why the last attempt to fire failed."""
+    recoverable: bool = False
+    """Whether the ``error`` is known to be no reason for a quarantine."""
     running: tuple[datetime, ...] = ()
     """Planned instants whose batches have not ended."""
     history: tuple[Occurrence, ...] = ()
@@ -177,20 +200,21 @@ class Position:
     def planned_until(self, schedule: Schedule) -> datetime:
         """The instant after which planning goes on. That is the watermark, unless new rules of the
         zone have moved the local time of its occurrence to a later instant."""
-        at, zone = self.watermark, schedule.zone
+        at, zone = self.watermark, schedule.zone_name
         if zone and schedule.has_times_of_day and any(each.planned == at for each in self.history):
             return max(at, same_local_time(at, zone, self.offset))
         return at
 
-    def encode(self) -> str:
+    def encode(self, kept: int = _HISTORY) -> str:
         history = [
             [each.planned.isoformat(), each.at and each.at.isoformat(), each.id, each.error]
-            for each in self.history[:_HISTORY]
+            for each in self.history[:kept]
         ]
         values = {"last_run_at": self.watermark.isoformat(), "total_run_count": self.runs}
         running = [each.isoformat() for each in self.running[-_HISTORY:]]
         others = {"error": self.error, "running": running, "history": history}
         values |= {name: value for name, value in others.items() if value}
+        values |= {"recoverable": True} if self.error and self.recoverable else {}
         values |= {} if self.offset is None else {"offset": self.offset}
         return json.dumps(values, ensure_ascii=False, separators=(",", ":"))
 
@@ -204,6 +228,7 @@ class Position:
             runs=int(values["total_run_count"]),
             offset=int(values["offset"]) if "offset" in values else None,
             error=str(values.get("error", "")),
+            recoverable=bool(values.get("recoverable")),
             running=tuple(map(read, values.get("running", ()))),
             history=tuple(
                 Occurrence(planned=read(planned), at=at and read(at), id=id, error=error)
@@ -445,6 +470,29 @@ class Schedules:
                 times[each.name] = instant_in(local_time, named_zone(zone) if zone else UTC)
         return times
 
+    def in_persons_zones(self, schedules: Sequence[Schedule]) -> list[Schedule]:
+        """Gives those that follow one person the zone which that person has now, or UTC."""
+        keys = {
+            n: person_key(each.recipient or "")
+            for n, each in enumerate(schedules)
+            if each.follows_one_person
+        }
+        store = PersonStore(self._shared, prefix=self.settings.redis.prefix)
+        people, found = store.get_many(keys.values()), [*schedules]
+        for n, key in keys.items():
+            try:
+                named_zone(zone := people[key].overlaid(found[n].to).zone or "UTC")
+            except ValueError:  # Only a host with newer rules knows this zone.
+                zone = found[n].person_zone or "UTC"
+            if zone != found[n].person_zone:
+                found[n] = found[n].evolve(person_zone=zone)
+        return found
+
+    def rezoned(self, entries: Sequence[Entry]) -> list[Entry]:
+        """Applies ``in_persons_zones`` to entries, and leaves their scores as they are."""
+        zoned = iter(self.in_persons_zones([each.schedule for each in entries if each.schedule]))
+        return [replace(each, schedule=next(zoned)) if each.schedule else each for each in entries]
+
     def cancel(self, id: str) -> None:
         """Removes a ``send_at`` notification before it is due, which frees its id."""
         stored = self.get(id).schedule
@@ -469,12 +517,12 @@ class Schedules:
             for key in cleared:
                 if values.pop(key, None) is None:
                     raise UsageError(f"there is no {key} to remove")
-            if old.every_days and old.start and "start" in values:
+            if old.every_days and (start := old.bounds[0]) and "start" in values:
                 if "every_days" not in values | dict(changes):
                     values.pop("time", None)
                 elif "zone" in changes:
                     # The days are counted from the same date in the new zone.
-                    values["start"] = old.start.astimezone(old.tz).date()
+                    values["start"] = start.astimezone(old.tz).date()
             for key in once.outdated_by_edit(old, {*changes, *cleared}, self.templates):
                 values.pop(key, None)
             new, misfire = dict(changes), changes.get("misfire")
@@ -496,7 +544,8 @@ class Schedules:
         self._edit(name, lambda old: old.evolve(paused=False), anew=True)
 
     def remove(self, name: str) -> None:
-        """Removes a schedule. Notifications that it has already published are still sent."""
+        """Removes a schedule. Notifications that it has already published are still sent, except
+        for a topic's runs in their people's zones."""
         if name.startswith(":"):  # These are the store's own keys, such as the sorted set.
             raise _not_found(name)
         note: tuple[str, ...] = admission_keys(self.settings.redis.prefix, name)
@@ -509,7 +558,11 @@ class Schedules:
         entry = self.read([name])[0]
         watermark = entry.position.watermark if entry.schedule else site_now()
         stop = stop_argument("removed", name, watermark)
-        removed: Command[int] = _REMOVE.command((self.due_key, self.prefix + name, *note), [stop])
+        self._cancel_held_runs(entry.schedule)
+        # The API reports success for a schedule that Redis has lost, so no copy may bring it back.
+        arguments = stop, int(bool(application_of(name)))
+        keys = self.due_key, self.prefix + name, *note
+        removed: Command[int] = _REMOVE.command(keys, arguments)
         self._replication.confirm(self.settings.redis.prefix, removed)
         if not removed.reply:
             raise _not_found(name)
@@ -525,14 +578,16 @@ class Schedules:
         """Stores new schedules, which fire only after ``now``; returns whether each name was
         free."""
         position = Position(watermark=now or site_now())
+        zoned = (each for chunk in chunks(schedules) for each in self.in_persons_zones(chunk))
         return self.write(
-            (new_entry(each, position) for each in schedules), replicated=True, event="started"
+            (new_entry(each, position) for each in zoned), replicated=True, event="started"
         )
 
     def replace(self, entry: Entry, new: Schedule, *, anew: bool = False) -> bool:
         """Replaces an entry's schedule; returns False if the entry has changed since it was read.
         ``anew`` drops the instants that are already due."""
         old, position = entry.schedule, replace(entry.position, error="")
+        (new,) = self.in_persons_zones([new])
         same = old is not None and old.times() == new.times() and old.paused == new.paused
         if anew or not same:
             position = replace(position, watermark=site_now())
@@ -541,6 +596,8 @@ class Schedules:
         event: StopEvent | None = None
         if old is None or old.paused != new.paused:
             event = "paused" if new.paused else "started"
+        if event == "paused":
+            self._cancel_held_runs(old)
         return self.write([entry.evolve(new, position)], replicated=True, event=event)[0]
 
     def update(self, name: str, change: Callable[[Entry], Entry | None]) -> None:
@@ -552,13 +609,19 @@ class Schedules:
                 return
 
     def write(
-        self, entries: Iterable[Entry], *, replicated: bool = False, event: StopEvent | None = None
+        self,
+        entries: Iterable[Entry],
+        *,
+        replicated: bool = False,
+        event: StopEvent | None = None,
+        quota: tuple[str, int] | None = None,
     ) -> list[bool]:
         """Writes each entry unless it has changed since it was read; returns whether each was
         written. An entry without a score is removed. The ``event`` goes into the change log.
 
         A ``replicated`` write waits for Redis's replicas. A beat needs none: if a failover undoes
-        its progress, it publishes the same ids again.
+        its progress, it publishes the same ids again. A ``quota``, for a single entry, is a hash of
+        the index and the most entries that it may list.
         """
         done: list[bool] = []
         for chunk in chunks(entries):
@@ -566,7 +629,8 @@ class Schedules:
             for each in chunk:
                 definition, meta = "", ""
                 if each.schedule is not None:
-                    definition, meta = _definition(each.schedule), each.position.encode()
+                    kept = _APPLICATIONS_HISTORY if each.schedule.application else _HISTORY
+                    definition, meta = _definition(each.schedule), each.position.encode(kept)
                 edited = definition != each.definition
                 # Merely advancing an entry does not conflict with an edit of its content.
                 moved = not edited and each.score is not None
@@ -576,7 +640,7 @@ class Schedules:
                 arguments.append(" ".join(index_keys(each.schedule)) if edited else "")
                 arguments.append(stop_argument(event, each.name, each.position.watermark))
             keys = [self.due_key, *(self.prefix + each.name for each in chunk)]
-            written: Command[list[int]] = _WRITE.command(keys, arguments)
+            written: Command[list[int]] = _WRITE.command(keys, [*arguments, *(quota or ())])
             if replicated:
                 self._replication.confirm(self.settings.redis.prefix, written)
             else:
@@ -586,17 +650,21 @@ class Schedules:
 
     def due(self, now: datetime, limit: int = CHUNK) -> DueEntries:
         """Lists the due entries, soonest first."""
-        at = now.timestamp()
-        with translated(self.redis), self.redis.pipeline(transaction=False) as pipe:
-            pipe.zrangebyscore(self.due_key, 0, at, start=0, num=limit)
-            pipe.zrangebyscore(self.due_key, f"({at!r}", "+inf", start=0, num=1, withscores=True)
-            pipe.time()
-            due, following, (seconds, micros) = pipe.execute()
-        return DueEntries(
-            names=[self._name(key) for key in due],
-            following=following[0][1] if following else None,
-            time=seconds + micros / 1e6,
-        )
+        self._shared.execute(command := self.due_command(now, limit))
+        return command.reply
+
+    def due_command(self, now: datetime, limit: int = CHUNK) -> Command[DueEntries]:
+        """Like ``due``, as a command that can share a round trip."""
+
+        def parse(reply: Any) -> DueEntries:
+            keys, following, (seconds, micros) = reply
+            return DueEntries(
+                names=[self._name(key) for key in keys],
+                following=float(following) if following else None,
+                time=int(seconds) + int(micros) / 1e6,
+            )
+
+        return _DUE.command([self.due_key], [repr(now.timestamp()), limit], parse)
 
     def read(self, names: Sequence[str]) -> list[Entry]:
         """Reads entries in one round trip. One that does not exist has no score and no texts."""
@@ -621,18 +689,25 @@ class Schedules:
             )
 
     def entries(self) -> Iterator[Entry]:
-        """Yields all entries: the active ones, soonest first, then the inactive ones."""
+        """Yields all entries: the active ones, soonest first, then the inactive ones.
+
+        It holds all names in memory, which ``scan`` does not.
+        """
         for low, high in ((0, "+inf"), ("-inf", "(0")):
             with translated(self.redis):
                 keys = self.redis.zrangebyscore(self.due_key, low, high)
             for chunk in chunks(map(self._name, keys)):
                 yield from (each for each in self.read(chunk) if each.score is not None)
 
-    def scan(self) -> Iterator[list[Entry]]:
-        """Yields pages of all entries, in no order. They may be written in between."""
+    def scan(self, named: Callable[[str], object] | None = None) -> Iterator[list[Entry]]:
+        """Yields pages of all entries, or of those whose names pass a test, in no order.
+
+        They may be written in between. While many are being removed, one may come twice.
+        """
         with translated(self.redis):
-            for chunk in chunks(self.redis.zscan_iter(self.due_key, count=CHUNK)):
-                entries = self.read([self._name(key) for key, _ in chunk])
+            names = (self._name(key) for key, _ in self.redis.zscan_iter(self.due_key, count=CHUNK))
+            for chunk in chunks(filter(named, names) if named else names):
+                entries = self.read(chunk)
                 yield [each for each in entries if each.score is not None]
 
     def stops(self, entries: Sequence[Entry], *, firing: bool = False) -> Stops:
@@ -691,14 +766,20 @@ class Schedules:
         return {each.name for each in entries if lost_at and each.position.watermark <= lost_at}
 
     def selected(self, selector: str) -> list[Entry]:
-        """Returns the entries that may have a cancellation's selector. Scans for an application."""
+        """Returns the entries that may have a cancellation's selector. Scans for an application.
+
+        Of applications' recurring schedules, it returns only a few.
+        """
         kind, _, value = selector.partition(" ")
-        if kind == APPLICATION:
-            names = (name for name in self.names() if name.startswith(f"{value}:"))
-            return [each for chunk in chunks(names) for each in self.read(chunk)]
         if kind == RECIPIENT:
             return self.by_recipient.entries(value)
-        found = {each.name: each for each in self.by_recipient.entries(selector_key(selector))}
+        if kind == APPLICATION:
+            pages = self.scan(lambda name: name.startswith(f"{value}:"))
+            entries = [each for page in pages for each in page]
+        else:
+            entries = self.by_recipient.entries(selector_key(selector))
+        entries += self.by_recipient.entries(recurring_key(selector), _SAMPLE)
+        found = {each.name: each for each in entries}
         # Each firing has this label, which is not stored with the schedule.
         if (name := selector.removeprefix(f"{LABEL} {SCHEDULE}=")) != selector:
             found |= {each.name: each for each in self.read([name]) if each.schedule}
@@ -738,6 +819,16 @@ class Schedules:
                 pipe.zcount(self.due_key, score, score)
             return dict(zip(("stored", "paused", "quarantined"), pipe.execute(), strict=True))
 
+    def _cancel_held_runs(self, schedule: Schedule | None) -> None:
+        """Cancels a topic's runs that were published up to a day before their local times."""
+        if schedule and schedule.spans_zones:
+            now = self.ledger.now().astimezone(UTC)
+            kept = MEMORIES[Memory.CANCELLATIONS].lasts(self.settings.retentions())
+            until = int(now.timestamp() + kept)
+            self.ledger.cancel(
+                Cancellation(kind=SCHEDULE, value=schedule.name, before=now, kept_until=until)
+            )
+
     def _keep_workflow(self, name: str, version: str | None) -> None:
         """Stores the files that a run was checked against, which may change before it is due."""
         with suppress(ConfigError, InvalidNotification):
@@ -762,6 +853,7 @@ class Schedules:
             if entry.state == "cancelled":
                 raise InvalidInput(f"{name}: is cancelled; notify cancel --list shows what to lift")
             new = change(entry.schedule)
+            (new,) = self.in_persons_zones([new])
             if not new.paused and new.next_after(site_now()) is None:
                 raise InvalidInput(f"{name}: nothing would ever be fired")
             if self.replace(entry, new, anew=anew):
@@ -773,6 +865,37 @@ class Schedules:
 
     def _name(self, key: str) -> str:
         return key.removeprefix(self.prefix)
+
+
+class PackedEntries:
+    """Readable entries that wait to be written, compressed so that a million fit in memory."""
+
+    def __init__(self) -> None:
+        self.names: list[str] = []
+        self._pages: list[bytes] = []
+
+    def extend(self, entries: Iterable[Entry]) -> None:
+        rows = [
+            (
+                e.name,
+                [_definition(e.schedule), e.position.encode(), ""],
+                e.score,
+                e.definition,
+                e.meta,
+            )
+            for e in entries
+            if e.schedule
+        ]
+        self.names += (row[0] for row in rows)
+        self._pages.append(zlib.compress(json.dumps(rows).encode(), 1))
+
+    def __len__(self) -> int:
+        return len(self.names)
+
+    def __iter__(self) -> Iterator[Entry]:
+        for page in self._pages:
+            for name, texts, score, definition, meta in json.loads(zlib.decompress(page)):
+                yield replace(_parse_entry(name, texts, score), definition=definition, meta=meta)
 
 
 def chunks(items: Iterable[_Item]) -> Iterator[list[_Item]]:

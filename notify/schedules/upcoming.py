@@ -1,19 +1,26 @@
-"""Lists the ``send_at`` notifications that have not been published yet, soonest first."""
+"""Reads schedules in the order of their due times, a window of the sorted set at a time."""
 
 import re
 from bisect import bisect_right
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterator
+from itertools import islice
+from math import inf
 from typing import Any, Final
 
 from notify.core.pages import Page
 from notify.errors import InvalidInput
+from notify.intake.fairness import ALLOWANCE
 from notify.redis_client.connection import translated
-from notify.schedules.store import ENDED, QUARANTINED, Entry, Schedules
+from notify.schedules.names import application_of, sender_of
+from notify.schedules.store import CHUNK, ENDED, QUARANTINED, STATES, Entry, Schedules, chunks
 
 # The work for one page: names that are compared with the prefix, and entries that are read.
 _MAX_NAMES: Final = 10_000
 _MAX_READ: Final = 500
 _READ_AT_ONCE: Final = 100
+# The names that a beat examines between two renewals of its lock.
+_LOOK_AHEAD: Final = 100_000
 _CURSOR: Final = re.compile(r"(-?[0-9]{1,12}\.[0-9]{1,20})_(.+)", re.DOTALL)
 
 _Position = tuple[float, str]
@@ -27,7 +34,7 @@ def list_upcoming(
     limit: int,
     cursor: str | None,
 ) -> Page[Entry, str]:
-    """Returns entries whose names have the prefix, and the next cursor or None at the end.
+    """Returns waiting ``send_at``s whose ids have the prefix, and the next cursor or None.
 
     Paused and quarantined ones come first. Redis has no index for the filters, so the work is
     bounded, and a page may be short or empty although more follow. Raises ``InvalidInput`` for a
@@ -44,6 +51,73 @@ def list_upcoming(
         if len(found) == limit or following is None:
             break
     return Page(found, following)
+
+
+def entries_in_order(
+    schedules: Schedules, *, prefix: str, state: str | None, origin: str | None
+) -> Iterator[Entry]:
+    """Yields the matching entries: the active ones, soonest first, then the inactive ones.
+
+    An entry is read only if its name and its score can match.
+    """
+
+    def may_match(score: float, name: str) -> bool:
+        is_applications = bool(application_of(name))
+        if not name.startswith(prefix) or (origin and (origin == "api") != is_applications):
+            return False
+        # An unreadable entry counts as quarantined before a beat has met it.
+        if state == STATES[QUARANTINED] and not is_applications:
+            return True
+        return state in (None, STATES.get(score, "active" if score >= 0 else "cancelled"))
+
+    seen = set[str]()  # An entry that fires meanwhile moves to a later window.
+    for low, high in ((0.0, inf), (-inf, max(STATES))):
+        positions = _positions(schedules, (low, ""), high)
+        for names in chunks(name for score, name in positions if may_match(score, name)):
+            for each in schedules.read([name for name in names if name not in seen]):
+                has_origin = origin in (None, each.schedule and each.schedule.origin)
+                if each.score is not None and state in (None, each.state) and has_origin:
+                    seen.add(each.name)
+                    yield each
+
+
+class Overtaking:
+    """Finds the due entries that wait behind another sender's burst, so that they fire first.
+
+    One instance serves one backlog, and looks at each of its names once.
+    """
+
+    def __init__(self, schedules: Schedules) -> None:
+        self._schedules = schedules
+        self._after: _Position = (0.0, "")
+        self._bursting = set[str]()
+
+    def names(self, now: float) -> list[str]:
+        """Returns the entries of senders without a burst that the earlier calls have not seen."""
+        found, counts = list[str](), Counter[str]()
+        for position in islice(_positions(self._schedules, self._after, now), _LOOK_AHEAD):
+            self._after, sender = position, sender_of(position[1])
+            if sender not in self._bursting:
+                found.append(position[1])
+                counts[sender] += 1
+                if counts[sender] == ALLOWANCE:
+                    self._bursting.add(sender)
+                if len(found) == CHUNK:
+                    break
+        return [name for name in found if sender_of(name) not in self._bursting]
+
+
+def _positions(schedules: Schedules, after: _Position, until: float) -> Iterator[_Position]:
+    size, more = _READ_AT_ONCE, True
+    while more:
+        with translated(schedules.redis):
+            window, more = _positions_after(schedules, after, size)
+        for position in window:
+            if position[0] > until:
+                return
+            after = position
+            yield position
+        size = min(4 * size, _MAX_NAMES)
 
 
 def _read_page(

@@ -56,9 +56,13 @@ class BeatTakeover:
         self._look_at = 0.0
         self._thread: threading.Thread | None = None
 
+    @property
+    def is_due(self) -> bool:
+        return time.monotonic() >= self._look_at and not (self._thread and self._thread.is_alive())
+
     def look(self) -> None:
         """Starts a takeover if one is due. Raises ``LedgerUnavailable``."""
-        if time.monotonic() < self._look_at or (self._thread and self._thread.is_alive()):
+        if not self.is_due:
             return
         schedules = self._schedules
         with translated(schedules.redis):

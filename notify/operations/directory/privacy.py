@@ -47,6 +47,7 @@ from notify.operations.lookup.dead_letters import export_facts
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.story import copy_status
 from notify.recipients import hash_recipient
+from notify.schedules.names import application_of
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
 
@@ -259,7 +260,8 @@ class PersonalData:
         return self._people.recipients(person, used)
 
     def _files(self) -> list[str]:
-        schedules = (each.schedule for each in self._schedules.entries())
+        pages = self._schedules.scan(lambda name: not application_of(name))
+        schedules = (each.schedule for page in pages for each in page)
         return sorted({*self.archive.files(), *(e.file for e in schedules if e and e.file)})
 
     def _history(self, person: DataSubject, recipients: Iterable[tuple[str, str]]) -> list[Change]:
@@ -387,7 +389,7 @@ class PersonalData:
             for endpoint in all_endpoints(self._stores):
                 self._stores.retry_copies.remove_matching(endpoint.address, person.is_in)
             redis_file = self._ledger.partitions.rewrite_append_only_files()
-            naming = (each for each in self._schedules.entries() if may_name(person, each))
+            naming = (e for page in self._schedules.scan() for e in page if may_name(person, e))
             left = [f"schedule {each.name} {schedule_remark(person, each)}" for each in naming]
         if others and not mentions:
             numbers = ", ".join(map(str, others[:10])) + (" and more" if len(others) > 10 else "")

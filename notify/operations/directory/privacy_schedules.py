@@ -18,7 +18,8 @@ def schedules_of(person: DataSubject, schedules: Schedules, *, search: bool) -> 
     if search:
         return [
             each
-            for each in schedules.entries()
+            for page in schedules.scan()
+            for each in page
             if may_name(person, each) or _is_only_to(person, each) or _without_copy(person, each)
         ]
     keys = *person.keys, *person.former

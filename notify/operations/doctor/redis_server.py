@@ -42,6 +42,7 @@ _CRITICAL_FILL: Final = 0.9
 _CLOCK_TOLERANCE: Final = 1.0
 _LAG_BYTES: Final = 16 * 1024 * 1024
 # Seconds within which another beat has taken over.
+_MOST_LOST: Final = 10_000
 _TAKEOVER_SECONDS: Final = 60.0
 
 
@@ -280,7 +281,7 @@ def gather_schedules(settings: Settings) -> ScheduleFacts:
             quarantined=counts["quarantined"],
             leader=str(holder).partition(":")[0],
             behind=bool(behind),
-            lost=count_lost(schedules),
+            lost=count_lost(schedules, _MOST_LOST),
         )
 
 
@@ -298,9 +299,10 @@ def check_schedules(facts: ScheduleFacts) -> Iterator[Finding]:
         yield note("beat-leads", "no beat leads; there is no schedule either")
     if facts.lost:
         command = "notify schedule apply --copy --yes"
+        more = " or more" if facts.lost == _MOST_LOST else ""
         yield critical(
             "schedules-lost",
-            f"Redis has lost {facts.lost} schedules; to restore them: {command}",
+            f"Redis has lost {facts.lost}{more} schedules; to restore them: {command}",
         )
     else:
         yield fine("schedules-lost", "none")

@@ -11,6 +11,7 @@ from notify.archive.consent import current_states
 from notify.archive.firings import batches_like, last_occurrence
 from notify.archive.ids import RecordState, latest_states
 from notify.batches.batch import RUNNING
+from notify.core.clock import site_now
 from notify.core.consent import ERASED, ERASURE_MARKS, PEOPLE
 from notify.core.record import State
 from notify.core.times import instant, utc
@@ -32,6 +33,7 @@ from notify.stores.cancellations import known_cancellations
 
 # A record's times may be rounded.
 _ROUNDING: Final = timedelta(milliseconds=1)
+_CLOCK_MARGIN: Final = timedelta(minutes=1)
 
 
 class _Verdict(NamedTuple):
@@ -94,7 +96,7 @@ def _verdicts(schedules: Schedules, stores: Stores) -> Iterator[list[_Verdict]]:
         if is_behind:
             _remove_lifted(cancellations, stores)
         page = []
-        for stored in entries:
+        for stored in entries if is_behind else schedules.rezoned(entries):
             entry, reason = stored.after(stops)
             stop = Repair(RepairAction.DROP_STOPPED, entry.name, reason) if reason else None
             if entry.score is None:
@@ -160,6 +162,8 @@ def _judge_recurring(entry: Entry, stores: Stores) -> _Verdict:
     schedule, position, following = entry.schedule, entry.position, entry.next_at
     if schedule is None or following is None:
         return _Verdict(entry)
+    if schedule.application and following > site_now() + _CLOCK_MARGIN:
+        return _Verdict(entry)  # This saves a query for each of up to a million.
     found = _firings(schedule, following, position.watermark, stores)
     fired = [at for at in sorted(found) if at >= following and schedule.next_after(at - TICK) == at]
     if not fired:

@@ -4,7 +4,9 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
+
+from pydantic import BaseModel
 
 from notify.config.api_keys import ApiKey
 from notify.core.attachments import Attachment
@@ -40,12 +42,17 @@ def submit_new(
     services: Services, key: ApiKey, new: NewNotification, trace: str | None = None
 ) -> Submission:
     """Raises ``NotAllowed``, ``InvalidNotification`` and ``ConfigError``."""
+    request = SendRequest(**request_fields(new) | read_timing(new.send_at, new.zone))
+    return submit_request(services, key, request, trace)
+
+
+def request_fields(new: BaseModel) -> dict[str, Any]:
+    """Converts the fields of a new notification or schedule to the types of ``SendRequest``."""
     values = {name: value for name, value in vars(new).items() if value is not None}
     # Empty tuples are the defaults, for which ``Notification`` skips its checks.
-    values["cc"], values["bcc"] = tuple(new.cc), tuple(new.bcc)
-    values["attachments"] = tuple(Attachment.from_dict(dict(each)) for each in new.attachments)
-    request = SendRequest(**values | read_timing(new.send_at, new.zone))
-    return submit_request(services, key, request, trace)
+    values["cc"], values["bcc"] = tuple(values["cc"]), tuple(values["bcc"])
+    values["attachments"] = tuple(Attachment.from_dict(dict(e)) for e in values["attachments"])
+    return values
 
 
 def submit_request(

@@ -19,6 +19,7 @@ from notify.web.api import (
     links,
     people,
     receipts,
+    schedules,
     sending,
     suppressions,
     templates,
@@ -77,6 +78,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(endpoints.router)
     app.include_router(topics.router)
     app.include_router(broadcasts.router)
+    app.include_router(schedules.router)
     app.include_router(links.router)
     app.include_router(inbox.router)
     app.include_router(health_router())

@@ -16,6 +16,7 @@ from notify.web.api.people_models import (
     PreferenceChanges,
     TenantFields,
 )
+from notify.web.api.schedule_models import NewSchedule
 
 MAX_BODY: Final = 10_000_000
 RECEIPT_LIMITS: Final = BodyLimits(size=1_000_000, values=200_000)
@@ -31,7 +32,7 @@ _MIN_BASE: Final = 1_048_576
 
 def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
     """Returns the limits of the route whose body is ``model``."""
-    if model in (NewNotification, NewBroadcast, NewEvent, PreviewRequest):
+    if model in (NewNotification, NewBroadcast, NewEvent, NewSchedule, PreviewRequest):
         return _notification_limits(settings)
     if model is NewBatch:
         rows = RowLimits(

@@ -17,6 +17,7 @@ from notify.core.push import COLLAPSE_KEY, MAX_LINK
 
 _ONE_LINE: Final = r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$"
 _RECIPIENT: Final = {"minLength": 1, "maxLength": 2048}
+_WITH_CONTENT: Final = ("NewNotification", "NewSchedule")
 _MAIN_ENUMS: Final = ("Channel", "Priority", "State")
 _CONSTRAINTS: Final[dict[str, dict[str, dict[str, Any]]]] = {
     "NewNotification": {
@@ -64,7 +65,8 @@ def complete_openapi(app: FastAPI) -> None:
 def _complete(document: dict[str, Any]) -> None:
     schemas = document["components"]["schemas"]
     # Java's generator cannot express "a map or a list"; the field's description says so instead.
-    del schemas["NewNotification"]["properties"]["provider_variables"]["anyOf"]
+    for model in _WITH_CONTENT:
+        del schemas[model]["properties"]["provider_variables"]["anyOf"]
     for model, fields in _CONSTRAINTS.items():
         for name, constraints in fields.items():
             field = schemas[model]["properties"][name]
@@ -76,7 +78,8 @@ def _complete(document: dict[str, Any]) -> None:
     _name_constants(schemas)
 
     # OpenAPI Generator confuses a bare string with the nullable ones, and makes pointers of these.
-    schemas["NewNotification"]["properties"]["headers"]["additionalProperties"]["title"] = "Header"
+    for model in _WITH_CONTENT:
+        schemas[model]["properties"]["headers"]["additionalProperties"]["title"] = "Header"
     for operation in document["paths"]["/v1/notifications"].values():
         for parameter in operation["parameters"]:
             if parameter["name"] == "label":

@@ -18,13 +18,13 @@ from notify.web.api.problems import ProblemError
 from notify.web.uvicorn_internals import REQUEST_TARGET
 
 _PEOPLE: Final = ["", "v1", "people"]
-_WITH_NAMES: Final = ("/v1/people/", "/v1/tenants/", "/v1/topics/")
+_WITH_NAMES: Final = ("/v1/people/", "/v1/tenants/", "/v1/topics/", "/v1/schedules/")
 _STRAY_PERCENT: Final = re.compile("%(?![0-9A-Fa-f]{2})")
 _ORDINARY_QUERY: Final = re.compile(rb"[0-9.]*|[^/=]*=.*")
 
 
 class RawPathRouting:
-    """ASGI middleware: for people, tenants and topics, only a literal slash separates segments,
+    """ASGI middleware: in paths with a caller's names, only a literal slash separates segments,
     and a person's id stays encoded. Other routes get the decoded path."""
 
     def __init__(self, app: ASGIApp) -> None:

@@ -1,21 +1,16 @@
 """Publishes what the API has accepted, each to its own queue or to the bulk queue."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 
 from notify.broker.publisher import publish_outcome
 from notify.client import Client
 from notify.core.notification import Notification
-from notify.core.runs import PERSON
 from notify.errors import (
     BrokerUnavailable,
-    ConfigError,
-    InvalidNotification,
     NotifyError,
     Unconfirmed,
 )
-from notify.intake.fairness import Route
-from notify.intake.runs import require_workflow
+from notify.intake.fairness import Route, route_of, sender_name
 from notify.web.services import Services
 
 
@@ -48,13 +43,11 @@ def _sender(
     """Returns the sender and the route of a notification that can be moved."""
     if notification.priority != "normal":
         return None
-    route: Route = (notification.channel,)
-    if notification.channel == PERSON:
-        with suppress(ConfigError, InvalidNotification):  # it has just been removed
-            workflow = require_workflow(services.templates.get(notification.template or ""))
-            used = services.settings.channels.keys() & workflow.channels
-            route += tuple(sorted(used.intersection(notification.channels or used)))
-    return f"{application}:{notification.tenant or ''}", route
+    channel, template = notification.channel, notification.template
+    route = route_of(
+        channel, template, notification.channels, services.templates, services.settings
+    )
+    return sender_name(application, notification.tenant), route
 
 
 def _publish_with(

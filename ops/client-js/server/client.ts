@@ -5,6 +5,7 @@ import { encode, idSegment, labelText, personIds, personPath, recipientText, seg
 import { Endpoints } from "./endpoints.js";
 import { NotFound } from "./errors.js";
 import { Inbox } from "./inbox.js";
+import { Schedules } from "./schedules.js";
 import { Tenants } from "./tenants.js";
 import { Topics } from "./topics.js";
 import { type ClientOptions, PAGE_SIZE, Transport, paged } from "./transport.js";
@@ -57,6 +58,8 @@ export class Client {
   readonly endpoints: Endpoints;
   /** Lists, marks and deletes the items in people's inboxes. */
   readonly inbox: Inbox;
+  /** Stores, lists, pauses and deletes recurring schedules. */
+  readonly schedules: Schedules;
   /** Stores, lists and deletes tenants. */
   readonly tenants: Tenants;
   /** Subscribes people to topics, and lists the subscriptions. */
@@ -67,6 +70,7 @@ export class Client {
     this.#transport = new Transport(options);
     this.endpoints = new Endpoints(this.#transport);
     this.inbox = new Inbox(this.#transport);
+    this.schedules = new Schedules(this.#transport);
     this.tenants = new Tenants(this.#transport);
     this.topics = new Topics(this.#transport);
   }

@@ -56,12 +56,16 @@ export function labelText(name: string, value: string | number): string {
   throw invalidField("label", "must have a name without '=', and text or a number as its value");
 }
 
-/** Gives it an id if it has none. */
-export function encode(values: { id?: Id | null; channel?: string; recipient?: Id; attachments?: unknown }): Encoded {
-  // The server would read text as base64.
-  if (Array.isArray(values.attachments) && values.attachments.some((each) => !(each?.content instanceof Uint8Array))) {
+/** Refuses text as an attachment's content, which the server would read as base64. */
+export function checkAttachments(attachments: unknown): void {
+  if (Array.isArray(attachments) && attachments.some((each) => !(each?.content instanceof Uint8Array))) {
     throw invalidField("attachments", "each content must be a Uint8Array or a Buffer");
   }
+}
+
+/** Gives it an id if it has none. */
+export function encode(values: { id?: Id | null; channel?: string; recipient?: Id; attachments?: unknown }): Encoded {
+  checkAttachments(values.attachments);
   const given = values.id ?? crypto.randomUUID().replaceAll("-", "");
   if (typeof given !== "string" && !isInteger(given)) throw invalidField("id", "must be text or an integer");
   const id = `${given}`;

@@ -718,6 +718,97 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/schedules": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List Schedules
+         * @description Lists the application's recurring schedules.
+         */
+        get: operations["list_schedules"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/schedules/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get Schedule
+         * @description Returns a schedule with its next and its last occurrences.
+         */
+        get: operations["get_schedule"];
+        /**
+         * Put Schedule
+         * @description Stores a schedule, or replaces it. A paused one stays paused.
+         *
+         *     The key's limits on channels, priorities, templates and senders apply. Repeating the request
+         *     changes nothing. A change counts as one notification towards the key's rate.
+         */
+        put: operations["put_schedule"];
+        post?: never;
+        /**
+         * Delete Schedule
+         * @description Deletes a schedule. An occurrence whose time has come may still be sent.
+         */
+        delete: operations["delete_schedule"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/schedules/{name}/pause": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Pause Schedule
+         * @description Stops a schedule until it is resumed. An occurrence whose time has come may still be sent.
+         */
+        post: operations["pause_schedule"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/schedules/{name}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Resume Schedule
+         * @description Reactivates a schedule that this key could have stored. Missed occurrences are not sent.
+         */
+        post: operations["resume_schedule"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/people/{id}/links": {
         parameters: {
             query?: never;
@@ -1721,6 +1812,27 @@ export interface components {
             /** Archived At */
             archived_at: string | null;
         };
+        /**
+         * MisfirePolicy
+         * @description The treatment of occurrences that were missed during downtime.
+         */
+        MisfirePolicy: {
+            /**
+             * Policy
+             * @description `run-latest` (the default), `skip` or `run-all`.
+             */
+            policy?: string | null;
+            /**
+             * Grace
+             * @description An occurrence that is later than this is never sent. The default is `1h`.
+             */
+            grace?: string | null;
+            /**
+             * Cap
+             * @description For `run-all`: how many of the latest occurrences are sent. The default is 10.
+             */
+            cap?: number | null;
+        };
         /** MissedPage */
         MissedPage: {
             /** Runs */
@@ -2160,6 +2272,267 @@ export interface components {
              */
             callback?: string | null;
         };
+        /**
+         * NewSchedule
+         * @description A recurring notification, with exactly one of `cron`, `every` and `every_days`.
+         * @example {
+         *       "body": "Hi",
+         *       "channel": "sms",
+         *       "cron": "0 9 * * MON",
+         *       "recipient": "+491701234567"
+         *     }
+         */
+        NewSchedule: {
+            /** @description Required with `recipient`. */
+            channel?: components["schemas"]["Channel"] | null;
+            /**
+             * Recipient
+             * @description A phone number, email address, URL, device such as `android:TOKEN`, or a person's id.
+             */
+            recipient?: string | null;
+            /**
+             * Topic
+             * @description Instead of `recipient`: each occurrence is a broadcast. Needs the scope `broadcast`.
+             */
+            topic?: string | null;
+            /**
+             * Cron
+             * @description Five fields, or an alias such as `@daily`.
+             * @example 0 9 * * MON
+             */
+            cron?: string | null;
+            /**
+             * Every
+             * @description An interval of at least a minute, counted from `start` or from 1970.
+             * @example 6h
+             */
+            every?: string | null;
+            /**
+             * Every Days
+             * @description A number of calendar days. It needs `time`, `start` and `zone`.
+             */
+            every_days?: number | null;
+            /**
+             * Time
+             * @description The local time for `every_days`.
+             * @example 09:00
+             */
+            time?: string | null;
+            /**
+             * Zone
+             * @description By default UTC. On the channel `person`, `person` stands for each person's own zone.
+             * @example Europe/Berlin
+             * @example person
+             */
+            zone?: string | null;
+            /**
+             * Start
+             * @description The first day or time.
+             * @example 2027-03-01
+             */
+            start?: string | null;
+            /**
+             * End
+             * @description The last day or time.
+             */
+            end?: string | null;
+            /**
+             * Exclude
+             * @description Days without occurrences.
+             * @example [
+             *       "2027-12-24"
+             *     ]
+             */
+            exclude?: string[];
+            /**
+             * Quiet
+             * @description The schedule's quiet hours.
+             * @example [
+             *       "22:00-07:00"
+             *     ]
+             */
+            quiet?: string[];
+            /**
+             * Quiet Policy
+             * @description `defer` (the default) or `skip`, for an occurrence in quiet hours.
+             */
+            quiet_policy?: string | null;
+            /**
+             * Jitter
+             * @description Delays each occurrence by a repeatable amount, up to this long.
+             */
+            jitter?: string | null;
+            misfire?: components["schemas"]["MisfirePolicy"] | null;
+            /**
+             * Expires After
+             * @description An occurrence is never sent later than this after its planned time.
+             */
+            expires_after?: string | null;
+            /** @description By default `normal`; for a key that may not use that, the first of its priorities. */
+            priority?: components["schemas"]["Priority"] | null;
+            /**
+             * Subject
+             * @description Required for an email. For push, it is the title.
+             */
+            subject?: string | null;
+            /**
+             * Body
+             * @description Plain text. By default, a whole notification may have 16 KB for SMS, 1 MB for email and
+             *     256 KB for webhooks.
+             */
+            body?: string | null;
+            /**
+             * Html
+             * @description For an email, in addition to `body` or instead of it.
+             */
+            html?: string | null;
+            /**
+             * Link
+             * @description For push and the inbox: the URL or path that opens when the person selects it.
+             * @example https://example.com/orders/7
+             */
+            link?: string | null;
+            /**
+             * Data
+             * @description The JSON that a webhook posts, or a JSON object for the app that receives a push
+             *     notification. A push notification's content may have about 3,900 bytes in all.
+             */
+            data?: unknown;
+            /**
+             * Collapse Key
+             * @description For push, and a run's push: the notification replaces an earlier one with the same key.
+             */
+            collapse_key?: string | null;
+            /**
+             * Template
+             * @description The name of a template, instead of `subject`, `body`, `html`, `link` and `data`.
+             */
+            template?: string | null;
+            /**
+             * Variables
+             * @description The template's values.
+             */
+            variables?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Language
+             * @description The recipient's language. The template's nearest translation is used, or its own text.
+             * @example de
+             * @example pt-BR
+             */
+            language?: string | null;
+            /**
+             * To
+             * @description For the channel `person`: `email`, `sms`, `webhook`, `push` (a list), `language`, `zone` or
+             *     `quiet`, which replace the person's stored ones for this notification. Needs the scope
+             *     `people`.
+             * @example {
+             *       "email": "bo@example.com",
+             *       "language": "de"
+             *     }
+             */
+            to?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Tenant
+             * @description For the channel `person`: a stored tenant, which gives the run its branding, its sender and
+             *     its default preferences. For `inbox`: the stored tenant whose inbox shows the item.
+             * @example acme
+             */
+            tenant?: string | null;
+            /**
+             * Channels
+             * @description For the channel `person`: the run uses only those of its workflow's channels that are listed
+             *     here. That includes `always`.
+             * @example [
+             *       "email",
+             *       "inbox"
+             *     ]
+             */
+            channels?: components["schemas"]["Channel"][] | null;
+            /**
+             * Provider Template
+             * @description For an SMS: a template that is stored at the provider, by its id there or by a name from the
+             *     provider's configuration. `body` is then optional, and is sent by providers that lack it.
+             */
+            provider_template?: string | null;
+            /**
+             * Provider Variables
+             * @description Up to 50 strings or integers for that template, by name or as a list.
+             * @example {
+             *       "code": "0552"
+             *     }
+             */
+            provider_variables?: unknown;
+            /**
+             * Provider Language
+             * @description That template's language, if the provider needs one.
+             * @example en_US
+             */
+            provider_language?: string | null;
+            /**
+             * Unsubscribe
+             * @description An email's https link for unsubscribing. Such an email cannot have copies.
+             */
+            unsubscribe?: string | null;
+            /**
+             * Recipient Name
+             * @description The display name of an email's recipient.
+             */
+            recipient_name?: string | null;
+            /**
+             * Sender
+             * @description An email's From address. Both the key and the configuration must allow it.
+             * @example Shop <shop@example.com>
+             */
+            sender?: string | null;
+            /**
+             * Reply To
+             * @example Support <help@example.com>
+             */
+            reply_to?: string | null;
+            /**
+             * Cc
+             * @description Addresses that get a copy, each with or without a display name. `cc` and `bcc` may have 49
+             *     together. A suppressed or refused copy is left out.
+             */
+            cc?: string[];
+            /**
+             * Bcc
+             * @description Like `cc`, but hidden from the other readers.
+             */
+            bcc?: string[];
+            /**
+             * Headers
+             * @description Up to 20 headers of an email, such as `In-Reply-To`, `References` or `X-Order`.
+             * @example {
+             *       "X-Order": "7"
+             *     }
+             */
+            headers?: {
+                [key: string]: string;
+            };
+            /**
+             * Attachments
+             * @description Up to 20 files, by default with 2 MiB together before encoding. With `send_at`, they count
+             *     towards the email's 1 MB.
+             */
+            attachments?: components["schemas"]["NewAttachment"][];
+            /**
+             * Labels
+             * @description Up to 20 names with values, for filtering. They should contain no personal data.
+             */
+            labels?: {
+                [key: string]: string;
+            };
+            /**
+             * Callback
+             * @description The key's callback, which is the default, or the one that is named like the application.
+             */
+            callback?: string | null;
+        };
         /** NewSuppression */
         NewSuppression: {
             channel: components["schemas"]["Channel"];
@@ -2522,6 +2895,24 @@ export interface components {
              */
             timestamp: string;
             data: components["schemas"]["OptOut"];
+        };
+        /**
+         * PastOccurrence
+         * @description A planned time that has passed.
+         */
+        PastOccurrence: {
+            /**
+             * Planned At
+             * Format: date-time
+             */
+            planned_at: string;
+            /**
+             * Id
+             * @description The id of its notification or broadcast, or null if it was missed or skipped.
+             */
+            id: string | null;
+            /** Error */
+            error: string | null;
         };
         /**
          * PersonChanges
@@ -2987,6 +3378,19 @@ export interface components {
              */
             cause?: string | null;
         };
+        /** SchedulePage */
+        SchedulePage: {
+            /**
+             * Schedules
+             * @description In the order of their names.
+             */
+            schedules: components["schemas"]["StoredSchedule"][];
+            /**
+             * Next
+             * @description The `cursor` of the next page, or null on the last one.
+             */
+            next: string | null;
+        };
         /**
          * SmsReply
          * @description An SMS that a provider has received. Unlike other events, it has a number and content.
@@ -3143,6 +3547,130 @@ export interface components {
             at: string;
             /** By */
             by: string;
+        };
+        /**
+         * StoredSchedule
+         * @description A recurring schedule, without its content.
+         */
+        StoredSchedule: {
+            /**
+             * Cron
+             * @description Five fields, or an alias such as `@daily`.
+             * @example 0 9 * * MON
+             */
+            cron?: string | null;
+            /**
+             * Every
+             * @description An interval of at least a minute, counted from `start` or from 1970.
+             * @example 6h
+             */
+            every?: string | null;
+            /**
+             * Every Days
+             * @description A number of calendar days. It needs `time`, `start` and `zone`.
+             */
+            every_days?: number | null;
+            /**
+             * Time
+             * @description The local time for `every_days`.
+             * @example 09:00
+             */
+            time?: string | null;
+            /**
+             * Zone
+             * @description By default UTC. On the channel `person`, `person` stands for each person's own zone.
+             * @example Europe/Berlin
+             * @example person
+             */
+            zone?: string | null;
+            /**
+             * Start
+             * @description The first day or time.
+             * @example 2027-03-01
+             */
+            start?: string | null;
+            /**
+             * End
+             * @description The last day or time.
+             */
+            end?: string | null;
+            /**
+             * Exclude
+             * @description Days without occurrences.
+             * @example [
+             *       "2027-12-24"
+             *     ]
+             */
+            exclude?: string[];
+            /**
+             * Quiet
+             * @description The schedule's quiet hours.
+             * @example [
+             *       "22:00-07:00"
+             *     ]
+             */
+            quiet?: string[];
+            /**
+             * Quiet Policy
+             * @description `defer` (the default) or `skip`, for an occurrence in quiet hours.
+             */
+            quiet_policy?: string | null;
+            /**
+             * Jitter
+             * @description Delays each occurrence by a repeatable amount, up to this long.
+             */
+            jitter?: string | null;
+            misfire?: components["schemas"]["MisfirePolicy"] | null;
+            /**
+             * Expires After
+             * @description An occurrence is never sent later than this after its planned time.
+             */
+            expires_after?: string | null;
+            /** Name */
+            name: string;
+            /**
+             * State
+             * @description `active`, `paused`, `ended`, or `quarantined` if it has become invalid.
+             */
+            state: string;
+            /**
+             * Error
+             * @description Why the last occurrence could not be published.
+             */
+            error: string | null;
+            /**
+             * Next Occurrences
+             * @description The next five times of an active schedule, with quiet hours and jitter applied. For a topic
+             *     with the zone `person`, they have no offset.
+             * @example [
+             *       "2027-03-01T09:00:00+01:00"
+             *     ]
+             */
+            next_occurrences: string[];
+            /**
+             * Last Occurrences
+             * @description Up to three, newest first.
+             */
+            last_occurrences: components["schemas"]["PastOccurrence"][];
+            /** Channel */
+            channel?: string | null;
+            /**
+             * Recipient
+             * @description Masked.
+             */
+            recipient?: string | null;
+            /** Topic */
+            topic?: string | null;
+            /** Tenant */
+            tenant?: string | null;
+            /** Template */
+            template?: string | null;
+            /** Priority */
+            priority?: string | null;
+            /** Labels */
+            labels?: {
+                [key: string]: string;
+            };
         };
         /** StoredTenant */
         StoredTenant: {
@@ -7807,6 +8335,480 @@ export interface operations {
                 };
             };
             /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_schedules: {
+        parameters: {
+            query?: {
+                limit?: number;
+                /** @description The previous page's `next`. */
+                cursor?: string | null;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SchedulePage"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_schedule: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Each application has its own names. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The schedule. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredSchedule"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    put_schedule: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Each application has its own names. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewSchedule"];
+            };
+        };
+        responses: {
+            /** @description The schedule is stored. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredSchedule"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-fast`: The API key's rate limit is exceeded. */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    delete_schedule: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Each application has its own names. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The schedule is deleted, or was not stored. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    pause_schedule: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Each application has its own names. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description It is paused. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredSchedule"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    resume_schedule: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Each application has its own names. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description It is active. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredSchedule"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
             503: {
                 headers: {
                     [name: string]: unknown;

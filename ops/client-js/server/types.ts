@@ -60,6 +60,18 @@ export type BroadcastFields = Omit<Schemas["NewBroadcast"], "template" | "variab
   Omit<Converted, "attachments"> &
   Audience;
 
+interface ConvertedForSchedule extends Pick<Fields, "tenant" | "attachments"> {
+  recipient?: Id | null;
+  start?: Date | string | null;
+  end?: Date | string | null;
+}
+
+/** A recurring schedule's audience, timing and content. */
+export type ScheduleFields = Omit<Schemas["NewSchedule"], keyof ConvertedForSchedule> &
+  ConvertedForSchedule &
+  Pick<Fields, "provider_variables">;
+export type Schedule = Schemas["StoredSchedule"];
+
 export type BroadcastStatus = Schemas["BroadcastSummary"];
 export type MissedRun = Schemas["MissedRun"];
 export type Accepted = Schemas["AcceptedNotification"];

@@ -20,6 +20,7 @@ from notify_client.preferences import Category, CategoryPreferences, ChannelPref
 from notify_client.previews import Preview
 from notify_client.request import Attachment, Fields, Notification
 from notify_client.results import Accepted, CallbackEvent, ReplyEvent, Status, Suppression
+from notify_client.schedules import Occurrence, Schedule
 from notify_client.tenants import Tenant
 from notify_client.topics import BroadcastStatus, MissedRun
 
@@ -47,10 +48,12 @@ __all__ = [
     "NotFound",
     "Notification",
     "NotifyError",
+    "Occurrence",
     "Person",
     "Preview",
     "RateLimited",
     "ReplyEvent",
+    "Schedule",
     "Status",
     "Suppression",
     "Tenant",

@@ -22,6 +22,7 @@ from notify_client.preferences import Category, CategoryPreferences, Links
 from notify_client.previews import Preview, PreviewFields
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, Status, Suppression
+from notify_client.schedules import Schedules
 from notify_client.tenants import Tenants
 from notify_client.topics import BroadcastFields, BroadcastStatus, MissedRun, Topics, as_list
 from notify_client.transport import Transport, all_items
@@ -52,6 +53,11 @@ class Client:
     def inbox(self) -> Inbox:
         """Lists, marks and deletes the items in people's inboxes."""
         return Inbox(self._transport)
+
+    @property
+    def schedules(self) -> Schedules:
+        """Stores, lists, pauses and deletes recurring schedules."""
+        return Schedules(self._transport)
 
     @property
     def tenants(self) -> Tenants:

@@ -23,10 +23,9 @@ class Attachment:
     inline: bool = False
 
 
-class Fields(TypedDict, total=False):
-    """The optional fields of a notification. The API reference at ``/v1/docs`` explains each."""
+class ContentFields(TypedDict, total=False):
+    """The optional fields that a notification shares with a recurring schedule."""
 
-    id: str | None
     priority: Literal["urgent", "normal", "bulk"]
     subject: str
     body: str
@@ -52,10 +51,16 @@ class Fields(TypedDict, total=False):
     headers: Mapping[str, str]
     attachments: Sequence[Attachment]
     labels: Mapping[str, str]
-    expires_at: datetime
-    send_at: datetime
     zone: str
     callback: str
+
+
+class Fields(ContentFields, total=False):
+    """The optional fields of a notification. The API reference at ``/v1/docs`` explains each."""
+
+    id: str | None
+    expires_at: datetime
+    send_at: datetime
 
 
 class Notification(Fields, total=False):

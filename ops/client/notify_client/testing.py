@@ -25,6 +25,7 @@ from notify_client.fake_endpoints import FakeEndpoints
 from notify_client.fake_families import with_family, without_family
 from notify_client.fake_inbox import FakeInbox
 from notify_client.fake_people import FakePeople
+from notify_client.fake_schedules import FakeSchedules
 from notify_client.fake_tenants import FakeTenants
 from notify_client.fake_topics import FakeTopics
 from notify_client.people import PERSON_CHANNELS, Person, PersonFields, person_id
@@ -168,6 +169,7 @@ class _FakeServer(Transport):
         self._statuses: dict[str, dict[str, Any]] = {}
         self._sequence = 0
         self.people = FakePeople(f"api:{application}")
+        self._schedules = FakeSchedules()
         self._tenants = FakeTenants()
         self._topics = FakeTopics()
         self.endpoints = FakeEndpoints(self._prefix, self.change)
@@ -220,6 +222,10 @@ class _FakeServer(Transport):
                 result = self._missed(self._summary(self._full(unquote(id)), cancel=False)["id"])
             case _, ["broadcasts", id]:
                 result = self._summary(self._full(unquote(id)), cancel=method == "DELETE")
+            case _, ["schedules", *below]:
+                if content.get("tenant") is not None:
+                    self._require_tenant(str(content["tenant"]))
+                result = self._schedules.respond(method, below, content)
             case _, ["topics", topic, *_]:
                 result = self._topics.respond(method, unquote(topic), content)
             case "GET", ["people", id, "topics"]:
@@ -260,6 +266,7 @@ class _FakeServer(Transport):
             case _, ["people", id, *below]:
                 if (method, below) == ("DELETE", []):
                     self._inbox.erase(unquote(id))
+                    self._schedules.erase(unquote(id))
                     self._topics.erase(unquote(id))
                 result = self.people.respond(method, unquote(id), below, content, tenant)
         return Reply(result, 0.0)

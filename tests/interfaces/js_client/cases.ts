@@ -252,6 +252,18 @@ const cases: Record<string, () => Promise<void>> = {
     assert.equal((await client.putPerson(2n ** 64n)).id, "18446744073709551616");
   },
 
+  async usesSchedules() {
+    const { schedules } = client;
+    const fields = { channel: "inbox", recipient: 7, body: "Hi", every: "1h", start: new Date("2035-03-01T09:00:00.5Z") } as const;
+    for (const name of ["b", "a:1"]) await schedules.put(name, fields);
+    assert.deepEqual((await all(schedules.list({ pageSize: 1 }))).map((each) => each.name), ["a:1", "b"]);
+    assert.equal((await schedules.pause("b")).state, "paused");
+    assert.equal((await schedules.resume("b")).next_occurrences[1], "2035-03-01T10:00:00+00:00");
+    await failure(InvalidRequest, schedules.put("b", { ...fields, every: "1s" }));
+    await schedules.delete("b");
+    await failure(NotFound, schedules.get("b"));
+  },
+
   async usesTenants() {
     const [person, { tenants, inbox }, tenant] = [unique(), client, "acme"];
     for (const id of [tenant, "beta", 7]) await tenants.put(id, { name: `Tenant ${id}` });

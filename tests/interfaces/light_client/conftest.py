@@ -10,7 +10,10 @@ from tests.support.workflows.families_site import SCOPES, families_site
 from tests.support.workflows.people_site import write_workflow
 
 KEYS = {
-    "shop": {"scopes": [*SCOPES, "suppress", "suppressions"], "senders": ["shop@example.com"]},
+    "shop": {
+        "scopes": [*SCOPES, "suppress", "suppressions", "schedules"],
+        "senders": ["shop@example.com"],
+    },
     "billing": {"callback": "billing"},
     "slow": {"rate": "2/s"},
 }

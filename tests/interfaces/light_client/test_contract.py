@@ -182,6 +182,30 @@ def test_input_is_accepted_or_refused_with_its_field(
         assert "opensesame" not in str(raised.value)
 
 
+def test_recurring_schedules(client, id):
+    schedules = client.schedules
+    fields = {"channel": "person", "recipient": id, "template": "news", "variables": CODE}
+    schedules.put("b", every=timedelta(hours=6), start=datetime.now(UTC), **fields)
+    stored = schedules.put("a:1", topic="all", cron="@daily", template="news", variables=CODE)
+    assert (stored.state, stored.channel, stored.topic) == ("active", "person", "all")
+    assert [each.name for each in schedules.list(page_size=1)] == ["a:1", "b"]
+    assert schedules.pause("b").state == "paused"
+    assert schedules.put("b", cron="0 9 * * *", zone="person", **fields).state == "paused"
+    assert [schedules.resume("b").state for _ in range(2)] == ["active"] * 2
+    for wrong in ({"every": "1h"}, {"topic": "all"}, {"send_at": LATER}, {"tenant": "unknown"}):
+        with pytest.raises(InvalidRequest):
+            schedules.put("b", cron="@daily", **fields, **wrong)
+    for name in ("", "..", "a b", "b/pause", "x" * 129):
+        with pytest.raises(InvalidRequest):
+            schedules.delete(name)
+    for _ in range(2):
+        schedules.delete("a:1")
+    client.erase_person(id)
+    for call, name in product((schedules.get, schedules.pause, schedules.resume), ("a:1", "b")):
+        with pytest.raises(NotFound):
+            call(name)
+
+
 def test_a_slash_in_a_tenants_id_reaches_no_other_route(client, tenant, hook):
     client.tenants.put(tenant)
     client.endpoints.create(tenant, hook, id="main")

@@ -1,0 +1,142 @@
+"""The recurring schedules that applications store over HTTP."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from notify.config.api_keys import ApiKey
+from notify.core.clock import site_now
+from notify.core.pages import Page
+from notify.errors import InvalidInput, InvalidNotification, NotAllowed
+from notify.intake import SendRequest
+from notify.intake.permissions import authorize
+from notify.ledger.cancellations import APPLICATION
+from notify.schedules.names import application_of, own_name, stored_name
+from notify.schedules.recipient_index import application_key, recipient_keys
+from notify.schedules.schedule import REQUEST_FIELDS, Schedule, read_schedule, request_values
+from notify.schedules.store import CHUNK, Entry, Position, Schedules, new_entry
+
+_SHORTEST_INTERVAL: Final = 60
+
+
+def read_requested(
+    schedules: Schedules, key: ApiKey, name: str, request: SendRequest, values: Mapping[str, Any]
+) -> Schedule:
+    """Builds a checked schedule from what it sends, and the ``values`` of its timing and topic.
+
+    Raises ``NotAllowed``, ``InvalidNotification`` and ``ConfigError``.
+    """
+    request = _authorized(request, key, schedules)
+    given = {field: getattr(request, field) for field in REQUEST_FIELDS} | dict(values)
+    given["attachments"] = [each.to_dict() for each in request.attachments]
+    if request.broadcast:
+        given |= {"recipient": None, "broadcast": None, "rate": key.rate}
+    if request.template is not None:
+        schedules.templates.get(request.template)  # A broken template is not the caller's mistake.
+    try:
+        schedule = read_schedule(
+            schedules.settings,
+            schedules.templates,
+            stored_name(key.name, name),
+            given,
+            origin="api",
+            now=site_now(),
+        )
+    except InvalidInput as error:
+        fields, _, problem = str(error).partition("\n")[0].partition(": ")
+        raise InvalidNotification(fields.partition(",")[0], problem) from None
+    if schedule.every and schedule.every < _SHORTEST_INTERVAL:
+        raise InvalidNotification("every", "must be at least a minute")
+    return schedule
+
+
+def authorize_stored(schedules: Schedules, key: ApiKey, schedule: Schedule) -> None:
+    """Raises ``NotAllowed`` unless the key could have stored this schedule itself."""
+    # The callback may be the default of another key of the same application.
+    _authorized(SendRequest(**request_values(schedule) | {"callback": None}), key, schedules)
+
+
+def _authorized(request: SendRequest, key: ApiKey, schedules: Schedules) -> SendRequest:
+    if request.broadcast and "broadcast" not in key.scopes:
+        raise NotAllowed("topic: the key needs the scope broadcast")
+    return authorize(request, key, schedules.settings)
+
+
+def store(schedules: Schedules, schedule: Schedule, before_change: Callable[[], None]) -> Entry:
+    """Adds or replaces a schedule, and returns its entry. A paused one stays paused.
+
+    ``before_change`` can refuse by raising. Raises ``InvalidInput`` at the application's limit.
+    """
+    index_key, limit = application_key(schedule.application), schedules.settings.api.max_schedules
+    (schedule,) = schedules.in_persons_zones([schedule])
+    if schedule.follows_one_person and schedule.next_after(site_now()) is None:
+        raise InvalidNotification("end", "leaves nothing that would fire in the person's zone")
+    while True:
+        entry = schedules.read([schedule.name])[0]
+        if entry.score is None and not entry.meta and not entry.definition:
+            if schedules.by_recipient.count(index_key) >= limit:
+                raise InvalidInput(
+                    f"The application has reached its limit of {limit} schedules;"
+                    " delete one, or ask an operator to raise api.max_schedules"
+                )
+            before_change()
+            entry = new_entry(schedule, Position(watermark=site_now()))
+            quota = index_key, limit
+            if schedules.write([entry], replicated=True, event="started", quota=quota)[0]:
+                return entry
+            continue
+        if not schedules.enforce_stops([entry]):  # A backup had brought it back.
+            continue
+        old = entry.schedule
+        new = schedule.evolve(paused=bool(old and old.paused))
+        if old and old.to_json() == new.to_json() and entry.state != "quarantined":
+            return entry
+        before_change()
+        # An earlier erasure of the new recipient, or deletion of the tenant, must not cover it.
+        anew = not old or (recipient_keys(old), old.tenant) != (recipient_keys(new), new.tenant)
+        if schedules.replace(entry, new, anew=anew):
+            return schedules.get(schedule.name)
+
+
+def list_page(
+    schedules: Schedules, application: str, limit: int, cursor: str | None
+) -> Page[Entry, str]:
+    """Returns an application's schedules in the order of their names, after the name ``cursor``."""
+    after = stored_name(application, cursor or "")
+    names = schedules.by_recipient.names(application_key(application), after, limit + 1)
+    entries = [each for each in schedules.read(names[:limit]) if each.score is not None]
+    return Page(entries, own_name(names[limit - 1]) if names[limit:] else None)
+
+
+def pause_all(schedules: Schedules, application: str) -> None:
+    """Pauses each of an application's schedules that could still fire."""
+    cursor: str | None = ""
+    while cursor is not None:
+        entries, following = list_page(schedules, application, CHUNK, cursor)
+        if _pause(schedules, entries):
+            cursor = following
+
+
+def without_revoked(schedules: Schedules, entries: Sequence[Entry]) -> list[Entry]:
+    """Pauses the due entries that a revocation covers, and returns the others.
+
+    The command pauses them too, but may have been interrupted, or not have reached them yet.
+    """
+    owners = {e.name: f"{APPLICATION} {own}" for e in entries if (own := application_of(e.name))}
+    in_force = schedules.ledger.cancellations(*{*owners.values()}) if owners else {}
+    revoked, others = list[Entry](), list[Entry]()
+    for entry in entries:
+        cancellation = in_force.get(owners.get(entry.name, ""))
+        before = cancellation.revoked_before if cancellation and entry.schedule else None
+        (revoked if before and entry.position.watermark < before else others).append(entry)
+    _pause(schedules, revoked)
+    return others
+
+
+def _pause(schedules: Schedules, entries: Iterable[Entry]) -> bool:
+    """Returns False if one was left out because it has changed since it was read."""
+    paused = (
+        each.evolve(each.schedule.evolve(paused=True), each.position)
+        for each in entries
+        if each.schedule and each.state in ("active", "quarantined")
+    )
+    return all(schedules.write(paused, replicated=True, event="paused"))

@@ -1,0 +1,209 @@
+"""``/v1/schedules``: an application's recurring schedules.
+
+The docstrings of the routes are those of the OpenAPI document.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from itertools import islice
+from typing import Annotated, Any, Final
+
+from fastapi import APIRouter, Path, Query, Request, Response
+
+from notify.config.api_keys import ApiKey
+from notify.core.broadcasts import read_topic
+from notify.core.clock import site_now
+from notify.core.runs import PERSON
+from notify.errors import InvalidNotification, LedgerUnavailable, NotFound, RateExceeded
+from notify.intake import SendRequest
+from notify.intake.broadcasts import addressed_to
+from notify.intake.permissions import authorize_tenant
+from notify.recipients import mask
+from notify.schedules import applications
+from notify.schedules.names import own_name, stored_name
+from notify.schedules.planning import due_times
+from notify.schedules.schedule import Schedule, notification
+from notify.schedules.store import Entry, Position, new_entry
+from notify.web.api.accepting import request_fields
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, key_with
+from notify.web.api.problems import ProblemError, documented
+from notify.web.api.schedule_models import (
+    NewSchedule,
+    PastOccurrence,
+    ScheduleName,
+    SchedulePage,
+    ScheduleQuery,
+    ScheduleTiming,
+    StoredSchedule,
+)
+from notify.web.api.sending import report_rate
+from notify.web.services import Services, ServicesDep
+
+router = APIRouter(prefix="/v1/schedules", tags=["schedules"], route_class=KeyedRoute)
+
+_Key = Annotated[ApiKey, key_with("schedules")]
+_Name = Annotated[ScheduleName, Path(description="Each application has its own names.")]
+_PROBLEMS: Final = documented(["ledger-unavailable"])
+_LOOKUP_PROBLEMS: Final = documented(["not-found", "ledger-unavailable"])
+_TIMING: Final = {*ScheduleTiming.model_fields}
+_SHOWN: Final = _TIMING | {"channel", "topic", "tenant", "template", "labels"}
+_NEXT: Final = 5
+
+
+@router.get("", response_description="One page.", responses=_PROBLEMS)
+def list_schedules(
+    query: Annotated[ScheduleQuery, Query()], key: _Key, services: ServicesDep
+) -> SchedulePage:
+    """Lists the application's recurring schedules."""
+    if key.isolated:
+        return SchedulePage(schedules=[], next=None)
+    entries, following = applications.list_page(services.schedules, key.name, **dict(query))
+    return SchedulePage(schedules=[*map(_response, entries)], next=following)
+
+
+@router.put(
+    "/{name}",
+    response_description="The schedule is stored.",
+    responses=documented([*BODY_PROBLEMS, "too-fast", "misconfigured", "ledger-unavailable"]),
+)
+def put_schedule(
+    name: _Name,
+    new: NewSchedule,
+    key: _Key,
+    services: ServicesDep,
+    request: Request,
+    response: Response,
+) -> StoredSchedule:
+    """Stores a schedule, or replaces it. A paused one stays paused.
+
+    The key's limits on channels, priorities, templates and senders apply. Repeating the request
+    changes nothing. A change counts as one notification towards the key's rate.
+    """
+    values = new.model_dump(include={*_TIMING, "topic"}, exclude_none=True)
+    schedule = applications.read_requested(services.schedules, key, name, _request(new), values)
+    if key.test or key.isolated:
+        if schedule.follows_one_person:
+            schedule = schedule.evolve(person_zone=schedule.to.get("zone") or "UTC")
+        return _response(new_entry(schedule, Position(watermark=site_now())))
+    _check_sendable(schedule, key, services)
+
+    def take_token() -> None:
+        if key.rate:
+            allowance = services.stores.admissions.take_from_key(f"{key.name}:{key.rate}", 1)
+            response.headers.update(report_rate(request, allowance))
+            if allowance and not allowance.granted:
+                raise RateExceeded(f"The rate is {key.rate}", retry_after=allowance.wait)
+
+    with _not_found_as_problem(key):
+        return _response(applications.store(services.schedules, schedule, take_token))
+
+
+@router.get("/{name}", response_description="The schedule.", responses=_LOOKUP_PROBLEMS)
+def get_schedule(name: _Name, key: _Key, services: ServicesDep) -> StoredSchedule:
+    """Returns a schedule with its next and its last occurrences."""
+    with _not_found_as_problem(key):
+        return _response(services.schedules.get(stored_name(key.name, name)))
+
+
+@router.delete(
+    "/{name}",
+    status_code=204,
+    response_description="The schedule is deleted, or was not stored.",
+    responses=_PROBLEMS,
+)
+def delete_schedule(name: _Name, key: _Key, services: ServicesDep) -> None:
+    """Deletes a schedule. An occurrence whose time has come may still be sent."""
+    if not (key.test or key.isolated):
+        with suppress(NotFound):
+            services.schedules.remove(stored_name(key.name, name))
+
+
+@router.post("/{name}/pause", response_description="It is paused.", responses=_LOOKUP_PROBLEMS)
+def pause_schedule(name: _Name, key: _Key, services: ServicesDep) -> StoredSchedule:
+    """Stops a schedule until it is resumed. An occurrence whose time has come may still be sent."""
+    stored = stored_name(key.name, name)
+    with _not_found_as_problem(key):
+        if not key.test:
+            services.schedules.pause(stored)
+        return _response(services.schedules.get(stored))
+
+
+@router.post(
+    "/{name}/resume",
+    response_description="It is active.",
+    responses=documented(["not-found", "misconfigured", "ledger-unavailable"]),
+)
+def resume_schedule(name: _Name, key: _Key, services: ServicesDep) -> StoredSchedule:
+    """Reactivates a schedule that this key could have stored. Missed occurrences are not sent."""
+    schedules, stored = services.schedules, stored_name(key.name, name)
+    with _not_found_as_problem(key):
+        if not key.test:
+            schedules.enforce_stops([schedules.get(stored)])
+        entry = schedules.get(stored)
+        if entry.schedule:
+            applications.authorize_stored(schedules, key, entry.schedule)
+            _check_sendable(entry.schedule, key, services)
+        # Resuming an active one would drop an occurrence that is due.
+        if entry.state != "active" and not key.test:
+            schedules.resume(stored)
+        return _response(schedules.get(stored))
+
+
+@contextmanager
+def _not_found_as_problem(key: ApiKey) -> Iterator[None]:
+    if key.isolated:
+        raise ProblemError("not-found", "A test key stores nothing and sees no live schedules")
+    try:
+        yield
+    except NotFound:
+        raise ProblemError("not-found", "There is no schedule with this name") from None
+
+
+def _request(new: NewSchedule) -> SendRequest:
+    """The request that each occurrence makes."""
+    if (new.cron, new.every, new.every_days).count(None) != 2:
+        raise InvalidNotification("cron", "give exactly one of cron, every and every_days")
+    if (new.recipient is None) == (new.topic is None):
+        raise InvalidNotification("recipient", "give exactly one of recipient and topic")
+    fields = {name: value for name, value in request_fields(new).items() if name not in _TIMING}
+    if new.topic is not None:
+        if new.channel not in (None, PERSON):
+            raise InvalidNotification("topic", "needs the channel person")
+        fields |= addressed_to([read_topic(fields.pop("topic"))])
+    elif new.channel is None:
+        raise InvalidNotification("channel", "is required")
+    return SendRequest(**fields)
+
+
+def _check_sendable(schedule: Schedule, key: ApiKey, services: Services) -> None:
+    """Makes those checks of a send that need a server."""
+    stores, built = services.stores, notification(schedule, site_now(), services.templates)
+    services.old_workers.check(built, services.settings)
+    if built.tenant:
+        (tenant,) = stores.tenants.get_many([built.tenant])
+        if not tenant.stored and stores.ledger.consent.state().waiting:
+            raise LedgerUnavailable("Redis has lost tenants, and is not restored yet")
+        authorize_tenant(built, tenant, key)
+
+
+def _response(entry: Entry) -> StoredSchedule:
+    fields: dict[str, Any] = {}
+    following: list[str] = []
+    if schedule := entry.schedule:
+        fields = schedule.model_dump(mode="json", include=_SHOWN, exclude_defaults=True)
+        fields |= schedule.days() | {"priority": schedule.priority}
+        fields["recipient"] = schedule.recipient and mask(schedule.recipient)
+        if entry.state == "active":
+            times = islice(due_times(schedule, entry.position.planned_until(schedule)), _NEXT)
+            following = [schedule.local(each).isoformat(timespec="seconds") for each in times]
+    return StoredSchedule(
+        name=own_name(entry.name),
+        state=entry.state,
+        error=entry.error or None,
+        next_occurrences=following,
+        last_occurrences=[
+            PastOccurrence(planned_at=each.planned, id=each.id or None, error=each.error or None)
+            for each in entry.position.history
+        ],
+        **fields,
+    )

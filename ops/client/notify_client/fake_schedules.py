@@ -1,0 +1,62 @@
+"""The recurring schedules of ``FakeClient``."""
+
+import re
+from collections.abc import Sequence
+from typing import Any
+from urllib.parse import unquote
+
+from notify_client.errors import NotFound
+from notify_client.fake_checks import check_fields, check_notification, check_topic, require
+from notify_client.people import PERSON_CHANNELS
+from notify_client.schedules import ScheduleFields
+
+
+class FakeSchedules:
+    """Responds to requests below ``/schedules``. It computes no times, and nothing fires."""
+
+    def __init__(self) -> None:
+        self.stored: dict[str, dict[str, Any]] = {}
+        self._paused = set[str]()
+
+    def respond(self, method: str, path: Sequence[str], content: dict[str, Any]) -> Any:
+        if not path:
+            return {"schedules": [*map(self._shown, sorted(self.stored))], "next": None}
+        name, *action = map(unquote, path)
+        require(re.fullmatch("[A-Za-z0-9][A-Za-z0-9_.:-]{0,127}", name), "name", "is not valid")
+        if method == "DELETE":
+            self._delete(name)
+            return None
+        if method == "PUT":
+            _check({key: value for key, value in content.items() if value is not None})
+            self.stored[name] = content
+        if name not in self.stored:
+            raise NotFound("There is no schedule with this name", type="not-found")
+        if action:
+            (self._paused.add if action == ["pause"] else self._paused.discard)(name)
+        return self._shown(name)
+
+    def erase(self, person: str) -> None:
+        for name, each in [*self.stored.items()]:
+            if each.get("channel") in PERSON_CHANNELS and each.get("recipient") == person:
+                self._delete(name)
+
+    def _delete(self, name: str) -> None:
+        self.stored.pop(name, None)
+        self._paused.discard(name)
+
+    def _shown(self, name: str) -> dict[str, Any]:
+        state = "paused" if name in self._paused else "active"
+        own = {"name": name, "state": state, "next_occurrences": [], "last_occurrences": []}
+        return {"channel": "person", "priority": "normal", **self.stored[name], **own}
+
+
+def _check(new: dict[str, Any]) -> None:
+    check_fields(new, ScheduleFields.__annotations__)
+    rules = new.keys() & {"cron", "every", "every_days"}
+    require(len(rules) == 1, "cron", "give exactly one of cron, every and every_days")
+    audiences = new.keys() & {"recipient", "topic"}
+    require(len(audiences) == 1, "recipient", "give exactly one of recipient and topic")
+    if "topic" in new:
+        check_topic(str(new["topic"]))
+        new = {"channel": "person", "recipient": new["topic"]} | new
+    check_notification(new | {"id": "occurrence", "zone": None}, "occurrence")

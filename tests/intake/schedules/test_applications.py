@@ -1,0 +1,159 @@
+"""Applications' schedules and people's zones in the beat, the commands and the copy."""
+
+from contextlib import closing
+from dataclasses import replace
+from datetime import UTC, datetime
+from threading import get_ident
+from zoneinfo import ZoneInfo
+
+import pytest
+from redis.connection import AbstractConnection
+
+from notify import People
+from notify.errors import NotFound, QueueFull
+from notify.ledger import Cancellation
+from notify.schedules import applications, beat, files
+from notify.schedules.firing import Firing
+from notify.schedules.planning import plan
+from notify.schedules.recipient_index import application_key
+from notify.schedules.schedule import Schedule
+from notify.schedules.store import CHUNK, QUARANTINED, Occurrence, new_entry
+from tests.support.intake.schedule_rig import HOUR, rig
+
+__all__ = ["rig"]
+pytestmark = pytest.mark.redis
+
+API = {"origin": "api", "priority": "bulk"}
+DAY = 24 * HOUR
+AT_NINE = {"zone": "person", "channel": "person", "recipient": "bo", "cron": "0 9 * * *"}
+
+
+def crowd(rig, count, since=HOUR):
+    """Stores so many hourly schedules of the application ``crowd``."""
+    rig.put("crowd.0", since=since, **API)
+    first = rig.schedules.get("crowd.0")
+    others = (first.schedule.evolve(name=f"crowd.{n}") for n in range(1, count))
+    rig.schedules.put(others, first.position.watermark)
+
+
+def test_an_idle_poll_is_one_round_trip_that_renews_the_lock(rig, monkeypatch):
+    rig.scheduler.close()
+    monkeypatch.setattr(beat, "_COUNT_EVERY", 3600.0)
+    monkeypatch.setattr(beat, "_SWEEP_SLICE", 60.0)
+    rig.scheduler = rig.another()
+    assert rig.tick() == rig.tick() == []
+    redis, lock, sent = rig.schedules.redis, rig.scheduler.lock.name, []
+    redis.persist(lock)
+    send = AbstractConnection.send_packed_command
+
+    def counted(self, command, *more, **options):
+        sent.append(get_ident())
+        send(self, command, *more, **options)
+
+    monkeypatch.setattr(AbstractConnection, "send_packed_command", counted)
+    rig.tick()
+    assert sent.count(get_ident()) == 1
+    assert redis.ttl(lock) > 0
+
+    redis.set(lock, "another beat")
+    rig.put("due")
+    assert (rig.tick(), redis.ttl(lock)) == ([], -1)
+
+
+def test_other_senders_overtake_a_burst(rig):
+    crowd(rig, 2 * CHUNK + 1)
+    rig.put("shop.own", **API)
+
+    def store_one(notification):
+        if len(rig.broker.taken) == 1:
+            rig.put("zoo:later", origin="once", at=datetime.now(UTC))
+
+    rig.broker.answer = store_one
+    senders = [each.partition(":")[0] for each in rig.tick()]
+    assert (senders.index("shop"), senders.index("zoo")) == (0, CHUNK + 1)
+    assert len({each.labels["schedule"] for each in rig.broker.taken}) == 2 * CHUNK + 3
+
+
+def test_a_new_leader_releases_only_what_was_quarantined_as_unreadable(rig):
+    schedules = rig.schedules
+    for name in ("retried", "invalid"):
+        rig.put(f"shop.{name}", **API)
+    invalid = schedules.get("shop.invalid")
+    schedules.write([replace(invalid, schedule=invalid.schedule.evolve(body=None))])
+    rig.broker.answer = lambda _: QueueFull("full")
+    rig.tick()
+    for name in ("new", "broken"):
+        rig.put(f"shop.{name}", **API)
+    schedules.redis.hset(f"{schedules.prefix}shop.broken", "definition", "{")
+    # An earlier release changes only the score of an entry that it cannot read.
+    scores = {schedules.prefix + name: QUARANTINED for name in schedules.names()}
+    schedules.redis.zadd(schedules.due_key, scores)
+
+    schedules.redis.delete(rig.scheduler.lock.name)
+    rig.broker.answer = lambda _: None
+    rig.tick()
+    assert {each.labels["schedule"] for each in rig.broker.taken} == {"shop.new", "shop.retried"}
+    assert schedules.counts()["quarantined"] == 2
+
+
+def test_the_beat_pauses_what_an_interrupted_revocation_has_left(rig):
+    rig.put("shop.before", since=3 * HOUR, **API)
+    rig.put("shop.after", **API)
+    at = datetime.now(UTC) - 2 * HOUR
+    times = {"before": at, "revoked_before": at, "kept_until": int((at + DAY).timestamp())}
+    rig.schedules.ledger.cancel(Cancellation(kind="application", value="shop", **times))
+    rig.tick()
+    assert [each.labels["schedule"] for each in rig.broker.taken] == ["shop.after"]
+    assert rig.schedules.get("shop.before").state == "paused"
+
+
+def test_redis_itself_enforces_the_limit(rig):
+    crowd(rig, 2)
+    first = rig.schedules.get("crowd.0")
+    new = [new_entry(first.schedule.evolve(name="crowd.new"), first.position)]
+    written = [rig.schedules.write(new, quota=(application_key("crowd"), n)) for n in (2, 3)]
+    assert written == [[False], [True]]
+
+
+def test_apply_leaves_them_alone_and_the_copy_restores_them(rig, shell):
+    schedules = rig.schedules
+    crowd(rig, CHUNK + 2)
+    schedules.put([Schedule(name="shop.own", **API, **AT_NINE, start="2035-03-01")])
+    applications.pause_all(schedules, "crowd")
+    assert schedules.counts()["paused"] == CHUNK + 2
+    assert files.compare(schedules) == ([], [])
+    before = {each.name: each for each in schedules.entries()}
+    assert "shop.own" in str(shell("schedule list --origin api --state active --prefix shop."))
+    shell("schedule export")
+
+    schedules.redis.delete(*schedules.redis.keys(f"{schedules.prefix}*"))
+    with pytest.raises(NotFound):
+        schedules.remove("crowd.7")
+    del before["crowd.7"]
+    assert (files.count_lost(schedules), files.count_lost(schedules, 5)) == (len(before), 5)
+    shell("schedule apply --copy --yes")
+    assert {each.name: each for each in schedules.entries()} == before
+    assert [*applications.list_page(schedules, "shop", 5, None)] == [[before["shop.own"]], None]
+
+
+@pytest.mark.parametrize("zone", ["Pacific/Auckland", "America/Los_Angeles", None])
+@pytest.mark.parametrize("rule", [{}, {"cron": None, "every_days": 1, "time": "09:00"}])
+def test_a_new_zone_moves_the_next_occurrence_and_repeats_no_day(rig, settings, zone, rule):
+    schedules, days = rig.schedules, {"start": "2035-03-01", "end": "2035-03-02"}
+    with closing(People(settings)) as people:
+        people.put("bo", zone="Europe/Berlin")
+        schedules.put(Schedule(name=name, **AT_NINE | rule, **days) for name in ("own", "paused"))
+        schedules.pause("paused")
+        entry = schedules.get("own")
+        first = datetime(2035, 3, 1, 9, tzinfo=ZoneInfo("Europe/Berlin"))
+        done = {first: Occurrence(planned=first, id="first")}
+        planned = plan(entry.schedule, entry.position.watermark, first)
+        assert planned.fire == (first,)
+        firing = Firing(entry=entry, schedule=entry.schedule, plan=planned, done=done)
+        schedules.write([firing.advanced(entry, first)])
+        rig.tick()
+        people.put("bo", zone=zone)
+    assert rig.tick() == []
+    entry, second = schedules.get("own"), datetime(2035, 3, 2, 9, tzinfo=ZoneInfo(zone or "UTC"))
+    assert (entry.score, entry.schedule.next_after(second)) == (second.timestamp(), None)
+    assert schedules.get("paused").state == "paused"

@@ -1,0 +1,278 @@
+"""Applications' recurring schedules, through the API, a beat, a worker and the archiver."""
+
+import json
+from contextlib import closing
+from dataclasses import replace
+from datetime import UTC, datetime, time, timedelta
+from uuid import uuid4
+from zoneinfo import ZoneInfo
+
+import pytest
+from notify_client import Client, NotFound
+
+from notify import Schedules
+from notify.broker.topology import work_queue
+from notify.client import InternalClient
+from notify.core.family import run_id
+from notify.core.local_time import FIRST_ZONE
+from notify.core.person import person_key
+from notify.intake.fairness import ALLOWANCE
+from notify.operations.api_keys import create_key
+from notify.schedules.firing import fire_now
+from tests.support.directory.tenants_site import SMS_ONLY, cli
+from tests.support.intake.schedule_rig import Rig
+from tests.support.waiting import eventually
+from tests.support.web.api_client import LATER, NEXT_YEAR, NUMBER, TEXT, Application, problem
+from tests.support.workflows.people_site import Someone, people_site, write_workflow
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
+
+SCOPES = ["schedules", "send", "read", "people", "tenants", "topics", "broadcast"]
+LONGEST = "a" * 32
+KEYS = {
+    "shop": {"scopes": SCOPES, "callback": "shop"},
+    "limited": {"name": "shop", "templates": ["news"], "channels": ["person"]},
+    "old": {"name": "shop", "scopes": SCOPES[1:]},
+    "trial": {"name": "shop", "test": True, "isolated": True},
+    LONGEST: {"scopes": SCOPES, "rate": "100/s"},
+    "other": {},
+    "leaked": {},
+    "rated": {"rate": "6/h"},
+}
+LIMIT = 3
+WEEKLY = {"cron": "0 9 * * MON", "zone": "Europe/Berlin", "start": f"{NEXT_YEAR + 1}-01-01"}
+NEWS = {"template": "news", "variables": {"code": 7.5}}
+RUN = NEWS | {"channel": "person", "recipient": 42, "body": None}
+TOPIC = RUN | {"recipient": None, "topic": "all"}
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory, servers):
+    with people_site(tmp_path_factory.mktemp("site"), servers) as site:
+        deployment = site.deployment
+        deployment.environ["NOTIFY_API_MAX_SCHEDULES"] = str(LIMIT)
+        write_workflow(site.config, "news", SMS_ONLY)
+        (site.config / "callbacks.toml").write_text(
+            f'[shop]\nurl = "{site.sandbox.http_url}/hook/shop"\nevents = ["sent"]\n'
+            f'secret_file = "{deployment.directory}/key"\n'
+        )
+        site.keys = {
+            name: create_key(site.config, **{"name": name, "scopes": ["schedules"]} | each)
+            for name, each in KEYS.items()
+        }
+        site.apps = {name: Application(deployment.api_url, k) for name, (_, k) in site.keys.items()}
+        site.reload()
+        api = deployment.api()
+        site.start_worker()
+        deployment.archiver()
+        with Client(deployment.api_url, site.apps["shop"].key) as site.light:
+            yield site
+        assert "request failed" not in api.text(), api.text()
+
+
+@pytest.fixture(autouse=True)
+def schedules(site):
+    with Schedules(site.settings) as opened:
+        yield opened
+        opened.write(replace(each, score=None) for each in opened.entries())
+
+
+def put(site, app="shop", name="weekly", **fields):
+    return site.apps[app].call("PUT", f"schedules/{name}", TEXT | WEEKLY | fields)
+
+
+def just_now(zone=UTC):
+    """A daily rule whose time has just passed."""
+    return f"{datetime.now(zone):%M %H} * * *"
+
+
+def fire(schedules):
+    """Lets a beat tick, as if the schedules had been stored ten minutes ago."""
+    earlier = datetime.now(UTC) - timedelta(minutes=10)
+    entries = schedules.entries()
+    schedules.write(e.evolve(e.schedule, replace(e.position, watermark=earlier)) for e in entries)
+    with closing(Rig(schedules).scheduler) as beat:
+        beat.tick()
+
+
+def test_the_response_has_the_next_occurrences_and_no_content(site):
+    stored = put(site, start="2035-03-19", exclude=["2035-04-02"], end="2035-04-09")
+    assert stored.json()["next_occurrences"] == [
+        *("2035-03-19T09:00:00+01:00", "2035-03-26T09:00:00+02:00", "2035-04-09T09:00:00+02:00")
+    ]
+    assert stored.json() == site.apps["shop"].call("GET", "schedules/weekly").json()
+    assert NUMBER not in stored.text and TEXT["body"] not in stored.text
+
+    timing = {"every": 60, "quiet": "00:00-07:00", "misfire": "skip", "expires_after": "8h"}
+    stored = put(site, cron=None, start="2035-01-01", **timing).json()
+    assert [each[11:16] for each in stored["next_occurrences"][:2]] == ["07:00", "07:01"]
+    assert put(site, **{key: stored[key] for key in (*timing, *WEEKLY)}).json() == stored
+
+
+@pytest.mark.parametrize(
+    ("field", "fields"),
+    [
+        *(("cron", {"cron": each}) for each in ("61 9 * * *", "* * * * * *", "0 9 30 2 *", None)),
+        ("cron", {"every": "1h"}),
+        *(("every", {"cron": None, "every": each}) for each in ("59s", 1, -1, True, "soon", 1e99)),
+        ("time", {"cron": None, "every_days": 2}),
+        *(("zone", {"zone": each}) for each in ("Mars/Base", "", "../UTC", "person")),
+        ("zone", RUN | {"zone": "person", "cron": None, "every": "1h"}),
+        ("start", RUN | {"zone": "person", "start": LATER}),
+        *(("start", {"start": each}) for each in ("0001-01-01", "tomorrow")),
+        *(("end", {"end": each}) for each in ("2020-01-01", "9999-12-31")),
+        ("expires_after", TOPIC | {"zone": "person", "expires_after": "1h"}),
+        ("misfire/policy", {"misfire": "never"}),
+        ("quiet", {"quiet": ["night"]}),
+        ("template", RUN | {"template": "unknown"}),
+        ("variables/code", RUN | {"variables": {}}),
+        ("variables", {"variables": {"code": "7"}}),
+        ("channels", {"channels": ["sms"]}),
+        ("tenant", RUN | {"tenant": "unknown"}),
+        *(("recipient", {"recipient": each}) for each in (None, "nobody")),
+        ("recipient", {"topic": "all"}),
+        ("topic", TOPIC | {"channel": "sms"}),
+        ("topic", TOPIC | {"topic": "a b"}),
+        ("channel", {"channel": None}),
+        *(("body", {"body": each}) for each in (None, "\ud800")),
+        ("labels", {"labels": {"schedule": "other.weekly"}}),
+        *((key, {key: "a:b"}) for key in ("at", "id", "send_at", "file", "python", "origin")),
+    ],
+)
+def test_a_bad_field_is_named_and_nothing_is_stored(site, schedules, field, fields):
+    refused = put(site, **fields)
+    assert problem(refused) == (422, "invalid")
+    assert refused.json()["errors"][0]["pointer"] == f"#/{field}", refused.text
+    assert schedules.names() == []
+
+
+@pytest.mark.parametrize(
+    ("app", "fields"),
+    [
+        ("old", {}),
+        ("limited", {}),
+        ("limited", RUN | {"template": "other"}),
+        ("limited", RUN | {"to": {"sms": NUMBER}}),
+        ("limited", TOPIC),
+        ("shop", {"priority": "urgent"}),
+        ("shop", RUN | {"sender": "ceo@example.com"}),
+        ("other", {"callback": "shop"}),
+    ],
+)
+def test_a_key_cannot_schedule_what_it_cannot_send(site, schedules, app, fields):
+    assert problem(put(site, app, **fields)) == (403, "not-allowed")
+    assert schedules.names() == []
+
+
+def test_a_key_cannot_resume_what_it_cannot_send(site):
+    for name, fields, status in (("text", {}, 403), ("topic", TOPIC, 403), ("run", RUN, 200)):
+        assert put(site, name=name, **fields).ok
+        site.light.schedules.pause(name)
+        assert site.apps["limited"].call("POST", f"schedules/{name}/resume").status_code == status
+
+
+def test_numbers_keep_their_digits(site, schedules):
+    body = json.dumps(WEEKLY | RUN).replace("7.5", "0.12345678901234567890")
+    headers = {"Content-Type": "application/json"}
+    assert site.apps["shop"].call("PUT", "schedules/exact", data=body, headers=headers).ok
+    assert "0.12345678901234567890" in schedules.get("shop.exact").schedule.to_json()
+
+
+def test_names_belong_to_one_application_and_are_no_ids(site, schedules):
+    assert put(site).ok and site.apps["shop"].send("weekly", send_at=LATER).status_code == 202
+    assert put(site, "trial", "tried", **RUN, zone="person").json()["next_occurrences"]
+    for app in map(site.apps.get, ("other", "trial")):
+        assert app.call("GET", "schedules").json() == {"schedules": [], "next": None}
+        for method, path in (("GET", ""), ("POST", "/pause"), ("POST", "/resume")):
+            assert problem(app.call(method, f"schedules/weekly{path}")) == (404, "not-found")
+        for name in ("weekly", "shop.weekly", "shop:weekly"):
+            assert app.call("DELETE", f"schedules/{name}").status_code == 204
+    assert schedules.names() == ["shop.weekly", "shop:weekly"]
+
+
+def test_the_limit_and_the_rate_allow_repeats(site):
+    assert all(put(site, name=f"s{n}").ok for n in range(LIMIT))
+    refused = put(site)
+    assert problem(refused) == (422, "invalid") and "api.max_schedules" in refused.text
+    assert put(site, name="s0", body="Changed").ok
+    assert [put(site, "rated", body=each).status_code for each in "abcdeffg"] == [200] * 7 + [429]
+    site.light.schedules.delete("s1")
+    assert put(site).ok
+
+
+def test_an_occurrence_is_the_applications_own(site, schedules):
+    who, labels = Someone(), {"series": uuid4().hex}
+    put(site, recipient=who.sms, cron=just_now(), zone=None, start=None, labels=labels)
+    fire(schedules)
+    (fired,) = site.light.schedules.get("weekly").last_occurrences
+    site.until_archived(fired.id, "sent")
+    (listed,) = site.light.notifications(labels=labels)
+    assert (listed.id, listed.labels["schedule"]) == (fired.id, "shop.weekly")
+    assert len(site.accepted(who.sms)) == 1
+    eventually(lambda: any(fired.id in str(e) for e in site.sandbox.received()), "the callback")
+
+
+def test_a_label_cancels_an_occurrence_and_leaves_its_schedule(site, schedules):
+    now = datetime.now(UTC)
+    who = site.someone(quiet=[f"{now:%H}:00-{now + timedelta(hours=2):%H}:00"])
+    fields = RUN | {"recipient": who.id, "labels": {"user": who.id}}
+    site.light.schedules.put("held", cron=just_now(), **fields)
+    fire(schedules)
+    (fired,) = site.light.schedules.get("held").last_occurrences
+    site.until_state(fired.id, "waiting")
+    assert site.apps["shop"].call("DELETE", f"notifications?label=user={who.id}").ok
+    assert site.apps["shop"].state(fired.id) == "cancelled"
+    assert site.light.schedules.get("held").state == "active"
+
+
+def test_a_schedule_follows_its_person_until_the_erasure(site, schedules):
+    zone = ZoneInfo("Asia/Kathmandu")
+    who = site.someone(zone=zone.key)
+    site.light.schedules.put(
+        "own",
+        cron=just_now(zone),
+        zone="person",
+        **RUN | {"recipient": who.id, "channels": ["sms"]},
+    )
+    fire(schedules)
+    assert "Code 7.5" in str(eventually(lambda: site.accepted(who.sms), "the SMS")[0])
+    assert site.apps["shop"].call("DELETE", f"people/{who.id}").ok
+    with pytest.raises(NotFound):
+        site.light.schedules.get("own")
+
+
+@pytest.mark.parametrize("stop", ["pause", "delete"])
+def test_a_topics_runs_wait_for_their_zones_and_stop_with_the_schedule(site, schedules, stop):
+    first, last = site.someone(zone="Pacific/Kiritimati"), site.someone(zone="Pacific/Honolulu")
+    name, app = stop.ljust(128, "x"), site.apps[LONGEST]
+    site.light.topics.subscribe(stop, [first.id, last.id])
+    # Subscriptions count up to the planned time, so the next occurrence is fired early.
+    with Client(app.url, app.key) as light:
+        stored = light.schedules.put(name, topic=stop, cron="0 9 1 1 *", zone="person", **NEWS)
+        planned = stored.next_occurrences[1]
+        assert planned.timetz() == time(9)
+        instant = planned.replace(tzinfo=FIRST_ZONE)
+        with InternalClient(site.settings) as client:
+            id = fire_now(schedules, client, f"{LONGEST}.{name}", instant, early=True)[1].id
+        runs = [run_id(id, person_key(each.id)) for each in (first, last)]
+        held = [site.until_state(each, "waiting").attempts[0]["code"] for each in runs]
+        assert [*map(datetime.fromisoformat, held)] == [instant, instant + timedelta(hours=24)]
+        getattr(light.schedules, stop)(name)
+    assert [*map(app.state, runs)] == ["cancelled"] * 2
+
+
+def test_the_rest_of_a_burst_moves_to_the_bulk_queue(site, schedules):
+    put(site, "other", cron=just_now(), zone=None, start=None)
+    one, bulk = schedules.get("other.weekly").schedule, [work_queue("sms", "bulk")]
+    schedules.put(one.evolve(name=f"crowd.{n}") for n in range(ALLOWANCE + 5))
+    fire(schedules)
+    assert [*site.stores.queue_depths.ready(bulk)] == [5]
+    site.until_state(schedules.get("other.weekly").position.history[0].id, "sent")
+
+
+def test_revoking_with_cancel_pauses_the_applications_schedules(site, schedules):
+    assert put(site, "leaked").ok and put(site).ok
+    output = cli(site, "api-key", "revoke", site.keys["leaked"][0], "--cancel")
+    assert "recurring schedules (1) are paused" in output
+    states = {each.name: each.state for each in schedules.entries()}
+    assert states == {"leaked.weekly": "paused", "shop.weekly": "active"}

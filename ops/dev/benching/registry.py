@@ -23,6 +23,7 @@ from benching.scenarios import (
     publishing,
     receipts,
     recovering,
+    recurring,
     rendering,
     scale,
     schedules,
@@ -78,6 +79,7 @@ SCENARIOS: Final = (
     Scenario("storage", "Storage", storage.run, by_default=False),
     Scenario("growth", "A hundred times the data", growth.run, by_default=False),
     Scenario("recover", "Recovery", recovering.run, by_default=False),
+    Scenario("recurring", "A schedule for each user", recurring.run, by_default=False),
     Scenario("schedules", "Schedules", schedules.run, by_default=False),
     Scenario(
         "console", "Searches and the console", console.run, by_default=False, paired=console.run

@@ -143,14 +143,14 @@ def check(at: Place, queue: str, due: int) -> None:
     """Empties a quorum queue, in which each that was due must be once. Raises ``Unlike``."""
     kind = queue_type(at.servers.management_url, at.broker_url, queue)
     taken = take_all(at.broker_url, queue)
-    names = {_name(each) for each in taken}
+    names = {id_of(each) for each in taken}
     if not len(taken) == len(names) == due:
         raise Unlike(f"{queue}: {len(taken)} messages of {len(names)} schedules, {due} were due")
     if kind != "quorum":
         raise Unlike(f"{queue} is a {kind} queue")
 
 
-def _name(taken: Taken) -> str:
+def id_of(taken: Taken) -> str:
     notification = json.loads(taken.body)[1]["notification"]
     value = json.loads(notification) if isinstance(notification, str) else notification
     return str(value["id"])
@@ -170,6 +170,8 @@ def burst_ours(at: Place, due: int, number: int) -> dict[str, float]:
 
 
 def burst_stock(at: Place, due: int, confirm: bool) -> dict[str, float]:
+    with closing(redbeat.stock_app(at.broker_url).connection_for_write()) as connection:
+        redbeat.stock_app(at.broker_url).amqp.queues[redbeat.STOCK](connection.channel()).declare()
     planned = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=at.ahead)
     redbeat.store_stock(at.redis, 10_000_000, 10_000_000 + due, planned - timedelta(hours=1))
     at.redis.delete(f"{redbeat.PREFIX}:lock")
@@ -201,8 +203,6 @@ def measure(at: Place, stored: int, due: int, rounds: int) -> dict[str, Any]:
     forget(at)
     idle["ours"] = idle_ours(at, stored)
     say(f"{due:,} due in one second, {stored:,} stored:")
-    with closing(redbeat.stock_app(at.broker_url).connection_for_write()) as connection:
-        redbeat.stock_app(at.broker_url).amqp.queues[redbeat.STOCK](connection.channel()).declare()
     burst: dict[str, list[dict[str, float]]] = {"ours": [], "confirm": [], "plain": []}
     for number in range(rounds):
         burst["ours"].append(burst_ours(at, due, number))

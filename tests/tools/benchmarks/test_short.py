@@ -18,7 +18,7 @@ GROUPS = {
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
     "broadcasting": ("broadcast", "status", "events"),
     "storing": ("schedules", "console", "inbox", "people"),
-    "mailing": ("signed", "render", "recover"),
+    "mailing": ("signed", "render", "recover", "recurring"),
     "settling": ("receipts", "archive", "scale"),
     "sizes": ("memory", "storage", "growth", "streams"),
 }

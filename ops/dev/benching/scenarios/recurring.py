@@ -1,0 +1,209 @@
+"""An application with a recurring schedule for each user, and one with a hundredth as many."""
+
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from itertools import count
+from typing import Any, Final
+from unittest.mock import patch
+
+import requests
+
+from benching import schedules as scheduling
+from benching.brokers import channel, take_all
+from benching.children import ROOT
+from benching.meters import cpu_seconds, memory_mb, precise_cpu_seconds
+from benching.rounds import Contestant, alternate
+from benching.scheduleplace import Place, place
+from benching.stage import Stage
+from benching.values import Aim, Broken, Figure, Findings, Run
+from benching.waiting import until
+from benching.work import RECIPIENT
+from notify import load_settings
+from notify.broker.topology import work_queue
+from notify.local.servers.ports import choose
+from notify.operations.api_keys import create_key
+from notify.schedules.schedule import read_schedule
+from notify.schedules.store import Schedules
+
+FEW: Final = "Few schedules"
+MANY: Final = "100 times as many"
+_REPEATS: Final = 100
+_DUE_SHARE: Final = 20
+_AT_ONCE: Final = 2000
+_PATIENCE: Final = 900
+_TEXT: Final = {"channel": "sms", "recipient": RECIPIENT, "body": "Your summary is ready."}
+_QUEUES: Final = [work_queue("sms", each) for each in ("normal", "bulk")]
+# Copies an entry and its index under numbered names, far faster than the API could store them.
+# ARGV: the store's prefix, the entry's name, and the first and the last number.
+_COPY: Final = """
+local prefix, model = ARGV[1], ARGV[2]
+local text, meta, hashes = unpack(
+  redis.call('HMGET', prefix .. model, 'definition', 'meta', 'recipients'))
+local score = redis.call('ZSCORE', prefix .. ':schedule', prefix .. model)
+for n = tonumber(ARGV[3]), tonumber(ARGV[4]) do
+  local name = model .. '-' .. n
+  local definition = string.gsub(text, model, name)
+  redis.call('HSET', prefix .. name, 'definition', definition, 'meta', meta,
+    'recipients', hashes, 'indexed', redis.sha1hex(definition))
+  redis.call('ZADD', prefix .. ':schedule', score, prefix .. name)
+  for hash in string.gmatch(hashes, '%x+') do
+    redis.call('ZADD', prefix .. ':recipients', 0, hash .. ':' .. name)
+  end
+end
+"""
+
+
+def run(stage: Stage) -> Findings:
+    most, folder = stage.sizes.schedules, stage.new_file("recurring")
+    folder.mkdir()
+    with place(folder, stage.servers, stage.sizes.ahead) as at, ExitStack() as stack:
+        _, key = create_key(folder / "config", name="shop", scopes=["schedules"])
+        sites = {
+            name: _Site(stage, stack, at, key, database, size)
+            for database, name, size in ((1, FEW, max(2, most // 100)), (2, MANY, most))
+        }
+        contestants = [Contestant(name=n, run=e.measure, compared=False) for n, e in sites.items()]
+        runs = dict(alternate(contestants, stage.sizes.rounds))
+        runs |= {f"{name}, a burst": (each.burst_and_export(),) for name, each in sites.items()}
+        stock = scheduling.burst_stock(at, stage.sizes.due, confirm=True)
+        at.redis.flushdb()
+    rate = Figure(name="Rate", unit="per second", value=stock["per_second"])
+    runs["RedBeat, with confirms"] = (Run(figures=(rate,)),)
+    names = ("", ": List a page", ": Idle poll")
+    aims = tuple(Aim(of=MANY + each, to=FEW + each, most=1.5) for each in names)
+    note = (
+        f"The larger deployment has {most:,} schedules, of which {most // _DUE_SHARE:,} are due at"
+        " once. Requests and polls are given in the CPU time of the process and of Redis."
+    )
+    return Findings(runs=runs, aims=aims, notes=(note,))
+
+
+class _Site:
+    """An API on a database of Redis of its own."""
+
+    def __init__(
+        self, stage: Stage, stack: ExitStack, at: Place, key: str, database: int, size: int
+    ) -> None:
+        listen, folder = f"127.0.0.1:{choose(['api'])['api']}", stage.new_file("state")
+        folder.mkdir()
+        environ = dict(at.environ) | {
+            "NOTIFY_REDIS_URL": f"{stage.servers.redis_url.rpartition('/')[0]}/{database}",
+            "NOTIFY_ARCHIVE_URL": f"sqlite:///{folder}/archive.sqlite3",
+            "NOTIFY_API_LISTEN": listen,
+            "NOTIFY_CONSOLE_LISTEN": f"127.0.0.1:{choose(['console'])['console']}",
+            "NOTIFY_API_MAX_SCHEDULES": str(10**7),
+        }
+        self._at = replace(at, environ=environ, settings=load_settings(environ=environ))
+        self._redis_pid, self._numbers = stage.private.redis_pid, count()
+        self._schedules = stack.enter_context(Schedules(self._at.settings))
+        stack.callback(self._schedules.redis.flushdb, asynchronous=True)
+        self._due, self._later = max(1, size // _DUE_SHARE), datetime.now(UTC) + timedelta(hours=12)
+        before = at.redis.info("memory")["used_memory"]
+        self._fill("shop.idle", size - self._due, self._later)
+        self._bytes_each = (at.redis.info("memory")["used_memory"] - before) / (size - self._due)
+        self._api = stack.enter_context(scheduling.process(self._at, "-m", "notify", "api"))
+        self._url, self._session = f"http://{listen}/v1", stack.enter_context(requests.Session())
+        self._session.headers["Authorization"] = f"Bearer {key}"
+        until(self._is_ready, "the API", 60, every=0.2)
+
+    def measure(self, _number: int) -> Run:
+        stored = self._cost(self._store_one, lambda: precise_cpu_seconds([self._api]))
+        listed = self._cost(self._list_page, lambda: precise_cpu_seconds([self._api]))
+        # A new beat begins with passes over all schedules, which take a fixed share of each second.
+        with scheduling.scheduler(self._at) as beat, patch.object(beat, "sweep", lambda: None):
+            polled = self._cost(beat.tick, time.thread_time)
+        costs = {"Store one": stored, "List a page": listed, "Idle poll": polled}
+        return Run(figures=tuple(Figure(name=n, unit="µs each", value=v) for n, v in costs.items()))
+
+    def burst_and_export(self) -> Run:
+        """Raises ``Broken`` if an occurrence is missed or repeated, or the beat loses its lock."""
+        at, redis, lock = self._at, self._schedules.redis, f"{self._schedules.prefix}:lock"
+        now = datetime.now(UTC)
+        self._fill("shop.due", self._due, now)
+        self._fill("zoo.single", 1, now)
+        with scheduling.process(at, "-m", "notify", "beat") as beat, channel(at.broker_url) as amqp:
+            until(lambda: redis.exists(lock), "a leader", 60, every=0.01)
+            token, began, cpu = redis.get(lock), datetime.now(UTC), precise_cpu_seconds([beat])
+            memory = [0.0]
+
+            def watch() -> None:
+                memory.append(memory_mb([beat]))
+                if redis.get(lock) != token:
+                    raise Broken("the beat has lost its lock")
+
+            def has_fired() -> bool:
+                watch()
+                return not self._schedules.due(datetime.now(UTC), 1).names
+
+            until(has_fired, "the burst", _PATIENCE, every=0.05)
+            seconds = (datetime.now(UTC) - began).total_seconds()
+            cpu, normal = precise_cpu_seconds([beat]) - cpu, scheduling.depth(amqp, _QUEUES[0])
+            export_cpu, export_memory = self._export(watch)
+        ids = [scheduling.id_of(e) for queue in _QUEUES for e in take_all(at.broker_url, queue)]
+        if not len(ids) == len({*ids}) == self._due + 1:
+            raise Broken(f"{len(ids)} messages with {len({*ids})} ids, for {self._due + 1} due")
+        single = self._schedules.get("zoo.single").position.history[0].at or began
+        figures = (
+            ("Rate", "per second", self._due / seconds),
+            ("Beat's CPU", "µs each", cpu / self._due * 1e6),
+            ("Another sender's wait", "ms", (single - began).total_seconds() * 1000),
+            ("In the normal queue", "messages", normal),
+            ("Beat's memory", "MB", max(memory)),
+            ("Export's memory", "MB", export_memory),
+            ("Export's CPU", "s", export_cpu),
+            ("Redis", "bytes each", self._bytes_each),
+        )
+        return Run(figures=tuple(Figure(name=n, unit=unit, value=v) for n, unit, v in figures))
+
+    def _export(self, watch: Callable[[], None]) -> tuple[float, float]:
+        """Returns the CPU seconds and the peak memory of ``schedule export``."""
+        command, cpu, memory = [sys.executable, "-m", "notify", "schedule", "export"], 0.0, 0.0
+        with subprocess.Popen(
+            command, env=self._at.environ, cwd=ROOT, stdout=subprocess.PIPE
+        ) as ran:
+            while ran.poll() is None:
+                cpu, memory = cpu_seconds([ran.pid]), max(memory, memory_mb([ran.pid]))
+                watch()
+                time.sleep(0.1)
+            output = ran.communicate()[0].decode()
+        if f": {self._schedules.counts()['stored']} schedules" not in output:
+            raise Broken(f"the export is incomplete: {output}")
+        return cpu, memory
+
+    def _fill(self, name: str, number: int, due: datetime) -> None:
+        """Stores daily schedules whose first occurrence is in the minute of ``due``."""
+        schedules, values = self._schedules, _daily(due)
+        model = read_schedule(schedules.settings, schedules.templates, name, values, origin="api")
+        schedules.put([model], datetime.now(UTC) - timedelta(hours=1))
+        for first in range(1, number, _AT_ONCE):
+            last = min(first + _AT_ONCE, number) - 1
+            schedules.redis.eval(_COPY, 0, schedules.prefix, name, first, last)
+
+    def _cost(self, call: Callable[[], object], own_cpu: Callable[[], float]) -> float:
+        call()
+        before = own_cpu() + precise_cpu_seconds([self._redis_pid])
+        for _ in range(_REPEATS):
+            call()
+        return (own_cpu() + precise_cpu_seconds([self._redis_pid]) - before) / _REPEATS * 1e6
+
+    def _store_one(self) -> None:
+        url = f"{self._url}/schedules/new-{next(self._numbers)}"
+        self._session.put(url, json=_daily(self._later)).raise_for_status()
+
+    def _list_page(self) -> None:
+        self._session.get(f"{self._url}/schedules?cursor=idle-5").raise_for_status()
+
+    def _is_ready(self) -> bool:
+        with suppress(requests.ConnectionError):
+            self._list_page()
+            return True
+        return False
+
+
+def _daily(at: datetime) -> dict[str, Any]:
+    return _TEXT | {"cron": f"{at:%M %H} * * *", "zone": "UTC"}

@@ -44,7 +44,7 @@ def _check_zone(name: str) -> str:
 
 
 def _named_zone(name: str | None) -> tzinfo:
-    return FIRST_ZONE if name == PERSONS_ZONE else zone(name or "UTC")
+    return FIRST_ZONE if name == PERSONS_ZONE else zone("UTC" if name is None else name)
 
 
 def _check_cron(text: str) -> str:

@@ -533,7 +533,8 @@ def _problems(
     if gap is not None and schedule.jitter + schedule.spread >= gap:
         key = "spread" if schedule.spread else "jitter"
         yield f"{key}: must be shorter than {gap:g} s, the next may follow"
-    planned = islice(schedule.between(now, datetime.max.replace(tzinfo=UTC)), 100)
+    examined = 100 if schedule.quiet and schedule.expires_after else 1
+    planned = islice(schedule.between(now, datetime.max.replace(tzinfo=UTC)), examined)
     longest_delay = timedelta(seconds=schedule.jitter + schedule.spread)
     longest_delay += max((schedule.quiet_hours(each) or (each, each))[1] - each for each in planned)
     if (

@@ -596,7 +596,7 @@ class Schedules:
         event: StopEvent | None = None
         if old is None or old.paused != new.paused:
             event = "paused" if new.paused else "started"
-        if event == "paused":
+        if event == "paused" or not new.spans_zones:
             self._cancel_held_runs(old)
         return self.write([entry.evolve(new, position)], replicated=True, event=event)[0]
 

@@ -1,6 +1,7 @@
 """Applications' recurring schedules, through the API, a beat, a worker and the archiver."""
 
 import json
+from collections import Counter
 from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, time, timedelta
@@ -11,6 +12,7 @@ import pytest
 from notify_client import Client, NotFound
 
 from notify import Schedules
+from notify.broker import Publisher
 from notify.broker.topology import work_queue
 from notify.client import InternalClient
 from notify.core.family import run_id
@@ -42,13 +44,13 @@ KEYS = {
 LIMIT = 3
 WEEKLY = {"cron": "0 9 * * MON", "zone": "Europe/Berlin", "start": f"{NEXT_YEAR + 1}-01-01"}
 NEWS = {"template": "news", "variables": {"code": 7.5}}
-RUN = NEWS | {"channel": "person", "recipient": 42, "body": None}
+RUN = NEWS | {"channel": "person", "recipient": 42, "body": None, "channels": ["sms"]}
 TOPIC = RUN | {"recipient": None, "topic": "all"}
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory, servers):
-    with people_site(tmp_path_factory.mktemp("site"), servers) as site:
+    with people_site(tmp_path_factory.mktemp("site"), servers, providers={}) as site:
         deployment = site.deployment
         deployment.environ["NOTIFY_API_MAX_SCHEDULES"] = str(LIMIT)
         write_workflow(site.config, "news", SMS_ONLY)
@@ -245,7 +247,7 @@ def test_a_schedule_follows_its_person_until_the_erasure(site, schedules):
 def test_a_topics_runs_wait_for_their_zones_and_stop_with_the_schedule(site, schedules, stop):
     first, last = site.someone(zone="Pacific/Kiritimati"), site.someone(zone="Pacific/Honolulu")
     name, app = stop.ljust(128, "x"), site.apps[LONGEST]
-    site.light.topics.subscribe(stop, [first.id, last.id])
+    site.light.topics.add(stop, [first.id, last.id])
     # Subscriptions count up to the planned time, so the next occurrence is fired early.
     with Client(app.url, app.key) as light:
         stored = light.schedules.put(name, topic=stop, cron="0 9 1 1 *", zone="person", **NEWS)
@@ -261,13 +263,23 @@ def test_a_topics_runs_wait_for_their_zones_and_stop_with_the_schedule(site, sch
     assert [*map(app.state, runs)] == ["cancelled"] * 2
 
 
-def test_the_rest_of_a_burst_moves_to_the_bulk_queue(site, schedules):
+def test_the_rest_of_a_burst_moves_to_the_bulk_queue(site, schedules, monkeypatch):
+    publish, routed = Publisher.publish_many, Counter()
+
+    def counted(self, items, **options):
+        items = [*items]
+        routed.update((each.key.partition(":")[0], each.message.routing_key) for each in items)
+        return publish(self, items, **options)
+
+    monkeypatch.setattr(Publisher, "publish_many", counted)
     put(site, "other", cron=just_now(), zone=None, start=None)
-    one, bulk = schedules.get("other.weekly").schedule, [work_queue("sms", "bulk")]
-    schedules.put(one.evolve(name=f"crowd.{n}") for n in range(ALLOWANCE + 5))
+    one = schedules.get("other.weekly").schedule
+    schedules.put(one.evolve(name=f"crowd.{n:02}") for n in range(ALLOWANCE + 5))
     fire(schedules)
-    assert [*site.stores.queue_depths.ready(bulk)] == [5]
-    site.until_state(schedules.get("other.weekly").position.history[0].id, "sent")
+    normal, bulk = work_queue("sms", "normal"), work_queue("sms", "bulk")
+    assert routed == {("crowd", normal): ALLOWANCE, ("crowd", bulk): 5, ("other", normal): 1}
+    moved = schedules.get(f"crowd.{ALLOWANCE}").position.history[0].id
+    assert site.until_archived(moved, "sent").priority == "normal"
 
 
 def test_revoking_with_cancel_pauses_the_applications_schedules(site, schedules):

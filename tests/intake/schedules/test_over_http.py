@@ -272,8 +272,8 @@ def test_the_rest_of_a_burst_moves_to_the_bulk_queue(site, schedules, monkeypatc
         return publish(self, items, **options)
 
     monkeypatch.setattr(Publisher, "publish_many", counted)
-    put(site, "other", cron=just_now(), zone=None, start=None)
-    one = schedules.get("other.weekly").schedule
+    put(site, "other", "one", cron=just_now(), zone=None, start=None)
+    one = schedules.get("other.one").schedule
     schedules.put(one.evolve(name=f"crowd.{n:02}") for n in range(ALLOWANCE + 5))
     fire(schedules)
     normal, bulk = work_queue("sms", "normal"), work_queue("sms", "bulk")

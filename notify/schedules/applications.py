@@ -128,7 +128,8 @@ def without_revoked(schedules: Schedules, entries: Sequence[Entry]) -> list[Entr
         cancellation = in_force.get(owners.get(entry.name, ""))
         before = cancellation.revoked_before if cancellation and entry.schedule else None
         (revoked if before and entry.position.watermark < before else others).append(entry)
-    _pause(schedules, revoked)
+    if revoked:
+        _pause(schedules, revoked)
     return others
 
 

@@ -84,6 +84,8 @@ def _complete(document: dict[str, Any]) -> None:
         for parameter in operation["parameters"]:
             if parameter["name"] == "label":
                 parameter["schema"]["items"]["title"] = "Label"
+            elif parameter["name"] == "state":
+                _allow_one(parameter["schema"], schemas["State"]["enum"])
 
     # One of a route's scopes is enough. In one requirement, OpenAPI would ask for all of them.
     for methods in document["paths"].values():
@@ -96,6 +98,16 @@ def _complete(document: dict[str, Any]) -> None:
     for webhook in document["webhooks"].values():
         del webhook["post"]["responses"]["422"]
     del schemas["HTTPValidationError"], schemas["ValidationError"]
+
+
+def _allow_one(schema: dict[str, Any], values: list[str]) -> None:
+    """Lets a list in a query also be a single value.
+
+    With a ``const`` for each value, OpenAPI Generator still takes the parameter for a list. With
+    an ``enum``, its Go client cannot send the parameter, and its Java client does not compile.
+    """
+    listed = {key: schema.pop(key) for key in ("type", "items")}
+    schema["anyOf"] = [listed, *({"const": each} for each in values)]
 
 
 def _name_constants(schemas: dict[str, Any]) -> None:

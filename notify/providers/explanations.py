@@ -306,13 +306,13 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         "nothing",
         _NOT_DELIVERED,
     ),
-    Reason.EXCLUDED: Explanation(
-        "the workflow's conditions or the run's channels left nothing to send",
+    Reason.ALREADY_READ: Explanation(
+        "the person had already read the digest's items in the inbox",
         "nothing",
         _NOT_DELIVERED,
     ),
-    Reason.ALREADY_READ: Explanation(
-        "the person had already read the digest's items in the inbox",
+    Reason.EXCLUDED: Explanation(
+        "the workflow's conditions or the run's channels left nothing to send",
         "nothing",
         _NOT_DELIVERED,
     ),

@@ -23,9 +23,13 @@ def letter_cancellations(
     candidates, digests = [*map(_candidate, letters)], [*map(_digest_of, letters)]
     found = covering_each(candidates, stores)
     emptied = emptying({*filter(None, digests)}, stores)
+    # The messages of a replayed digest are in their own first generation, and as old as the replay.
+    records = stores.records.get_many(emptied.keys()) if emptied else {}
+    replayed = {id for id, own in records.items() if own and own[-1].generation > 1}
     for index, (accepted, *_) in enumerate(candidates):
         last = emptied.get(digests[index] or "")
-        if last and (accepted.generation == 1 or last.covers_accepted(accepted)):
+        follows_replay = accepted.generation > 1 or digests[index] in replayed
+        if last and (not follows_replay or last.covers_accepted(accepted)):
             found[index] = found[index] or last
     return found
 

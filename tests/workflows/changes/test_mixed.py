@@ -161,6 +161,27 @@ def test_a_replay_for_one_item_of_a_digest_does_not_overrule_anothers_cancellati
     assert len(history.model.arrivals) == is_sent
 
 
+@pytest.mark.parametrize("history", [1000008], indirect=True)
+def test_a_failure_after_the_replay_of_a_cancelled_digest_needs_attention(history):
+    site, person = history.site, history.people[0]
+    workflow = site.workflow('digest = { wait = "1m" }\nsteps = [{ send = ["sms"] }]')
+    fields = {"id": f"shop:{workflow}", "labels": {"notify.application": "shop", "of": workflow}}
+    item = history.notify.client().send_to(person.id, workflow, {"code": "1"}, **fields)
+    for _ in ("item", "digest"):
+        history.work()
+    digest = site.stores.digests.membership(item).digest.id
+    assert site.shop.cancel(digest).ok
+    history.finish()
+    history.archive()
+    assert site.shop.call("DELETE", f"notifications?label=of={workflow}").ok
+    history.replay_deliberately()
+    history.work()
+    site.sandbox.script(person.sms, then=Answer(status=400))
+    history.finish()
+    history.archive()
+    assert [each["id"] for each in site.shop.get(digest).json()["attention"]] == [f"{digest}:sms"]
+
+
 def split_a_digest(history):
     """Returns a digest that has just been split."""
     name, digests = f"digest{history.seed}", history.notify.stores.digests

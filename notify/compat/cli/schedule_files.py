@@ -70,7 +70,7 @@ def _json_line(schedule: Schedule) -> str:
 def _toml_table(schedule: Schedule) -> str:
     values = schedule.to_dict()
     del values["name"]
-    if schedule.origin != "once":
+    if schedule.origin not in ("once", "api"):
         values.pop("origin", None)
     lines = [f"{key} = {_toml(value, f'{schedule.name}.{key}')}\n" for key, value in values.items()]
     return f"[{_toml(schedule.name, 'name')}]\n{''.join(lines)}\n"

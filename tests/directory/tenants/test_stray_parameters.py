@@ -21,7 +21,7 @@ SAMPLES = TEXT | {"notifications": [TEXT], "ids": ["n"], "since": LATER, "topics
 
 @pytest.fixture(scope="module")
 def app(site):
-    scopes = [*EVERYTHING, "suppress", "suppressions", "endpoints", "secrets"]
+    scopes = [*EVERYTHING, "suppress", "suppressions", "endpoints", "secrets", "schedules"]
     app = Application(
         site.deployment.api_url, create_key(site.config, name="all", scopes=scopes)[1]
     )

@@ -12,6 +12,7 @@ from typing import Any, Final
 from unittest.mock import patch
 
 import requests
+from redis import Redis
 
 from benching import schedules as scheduling
 from benching.brokers import channel, take_all
@@ -35,6 +36,7 @@ MANY: Final = "100 times as many"
 _REPEATS: Final = 100
 _DUE_SHARE: Final = 20
 _AT_ONCE: Final = 2000
+_REWRITE: Final = "auto-aof-rewrite-percentage"
 _PATIENCE: Final = 900
 _TEXT: Final = {"channel": "sms", "recipient": RECIPIENT, "body": "Your summary is ready."}
 _QUEUES: Final = [work_queue("sms", each) for each in ("normal", "bulk")]
@@ -62,6 +64,9 @@ def run(stage: Stage) -> Findings:
     most, folder = stage.sizes.schedules, stage.new_file("recurring")
     folder.mkdir()
     with place(folder, stage.servers, stage.sizes.ahead) as at, ExitStack() as stack:
+        # The fill writes so fast that Redis would rewrite its append-only file all the time.
+        stack.callback(at.redis.config_set, _REWRITE, at.redis.config_get(_REWRITE)[_REWRITE])
+        at.redis.config_set(_REWRITE, 0)
         _, key = create_key(folder / "config", name="shop", scopes=["schedules"])
         sites = {
             name: _Site(stage, stack, at, key, database, size)
@@ -69,7 +74,11 @@ def run(stage: Stage) -> Findings:
         }
         contestants = [Contestant(name=n, run=e.measure, compared=False) for n, e in sites.items()]
         runs = dict(alternate(contestants, stage.sizes.rounds))
-        runs |= {f"{name}, a burst": (each.burst_and_export(),) for name, each in sites.items()}
+        bursts = [
+            Contestant(name=f"{name}, a burst", run=each.burst_and_export, compared=False)
+            for name, each in sites.items()
+        ]
+        runs |= alternate(bursts, 1)
         stock = scheduling.burst_stock(at, stage.sizes.due, confirm=True)
         at.redis.flushdb()
     rate = Figure(name="Rate", unit="per second", value=stock["per_second"])
@@ -101,7 +110,9 @@ class _Site:
         self._at = replace(at, environ=environ, settings=load_settings(environ=environ))
         self._redis_pid, self._numbers = stage.private.redis_pid, count()
         self._schedules = stack.enter_context(Schedules(self._at.settings))
-        stack.callback(self._schedules.redis.flushdb, asynchronous=True)
+        url = environ["NOTIFY_REDIS_URL"]
+        self._redis = stack.enter_context(Redis.from_url(url, socket_timeout=_PATIENCE))
+        stack.callback(self._redis.flushdb, asynchronous=True)
         self._due, self._later = max(1, size // _DUE_SHARE), datetime.now(UTC) + timedelta(hours=12)
         before = at.redis.info("memory")["used_memory"]
         self._fill("shop.idle", size - self._due, self._later)
@@ -120,9 +131,9 @@ class _Site:
         costs = {"Store one": stored, "List a page": listed, "Idle poll": polled}
         return Run(figures=tuple(Figure(name=n, unit="µs each", value=v) for n, v in costs.items()))
 
-    def burst_and_export(self) -> Run:
+    def burst_and_export(self, _number: int) -> Run:
         """Raises ``Broken`` if an occurrence is missed or repeated, or the beat loses its lock."""
-        at, redis, lock = self._at, self._schedules.redis, f"{self._schedules.prefix}:lock"
+        at, redis, lock = self._at, self._redis, f"{self._schedules.prefix}:lock"
         now = datetime.now(UTC)
         self._fill("shop.due", self._due, now)
         self._fill("zoo.single", 1, now)
@@ -138,7 +149,7 @@ class _Site:
 
             def has_fired() -> bool:
                 watch()
-                return not self._schedules.due(datetime.now(UTC), 1).names
+                return not redis.zcount(self._schedules.due_key, 0, time.time())
 
             until(has_fired, "the burst", _PATIENCE, every=0.05)
             seconds = (datetime.now(UTC) - began).total_seconds()
@@ -182,7 +193,7 @@ class _Site:
         schedules.put([model], datetime.now(UTC) - timedelta(hours=1))
         for first in range(1, number, _AT_ONCE):
             last = min(first + _AT_ONCE, number) - 1
-            schedules.redis.eval(_COPY, 0, schedules.prefix, name, first, last)
+            self._redis.eval(_COPY, 0, schedules.prefix, name, str(first), str(last))
 
     def _cost(self, call: Callable[[], object], own_cpu: Callable[[], float]) -> float:
         call()

@@ -53,7 +53,7 @@ profile = "generic-http"
 countries = ["+352"]
 values.url = "${{NOTIFY_SANDBOX_HTTP}}/sms"
 """
-FAILING = {"refusing": 400, "busy": 500}
+FAILING = {"refusing": 410, "busy": 500}
 _numbers = count(491701240000)
 
 

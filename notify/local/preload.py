@@ -21,7 +21,8 @@ for name in _MODULES:
     import_module(name)
 build_provider_validators()
 Settings.model_rebuild()
-for model in (ChannelSettings, *ChannelSettings.__subclasses__()):
+ChannelSettings.model_rebuild()
+for model in ChannelSettings.__subclasses__():
     model.model_rebuild()
 # Otherwise each fork's first collection would touch, and so copy, all of that memory.
 gc.freeze()

@@ -109,7 +109,10 @@ def print_meta() -> None:
 
 
 def _load_libraries() -> None:
-    """On a busy host this takes longer than ``TIMEOUT``. The query reports a missing library."""
+    """Imports the libraries for PostgreSQL, which on a busy host takes longer than ``TIMEOUT``.
+
+    A missing library is reported by the query.
+    """
     with suppress(ImportError):
         for name in _LIBRARIES:
             import_module(name)

@@ -16,6 +16,7 @@ from opentelemetry.sdk.trace.export import BatchSpanProcessor, SpanExporter
 from opentelemetry.trace import Span, SpanKind, StatusCode, set_span_in_context
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
+from notify.core.key_masking import without_api_keys
 from notify.core.traces import TRACEPARENT
 
 Attributes = Mapping[str, str | int | None]
@@ -36,7 +37,10 @@ class OpenSpan:
 
     def end(self, attributes: Attributes, *, error: str = "") -> None:
         """``error`` is the kind of failure, from a closed set."""
-        self._span.set_attributes({k: v for k, v in attributes.items() if v not in (None, "")})
+        for name, value in attributes.items():
+            if value is not None and value != "":
+                masked = without_api_keys(value) if isinstance(value, str) else value
+                self._span.set_attribute(name, masked)
         if error:
             self._span.set_attribute("error.type", error)
             self._span.set_status(StatusCode.ERROR)

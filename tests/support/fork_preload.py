@@ -26,7 +26,7 @@ LATE_IMPORTS = (
 
 
 def build_validators(base: type[Strict]) -> None:
-    """The settings build theirs on first use, which takes half of a fork's start."""
+    """Builds the settings' validators, which would otherwise take half of each fork's start."""
     for model in base.__subclasses__():
         model.model_rebuild()
         build_validators(model)

@@ -4,9 +4,11 @@ import io
 import logging
 
 import pytest
+from opentelemetry.sdk.trace import TracerProvider
 
 from notify.operations.api_keys import create_key
 from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.spans import OpenSpan
 from tests.support.cli.running import offline as offline
 from tests.support.configs import write
 
@@ -44,3 +46,16 @@ def test_a_process_masks_a_key_in_any_field(key, style, monkeypatch):
     logging.getLogger("library").error("GET /?key=%s", key, extra=event(id=key, others=forms))
     assert output.getvalue().count("_***") == 8
     assert key[21:29].lower() not in output.getvalue().lower()
+
+
+@pytest.mark.parametrize("command", ["KEY", "doctor KEY", "send sms 1 --priority KEY"])
+def test_a_usage_error_quotes_only_the_keys_id(offline, key, command):
+    ran = offline(*command.replace("KEY", key).split())
+    assert f"{key[:21]}***" in ran.err
+    assert key[21:29] not in ran.err
+
+
+def test_a_span_masks_a_key_that_is_used_as_an_id(key):
+    span = TracerProvider(shutdown_on_exit=False).get_tracer("test").start_span("send")
+    OpenSpan(span).end({"notify.id": f"shop:{key}", "attempt": 0, "empty": ""})
+    assert dict(span.attributes) == {"notify.id": f"shop:{key[:21]}***", "attempt": 0}

@@ -24,10 +24,10 @@ from notify.ledger.queue_notes import QueueNotes
 from notify.ledger.reading import RecordReads
 from notify.ledger.recovery import RecoverySteps
 from notify.ledger.runs import Runs
+from notify.redis_client.clock import server_time
 from notify.redis_client.connection import (
     Command,
     SharedRedis,
-    translated,
 )
 
 
@@ -100,9 +100,7 @@ class Ledger(
 
     def now(self) -> datetime:
         """The Redis server's clock."""
-        with translated(self._redis.client):
-            seconds, micros = self._redis.client.time()
-        return datetime.fromtimestamp(seconds + micros / 1e6).astimezone()
+        return datetime.fromtimestamp(server_time(self._redis.client)).astimezone()
 
     def query(self, name: str, keys: Sequence[str], *arguments: Any) -> Any:
         """Runs a Redis command that only reads. Its ``keys`` are given without the prefix."""

@@ -2,6 +2,7 @@
 
 ``connection`` talks to one server or its sentinels, and ``cluster`` to the shards of a cluster.
 ``commands`` joins calls into one round trip, and ``durability`` waits until writes are safe.
+``clock`` reads the server's time.
 
 Touches Redis, its sentinels and its cluster, through redis-py.
 """

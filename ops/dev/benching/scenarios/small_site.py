@@ -60,6 +60,7 @@ def _measure(stage: Stage, _: int) -> Run:
         pids, seconds = family([up.pid]), stage.sizes.idle_seconds
         services = [*filter(_is_service, pids[1:])]
         start = precise_cpu_seconds(services)
+        time.sleep(1.5 * seconds)  # The hourly purge first runs half a minute after the start.
         cpu, count = precise_cpu_seconds(pids), statements.stat().st_size
         time.sleep(seconds)
         cpu, count = precise_cpu_seconds(pids) - cpu, statements.stat().st_size - count

@@ -12,9 +12,31 @@ copies that row to another database without the additions.
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from sqlalchemy import Connection, Inspector, inspect, text
+from sqlalchemy import Connection, text
 
 from notify.errors import StoreUnavailable
+
+# Every command checks the additions, and SQLAlchemy's inspector would make dozens of queries.
+_CATALOG: Final = {
+    "sqlite": """
+        SELECT type, tbl_name, CASE type WHEN 'table' THEN '' ELSE name END FROM sqlite_master
+        UNION ALL SELECT 'column', t.name, c.name
+        FROM sqlite_master t, pragma_table_info(t.name) c
+        WHERE t.type = 'table' AND t.rootpage > 0
+    """,
+    "postgresql": """
+        WITH t AS (
+            SELECT oid, relname::text FROM pg_class
+            WHERE relkind IN ('r', 'p') AND pg_table_is_visible(oid)
+            AND relnamespace <> 'pg_catalog'::regnamespace
+        )
+        SELECT 'table', relname, '' FROM t
+        UNION ALL SELECT 'column', relname, attname::text
+        FROM t JOIN pg_attribute ON attrelid = t.oid AND attnum > 0
+        UNION ALL SELECT 'index', t.relname, i.relname::text
+        FROM t JOIN pg_index ON indrelid = t.oid JOIN pg_class i ON i.oid = indexrelid
+    """,
+}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,12 +51,8 @@ class Addition:
     then: tuple[str, ...] = ()
     """Further statements, which run in the same transaction."""
 
-    def is_made(self, found: Inspector) -> bool:
-        if not found.has_table(self.table):
-            return False
-        if self.kind == "column":
-            return any(each["name"] == self.name for each in found.get_columns(self.table))
-        return self.kind == "table" or found.has_index(self.table, self.name)
+    def is_made(self, catalog: set[tuple[str, ...]]) -> bool:
+        return (self.kind, self.table, "" if self.kind == "table" else self.name) in catalog
 
 
 ADDITIONS: Final = (
@@ -186,9 +204,14 @@ ADDITIONS: Final = (
 )
 
 
+def _read_catalog(connection: Connection) -> set[tuple[str, ...]]:
+    """Return the kind, the table and the name of every table, column and index."""
+    return {tuple(row) for row in connection.exec_driver_sql(_CATALOG[connection.dialect.name])}
+
+
 def are_complete(connection: Connection) -> bool:
     """Return whether the database has every addition that this program knows."""
-    found = inspect(connection)
+    found = _read_catalog(connection)
     made = all(each.is_made(found) for each in ADDITIONS)
     return made and _highest(connection) >= ADDITIONS[-1].number
 
@@ -196,7 +219,7 @@ def are_complete(connection: Connection) -> bool:
 def add_missing(connection: Connection) -> None:
     """Make the additions. The caller must hold the lock of ``migrate``."""
     for addition in ADDITIONS:
-        if not addition.is_made(inspect(connection)):
+        if not addition.is_made(_read_catalog(connection)):
             for statement in (addition.statement, *addition.then):
                 connection.exec_driver_sql(statement)
     if _highest(connection) < ADDITIONS[-1].number:

@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from multiprocessing import forkserver, resource_tracker
 from pathlib import Path
 from runpy import run_module
 from typing import Final
@@ -17,6 +18,7 @@ from notify.local.servers.guard import GRACE, signal_group
 from notify.local.servers.process import STOP_SECONDS
 
 NOTIFY: Final = (sys.executable, "-m", "notify")
+_STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 
 
 class ForkedService:
@@ -32,7 +34,7 @@ class ForkedService:
         self.log = log
         log.write_bytes(b"")
         context = multiprocessing.get_context("forkserver")
-        context.set_forkserver_preload(["notify.local.preload"])
+        _start_fork_server()
         arguments = command[len(NOTIFY) :], log.absolute(), cwd, dict(env)
         self._process = context.Process(target=_serve, args=arguments)
         self._process.start()
@@ -60,6 +62,21 @@ class ForkedService:
         signal_group(self._process.pid, signal.SIGKILL)
 
 
+def _start_fork_server() -> None:
+    """Starts the parent of the forks unless it runs, with the stop signals blocked.
+
+    It shares this process's group, and must outlive a signal to that, as from ``kill %1``. Without
+    it, all services would seem to have ended, and would be killed in the middle of their work.
+    """
+    forkserver.set_forkserver_preload(["notify.local.preload"])
+    resource_tracker.ensure_running()  # first, because its start unblocks these signals
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, _STOP_SIGNALS)
+    try:
+        forkserver.ensure_running()
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
 def _serve(arguments: Sequence[str], log: Path, cwd: Path, env: Mapping[str, str]) -> None:
     """Runs in the fork, and does what ``python -m notify`` would."""
     os.setsid()  # Ctrl-C is for the parent, which stops the services before their servers.
@@ -72,9 +89,11 @@ def _serve(arguments: Sequence[str], log: Path, cwd: Path, env: Mapping[str, str
     os.environ.clear()
     os.environ.update(env)
     # Every thread must block the signal until the service can reload; see ``notify.__main__``.
-    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
+    signal.pthread_sigmask(signal.SIG_SETMASK, [signal.SIGHUP])
     threading.Thread(target=_end_with_parent, name="parent", daemon=True).start()
     sys.argv[1:] = arguments
+    # The script "notify" has imported the module, of which ``run_module`` would warn.
+    sys.modules.pop("notify.__main__", None)
     try:
         run_module("notify", run_name="__main__")
     finally:

@@ -46,3 +46,23 @@ def test_a_fork_is_started_again_and_ends_with_a_killed_supervisor(deployment, t
         supervisor.kill()
     eventually(lambda: not survivors(started), "the end of all processes")
     assert "stopped" in log(2)
+
+
+@pytest.mark.broker
+def test_a_signal_to_a_scripts_process_group_stops_its_forks_in_order(deployment, tmp_path):
+    script, log = tmp_path / "script", tmp_path / "log/beat.0001.log"
+    script.write_text(
+        "import signal, notify.__main__\n"
+        "if __name__ == '__main__':\n"
+        "    signal.signal(signal.SIGTERM, signal.default_int_handler)\n"
+        f"    exec({SUPERVISOR!r})\n"
+    )
+    options = {"env": os.environ | deployment.environ, "cwd": tmp_path, "stdin": subprocess.PIPE}
+    with subprocess.Popen([sys.executable, script], start_new_session=True, **options) as parent:
+        eventually(lambda: log.exists() and "ready" in log.read_text(), "the start", 120)
+        started = family(parent.pid)
+        os.killpg(parent.pid, signal.SIGTERM)
+        parent.wait(120)
+    eventually(lambda: not survivors(started), "the end of all processes")
+    assert "stopped" in log.read_text()
+    assert "RuntimeWarning" not in log.read_text()

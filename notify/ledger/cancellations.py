@@ -23,6 +23,7 @@ from typing import Any, Final, NamedTuple, Self
 from notify.core.conditions import without_conditions
 from notify.core.family import ancestor_ids
 from notify.core.labels import (
+    DIGEST_LABEL,
     InternalLabels,
     is_own_label,
 )
@@ -132,7 +133,8 @@ class Cancellation:
         id, labels, created_at, queued, generation = accepted
         if generation > 1:  # a replay overrules the cancellations before it
             return queued < self.before
-        if InternalLabels(labels).run is not None:  # a run's message is as old as the run
+        # A run's message is as old as the run, and a digest's id is known before it is queued.
+        if InternalLabels(labels).run is not None or (self.kind == ID and DIGEST_LABEL in labels):
             queued = min(queued, created_at)
         if labels.get(SCHEDULE) in (id, *ancestor_ids(id, labels)):  # stored by send_at
             stored_at = min(queued, created_at) if labels[SCHEDULE] == id else queued

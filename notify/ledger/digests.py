@@ -134,6 +134,11 @@ class DigestStore:
         (digest,) = self._get_all([id])
         return digest
 
+    def collecting(self, id: str) -> Digest | None:
+        """Returns the digest with this id if it is open and has items."""
+        digest = self.get(id)
+        return digest if digest and digest.count and not digest.closed_at else None
+
     def open_digest(self, group: str) -> Digest | None:
         """Returns the digest that the group's next item would join."""
         return _read_digest(self._redis.run(scripts.OPEN_DIGEST, (), (self._prefix, group)))

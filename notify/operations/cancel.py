@@ -250,7 +250,9 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
     Raises ``NotFound`` if Redis does not know the id, and ``LedgerUnavailable``.
     """
     scheduled, admission, record = schedules.scheduled(id), ledger.admission(id), ledger.record(id)
-    if not (scheduled or admission or record or ledger.holds.get(id)):
+    if not (
+        scheduled or admission or record or ledger.holds.get(id) or ledger.digests.collecting(id)
+    ):
         raise NotFound(f"nothing is known of {id}")
     # One that a label has cancelled is still stored, and must not come back if that is lifted.
     stored = [e for e in schedules.read([id]) if e.schedule and e.schedule.origin == "once"]

@@ -28,7 +28,7 @@ from notify.core.times import in_words, utc
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.admissions import Admission
 from notify.ledger.cancellations import APPLICATION, AcceptedAs, selectors, tag
-from notify.ledger.digests import Membership
+from notify.ledger.digests import Digest, Membership
 from notify.ledger.holds import ThrottleHold
 from notify.operations.cancel import schedule_selectors
 from notify.operations.lookup.dead_letters import (
@@ -46,6 +46,7 @@ from notify.schedules.recipient_index import recipient_key
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
 from notify.stores.cancellations import Candidate, covering_each
+from notify.workflows.digest_runs import digest_labels
 
 _HEADLINES: Final = {
     None: "no worker has recorded it",
@@ -75,7 +76,10 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
     A parent comes with its family. Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
     """
     read = cache(partial(_collect, stores=stores, schedules=schedules))
-    story = _complete(read(id), read, stores)
+    story = read(id)
+    if story.state is None and (digest := stores.digests.collecting(id)):
+        story = _collect(id, stores, schedules, implied=_note_of(digest))
+    story = _complete(story, read, stores)
     items = digest_items(story, read, stores)
     return replace(story, run=(*items, *story.run)) if items else story
 
@@ -190,11 +194,27 @@ def _awaits_recovery(story: Story, stores: Stores) -> bool:
     return since is not None and any(since < e for e in stores.queue_losses.read().times.values())
 
 
-def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
+def _note_of(digest: Digest) -> Admission:
+    """The admission of a new digest, which its items name before a worker has claimed it."""
+    return Admission(
+        id=digest.id,
+        content_hash="",
+        channel=PERSON,
+        priority=digest.priority,
+        template=digest.workflow,
+        labels=digest_labels((digest.route or {}).get("tenant")),
+        recipient_key=digest.person,
+        at=digest.opened_at,
+    )
+
+
+def _collect(
+    id: str, stores: Stores, schedules: Schedules, implied: Admission | None = None
+) -> Story:
     # In the order in which a notification passes them, so that one on the move is not missed.
     scheduled = schedules.scheduled(id)
     entry = schedules.read([id])[0] if scheduled else None
-    note = stores.ledger.admission(id)
+    note = stores.ledger.admission(id) or implied
     hold = stores.ledger.holds.get(id)
     ledger = stores.ledger.record(id)
     if ledger and ledger.state == "dead" and not ledger.queue:  # see ``Ledger.cancel_erased``

@@ -176,6 +176,19 @@ def test_a_crash_and_a_change_cannot_both_digest_and_send_an_item(site, notify, 
     assert causes & {"digest_chosen", "no_digest"} == {"digest_chosen" if first else "no_digest"}
 
 
+def test_a_digest_can_be_read_and_cancelled_as_soon_as_its_item_names_it(site, notify):
+    id = send(
+        notify, site.someone(), site.workflow(DIGEST + EMAIL), labels={"notify.application": "shop"}
+    )
+    notify.deliver(notify.queues.waiting.pop()[1])
+    digest = site.shop.get(id).json()["digest"]
+    assert "{kind} {state}".format(**site.shop.get(digest).json()) == "digest queued"
+    assert site.shop.call("DELETE", f"notifications/{digest}").status_code == 204
+    assert site.shop.get(digest).json()["state"] == "cancelled"
+    assert work(notify) == []
+    assert site.shop.get(id).json()["result"] == "not_wanted"
+
+
 def test_an_item_without_a_digest_gets_its_templates_expiry(site, notify):
     files = {"template.toml": 'expires_after = "1h"\n' + CONTENT["template.toml"]}
     send(notify, site.someone(), site.workflow(FREQUENCIES + EMAIL, files=files))

@@ -17,7 +17,6 @@ from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PERSON_ID, recipient_kind
 from notify.core.exact_json import ExactNumber
 from notify.core.recipient_syntax import trim
-from notify.core.runs import PERSON
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidNotification
 from notify.intake import SendRequest, build
@@ -64,17 +63,9 @@ _NEVER_TEXT: Final = (
     "channels",
 )
 # An export may use these headings for something else: Mailchimp's CC is a country code.
-_SKIPPABLE: Final = (
-    "cc",
-    "bcc",
-    "sender",
-    "reply_to",
-    "language",
-    "link",
-    "priority",
-    "id",
-    "channels",
-)
+_SKIPPABLE: Final = ("cc", "bcc", "sender", "reply_to", "language", "link", "priority", "id")
+# Earlier releases skip these with ``ignore_extra_columns``, so a file may use them for other data.
+_ONLY_IF_CHOSEN: Final = ("channels",)
 _OTHER_RECIPIENTS: Final = {f"to.{channel}": channel for channel in ADDRESS_CHANNELS}
 _OTHER_RECIPIENTS.update(dict.fromkeys(("cc", "bcc", "reply_to"), "email"))
 _CONVERSIONS: Final = {
@@ -88,12 +79,14 @@ _CONVERSIONS: Final = {
 
 def file_columns(defaults: Mapping[str, str]) -> Columns:
     """The columns of a file in which ``defaults`` fill the empty cells."""
+    by_heading = (name for name in COLUMNS if name not in _ONLY_IF_CHOSEN)
     return Columns(
         name_of=_column_name,
         key="recipient",
         likely_keys=likely_headings(defaults.get("channel", "")),
-        known=", ".join((*COLUMNS, *(f"{prefix}.NAME" for prefix in _MAPPINGS))),
+        known=", ".join((*by_heading, *(f"{prefix}.NAME" for prefix in _MAPPINGS))),
         required={} if "channel" in defaults else {"channel": "add it, or use --channel"},
+        only_if_chosen=_ONLY_IF_CHOSEN,
         json_keys=_JSON_ONLY,
         optional=_SKIPPABLE,
     )
@@ -122,7 +115,6 @@ class RowBuilder:
     notation: Notation = field(default_factory=Notation)
     templates: Templates | None = None
     settings: Settings | None = None
-    ignore_extra: bool = False
 
     def row(self, source: TableRow) -> Row:
         """A row without an id gets ``batch:line``."""
@@ -146,8 +138,6 @@ class RowBuilder:
         template = own.get("template", defaults.get("template"))
         if "variables" in own:
             own["variables"] = self._variables(template, own["variables"], is_json=source.is_json)
-        if self.ignore_extra and own.get("channel", defaults.get("channel")) != PERSON:
-            own.pop("channels", None)  # up to 0.5, such a column was unknown, and so was skipped
         values = defaults | own
         for name in _MAPPINGS.values():
             if name in defaults and isinstance(own.get(name), dict):

@@ -145,7 +145,6 @@ class RecipientFile:
             notation=Notation(decimal=self._format.decimal, date_order=self._format.date_order),
             templates=self._templates,
             settings=self._settings,
-            ignore_extra=self._format.ignore_extra_columns,
         )
         yield from map(builder.row, self._table.rows(after))
 

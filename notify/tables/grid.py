@@ -162,8 +162,8 @@ class Grid:
             noun, pronoun = ("column", "it") if len(extra) == 1 else ("columns", "them")
             raise self._error(
                 number,
-                f"unknown {noun} {names}; rename or remove {pronoun}, {IGNORE_REMEDY};"
-                f" known: {self._columns.known}",
+                f"unknown {noun} {names}; rename or remove {pronoun}, {IGNORE_REMEDY}"
+                f"{self._columns.choice_remedy(extra)}; known: {self._columns.known}",
             )
         for column, remedy in self._columns.required.items():
             if not any(column in names for names in self._header if names):

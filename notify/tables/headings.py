@@ -39,6 +39,8 @@ class Columns:
     """Columns besides the key whose damaged cells count in ``Layout.suspect_rows``."""
     superseded: Mapping[str, str] = field(default_factory=dict)
     """Headings that are skipped in a file that has a more exact one."""
+    only_if_chosen: Collection[str] = ()
+    """Columns that are read only through ``--column``. Their own headings count as unknown."""
     json_keys: Collection[str] = ()
     """Further keys that only a JSON object may have."""
 
@@ -98,7 +100,7 @@ class Columns:
                 return (*names, own)
             if names or plain in map(_compared, self.skipped):
                 return names
-        return (own,) if own and own not in self.chosen else None
+        return None if not own or own in self.chosen or own in self.only_if_chosen else (own,)
 
     def resolve(self, headings: Sequence[str]) -> list[tuple[str, ...] | None]:
         """The ``meanings`` of all headings of a header or a JSON object."""
@@ -137,6 +139,14 @@ class Columns:
         present = {_compared(each): each for each in headings}
         likely = [present[each] for each in self.likely_keys if each in present]
         return f"choose it with {_column_options(self.key, likely or ['HEADING'])}"
+
+    def choice_remedy(self, headings: Iterable[str]) -> str:
+        """Continues the error for unknown headings, if ``--column`` would read one of them."""
+        return "".join(
+            f"; to read {name}, add {_column_options(name, [each])}"
+            for each in headings
+            if (name := _compared(each)) in self.only_if_chosen and name not in self.chosen
+        )
 
     def repeat_remedy(self, name: str, headings: Sequence[str]) -> str:
         """Continues the error for a column with several headings, if an option can help."""

@@ -183,7 +183,9 @@ NOT_IN_ROWS = {*TIMING, "template_version", "broadcast"}
 )
 def test_null_is_the_same_as_leaving_a_key_out(read, key):
     values = {"channel": "sms", "recipient": PHONE, "body": "x"}
-    plain, row = read(json.dumps(values)).notification, read(json.dumps(values | {key: None}))
+    plain = read(json.dumps(values)).notification
+    column = ["channels=channels"] if key == "channels" else []
+    row = read(json.dumps(values | {key: None}), column=column)
     assert row.problem == ""
     assert (row.notification.id, row.notification.digest) == ("b:1", plain.digest)
 
@@ -221,9 +223,3 @@ def test_a_providers_template_has_a_column_for_each_variable(read):
 def test_a_misspelt_channel_is_named_and_not_quoted(read):
     row = read(f"channel,recipient\n{PHONE},sms\n", defaults={"template": "bill"})
     assert (row.column, row.problem) == ("channel", f"must be one of {', '.join(CHANNELS)}")
-
-
-def test_an_exports_own_column_channels_is_still_an_extra_one(read):
-    content = f"channel,recipient,body,Channels\nsms,{PHONE},Hello,retail\n"
-    assert read(content, ignore_extra_columns=True).notification.body == "Hello"
-    assert read(content).column == "channels"

@@ -339,9 +339,10 @@ ADDRESS_LEFT: Final = Explanation(
     _NOT_DELIVERED,
 )
 UNRENDERABLE: Final = Explanation(
-    "its workflow could not make a valid message from its variables",
-    "fix the template, check it with notify config check, then replay it. If the variables are"
-    " wrong, the application must send it again",
+    "its workflow could not make a valid message from its variables and properties",
+    "fix the template, check it with notify config check, then replay it. If a property of the"
+    " person or the tenant is wrong, correct that instead. If the variables are wrong, the"
+    " application must send it again",
     _UNEXPECTED,
 )
 UNKNOWN_CATEGORY: Final = Explanation(

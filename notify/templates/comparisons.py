@@ -37,6 +37,10 @@ def _type_name(value: Any) -> str:
     return next((name for kind, name in _TYPE_NAMES if isinstance(value, kind)), "")
 
 
+def _is_quoted_boolean(value: Any, other: Any) -> bool:
+    return isinstance(other, bool) and isinstance(value, str) and value.lower() in ("true", "false")
+
+
 def _checked(comparison: _Comparison) -> _Comparison:
     def apply(left: Any, right: Any) -> bool:
         if isinstance(left, NotGiven) or isinstance(right, NotGiven):
@@ -44,6 +48,8 @@ def _checked(comparison: _Comparison) -> _Comparison:
         first, second = _type_name(left), _type_name(right)
         if first and second and first != second:
             raise TemplateRuntimeError(f"{first} cannot be compared with {second}")
+        if _is_quoted_boolean(left, right) or _is_quoted_boolean(right, left):
+            raise TemplateRuntimeError("a boolean cannot be compared with its name as text")
         return comparison(unmark(left), unmark(right))
 
     return apply

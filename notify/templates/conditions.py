@@ -1,7 +1,8 @@
 """Checks, compiles and evaluates the ``if`` of a workflow's steps and digests."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from decimal import Decimal
+from functools import wraps
 from typing import Any, Final, NamedTuple
 
 from jinja2 import nodes
@@ -16,6 +17,7 @@ from notify.templates.formats import FormatOptions
 from notify.templates.jinja2_internals import NodeTransformer
 from notify.templates.positions import filtered
 from notify.templates.profiles import person_values, tenant_values
+from notify.templates.variables import NotGiven
 from notify.templates.workflow import DigestRule, Step, Workflow
 
 _FIELDS: Final = {"person": [*vars(person_values(None))], "tenant": [*vars(tenant_values(None))]}
@@ -81,7 +83,9 @@ class WorkflowConditions:
         if parsed.problems:
             yield from (problem for _, problem in parsed.problems)
             return
-        yield from _name_problems(self._environment.parse(source), declared)
+        tree = self._environment.parse(source)
+        yield from _name_problems(tree, declared)
+        yield from _comparison_problems(tree, declared)
         used = {name for name in parsed.variables if name in declared}
         self.variables |= used
         if isinstance(rule, Step):
@@ -118,6 +122,23 @@ def _name_problems(tree: nodes.Template, declared: Collection[str]) -> Iterator[
             yield f"{'.'.join(_path(node))} is not a possible property"
 
 
+def _comparison_problems(tree: nodes.Template, declared: Collection[str]) -> Iterator[str]:
+    """Finds comparisons and tests that would have the same result for every run."""
+    tests = [*tree.find_all(nodes.Test)]
+    operands = [
+        *(each.expr for each in tree.find_all(nodes.Compare)),
+        *(each.expr for each in tree.find_all(nodes.Operand)),
+        *(each.node for each in tests),
+    ]
+    for owner, *path in map(_path, operands):
+        if owner in _FIELDS and owner not in declared and path in ([], ["properties"]):
+            whole, example = ".".join((owner, *path)), "NAME" if path else _FIELDS[owner][0]
+            yield f"{whole} is not a value; test a field, such as {whole}.{example}"
+    has_none = any(each.value is None for each in tree.find_all(nodes.Const))
+    if has_none or any(each.name == "none" for each in tests):
+        yield 'no value is none, not even a missing one; write "is defined" or "is undefined"'
+
+
 def _path(node: nodes.Node) -> list[str]:
     if isinstance(node, nodes.Getattr):
         return [*_path(node.node), node.attr]
@@ -129,12 +150,27 @@ class _ConditionEnvironment(TemplateEnvironment):
 
     def __init__(self) -> None:
         super().__init__()
+        for name in self.filters.keys() - {"default", "length", "sum"}:
+            self.filters[name] = _keeping_missing(self.filters[name])
         self.filters.update(_compare=compare, _decimal=Decimal, _list=list)
         self.tests.update(COMPARISON_TESTS)
 
     def rewrite(self, tree: nodes.Template) -> None:
         _Rewriter().visit(tree)
         super().rewrite(tree)
+
+
+def _keeping_missing(apply: Callable[..., Any]) -> Callable[..., Any]:
+    """Wraps a filter, which could turn a missing value into an empty text that equals others."""
+
+    @wraps(apply)
+    def wrapped(*arguments: Any, **keywords: Any) -> Any:
+        for each in arguments[:2]:  # Jinja2 passes its context first to some filters
+            if isinstance(each, NotGiven):
+                return each
+        return apply(*arguments, **keywords)
+
+    return wrapped
 
 
 class _Rewriter(NodeTransformer):

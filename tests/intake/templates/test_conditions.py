@@ -5,6 +5,8 @@ import json
 import pytest
 
 from notify import InvalidNotification, Notification
+from notify.batches.recipient_file import FileFormat, open_recipient_file
+from notify.errors import InvalidInput
 from notify.intake import SendRequest, build
 from notify.templates import Templates, check_templates
 from notify.workflows.checks import longest_run
@@ -42,7 +44,13 @@ def templates_with(directory, workflow, files=FILES):
         ("$paid == 'yes'", "false"),
         ("tags|selectattr('0', 'eq', 'x')", "false"),
         ("tenant or tenant.properties.plan == 'pro'", "false"),
-        ("$no or $no == '' or $no == false or $no == 0 or $no == none", "false"),
+        ("$no or $no == '' or $no == false or $no == 0", "false"),
+        ("$no|lower == $other|lower or $no|trim in 'text' or $no|truncate(9) == ''", "false"),
+        ("$no|first == 'a' or $no[0] == 'a' or $no|join == '' or $no|number == ''", "false"),
+        ("$no|upper|default('a') == 'a' and $no|length == 0 and $site|upper == 'A.COM'", "true"),
+        ("$seats ~ '' == '5' and $zip ~ '' == '42'", "true"),
+        ("$paid == 'False'", "a boolean cannot be compared with its name as text"),
+        ("'true' in [true]", "a boolean cannot be compared with its name as text"),
         ("$no == $other or $no in [$other] or $no is eq($other)", "false"),
         ("$no > 1 or $no <= 1 or $no in 'text' or 'a' in $no", "false"),
         ("$no != 'a' and $no not in ['a'] and $no is undefined and $no|default(3) == 3", "true"),
@@ -70,6 +78,11 @@ def test_a_condition_is_true_or_false_or_an_error(tmp_path, condition, expected)
         (step_if("tenant.properties.Plan"), "tenant.properties.Plan is not a possible property"),
         (step_if("person.properties.a.b"), "is not a possible property"),
         (step_if("person.properties['a']"), "write a property as person.properties.NAME"),
+        *(
+            (step_if(each), "is not a value")
+            for each in ("tenant != 'a'", "'a' in person.properties", "tenant is defined")
+        ),
+        *((step_if(f"person.name {e} none"), "no value is none") for e in ("!=", "is not")),
         (step_if("code.lower()"), "cannot call a function"),
         (step_if("code|safe"), "unknown filter"),
         (step_if("code = 'a'"), "steps.1.if: expected token"),
@@ -121,3 +134,30 @@ def test_a_repeat_is_a_duplicate_after_a_condition_was_added_but_not_with_other_
 def test_channels_must_name_channels(channels):
     with pytest.raises(InvalidNotification, match=r"^channels: must list one or more of email"):
         Notification(channel="person", recipient="u1", template="w", channels=channels)
+
+
+@pytest.mark.parametrize(
+    "content", [b"recipient,Channels\nu1,sms\n", b'{"recipient": "u1", "Channels": "sms"}\n']
+)
+def test_a_files_column_channels_is_read_only_on_request(tmp_path, content):
+    templates = templates_with(tmp_path, EMAIL, {})
+    defaults = {"channel": "person", "template": "w", "var.code": "7", "channels": "email"}
+    path = tmp_path / "people"
+    path.write_bytes(content)
+
+    def read(**options):
+        file_format = FileFormat(path="people", defaults=defaults, **options)
+        with (
+            path.open("rb") as source,
+            open_recipient_file(file_format, source, None, templates) as file,
+        ):
+            (row,) = file.rows("b")
+            if row.problem:
+                raise file.error(row)
+        return row.notification.data["code"], *row.notification.channels
+
+    assert read(ignore_extra_columns=True) == read(skip_column=["channels"]) == ("7", "email")
+    assert read(column=["var.code=channels"]) == ("sms", "email")
+    assert read(column=["channels=channels"], ignore_extra_columns=True) == ("7", "sms")
+    with pytest.raises(InvalidInput, match="to read channels, add --column channels=Channels"):
+        read()

@@ -22,13 +22,14 @@ from typing import Any, Final, NamedTuple, Self
 
 from notify.core.conditions import without_conditions
 from notify.core.family import ancestor_ids
+from notify.core.kinds import Kind, kind_from_labels
 from notify.core.labels import (
-    DIGEST_LABEL,
     InternalLabels,
     is_own_label,
 )
 from notify.core.message import Envelope
 from notify.core.notification import Notification
+from notify.core.runs import PERSON
 from notify.core.stored_values import from_known_fields
 from notify.core.times import instant, instant_from_ms
 from notify.directory.cancellations import (
@@ -134,7 +135,8 @@ class Cancellation:
         if generation > 1:  # a replay overrules the cancellations before it
             return queued < self.before
         # A run's message is as old as the run, and a digest's id is known before it is queued.
-        if InternalLabels(labels).run is not None or (self.kind == ID and DIGEST_LABEL in labels):
+        names_digest = self.kind == ID and kind_from_labels(id, PERSON, labels) is Kind.DIGEST
+        if InternalLabels(labels).run is not None or names_digest:
             queued = min(queued, created_at)
         if labels.get(SCHEDULE) in (id, *ancestor_ids(id, labels)):  # stored by send_at
             stored_at = min(queued, created_at) if labels[SCHEDULE] == id else queued

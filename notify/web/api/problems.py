@@ -210,12 +210,13 @@ def problem_of(error: Exception) -> Problem:
             log.warning("request not served", extra=recurring(type=kind, problem=str(error)))
     for each in fields[:1]:
         detail = f"{each.parameter or (each.pointer or '')[2:] or 'The body'}: {each.detail}"
+    stop = "" if detail.endswith("?") else "."
     described = PROBLEM_TYPES[kind]
     return Problem(
         type=f"/problems/{kind}",
         title=described.title,
         status=described.status,
-        detail=f"{detail or described.title}. {described.advice}",
+        detail=f"{detail or described.title}{stop} {described.advice}",
         retryable=described.retryable,
         id=getattr(error, "id", None),
         errors=fields or None,

@@ -1,5 +1,6 @@
 """The JSON of ``/v1/schedules``. The docstrings here are those of the OpenAPI document."""
 
+import re
 from copy import copy
 from datetime import datetime
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -33,8 +34,14 @@ def _policy_as_object(value: Any) -> Any:
     return {"policy": value} if isinstance(value, str) else value
 
 
+def _without_fraction(time: str | None) -> str | None:
+    """Most languages write a time with fractions of a second, which a schedule does not have."""
+    return time and re.sub(r"(?<=:[0-9]{2}:[0-9]{2})\.[0-9]+", "", time, count=1)
+
+
 ScheduleName = Annotated[str, AfterValidator(_check_name)]
 _Duration = Annotated[str | None, BeforeValidator(_seconds_as_text)]
+_Bound = Annotated[str | None, AfterValidator(_without_fraction)]
 _Texts = Annotated[list[str], BeforeValidator(as_list), _at_most(1000, "items")]
 
 
@@ -60,9 +67,9 @@ class ScheduleTiming(_Answer):
     """The local time for `every_days`."""
     zone: str | None = Field(default=None, examples=["Europe/Berlin", "person"])
     """By default UTC. On the channel `person`, `person` stands for each person's own zone."""
-    start: str | None = Field(default=None, examples=["2027-03-01"])
+    start: _Bound = Field(default=None, examples=["2027-03-01"])
     """The first day or time."""
-    end: str | None = None
+    end: _Bound = None
     """The last day or time."""
     exclude: _Texts = Field(default_factory=list, examples=[["2027-12-24"]])
     """Days without occurrences."""

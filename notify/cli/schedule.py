@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import click
 from pydantic import ValidationError
@@ -54,6 +54,9 @@ from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import FILE_OPTIONS, Schedule, validation_problems
 from notify.schedules.store import Entry, Schedules
 from notify.schedules.upcoming import entries_in_order
+
+# Laying out a table of a million restored schedules would take longer than restoring them.
+_MOST_LISTED: Final = 500
 
 when_options = options(
     click.option(
@@ -500,10 +503,14 @@ def apply_(
     if with_removed and copy is None:
         raise UsageError("--with-removed: needs --copy")
     skipped: list[str] = []
+    unlisted = 0
     with _open(context) as schedules:
         if copy is not None:
             planned = _restoration(context.caller, schedules, copy, with_removed)
-            rows = [{"action": "bring back", "name": name} for name in planned.entries.names]
+            names = planned.entries.names
+            listed = names if as_json else names[:_MOST_LISTED]
+            rows = [{"action": "bring back", "name": name} for name in listed]
+            unlisted = len(names) - len(listed)
             for name, reason in planned.left_out.items():
                 echo(f"{name}: is left out: {reason}", err=True)
             if yes:
@@ -520,6 +527,8 @@ def apply_(
             if yes:
                 skipped = files.apply(schedules, differences)
     show_rows(rows, ["action", *(["key", "old", "new"] * (copy is None)), "name"], as_json=as_json)
+    if unlisted:
+        echo(f"and {unlisted} more; --json lists them all")
     for name in skipped:
         echo(f"{name}: was changed meanwhile; apply again", err=True)
     if rows and not yes:

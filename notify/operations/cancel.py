@@ -188,7 +188,7 @@ def cancel(
     ledger = stores.ledger
     report.earlier = ledger.cancellation(cancellation.selector)
     scheduled: list[Entry] = []
-    if search and request.kind in (LABEL, TEMPLATE, RECIPIENT):
+    if search and request.kind in (LABEL, TEMPLATE, RECIPIENT, APPLICATION):
         # What an earlier release has just stored may be due after the cancellation has expired.
         with _unless_full(report.notes):
             schedules.by_recipient.add_missing()

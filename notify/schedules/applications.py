@@ -3,17 +3,25 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.core.clock import site_now
 from notify.core.pages import Page
 from notify.errors import InvalidInput, InvalidNotification, NotAllowed
-from notify.intake import SendRequest
+from notify.intake import SendRequest, prepare
 from notify.intake.permissions import authorize
 from notify.ledger.cancellations import APPLICATION
 from notify.schedules.names import application_of, own_name, stored_name
 from notify.schedules.recipient_index import application_key, recipient_keys
-from notify.schedules.schedule import REQUEST_FIELDS, Schedule, read_schedule, request_values
+from notify.schedules.schedule import (
+    REQUEST_FIELDS,
+    Schedule,
+    notification,
+    read_schedule,
+    request_values,
+)
 from notify.schedules.store import CHUNK, Entry, Position, Schedules, new_entry
+from notify.templates import Templates
 
 _SHORTEST_INTERVAL: Final = 60
 
@@ -105,6 +113,24 @@ def list_page(
     names = schedules.by_recipient.names(application_key(application), after, limit + 1)
     entries = [each for each in schedules.read(names[:limit]) if each.score is not None]
     return Page(entries, own_name(names[limit - 1]) if names[limit:] else None)
+
+
+def as_stopped(schedules: Schedules, entries: Sequence[Entry]) -> list[Entry]:
+    """Returns entries as the beat will leave them: paused if their tenant is gone, for example."""
+    stops = schedules.stops(entries)
+    return [new for each in entries if (new := each.after(stops)[0]).score is not None]
+
+
+def is_valid_again(schedule: Schedule, templates: Templates, settings: Settings) -> bool:
+    """Whether a quarantined schedule is an application's, and could be sent now."""
+    if not schedule.application:
+        return False
+    now = site_now()
+    try:
+        prepare(notification(schedule, now, templates), settings, now)
+    except Exception:  # A bug can be the cause of a quarantine too, and must not stop the beat.
+        return False
+    return True
 
 
 def pause_all(schedules: Schedules, application: str) -> None:

@@ -5,6 +5,9 @@ schedules by their template and their labels, for cancelling, and by the applica
 that it has covered all schedules once. An entry's hash has two fields for it: ``recipients``, the
 hashes under which it is listed, and ``indexed``, a hash of the definition that they came from. An
 earlier release writes neither, which is how the beat's sweep finds its work.
+
+``PREFIX:beat::mirror`` repeats the sorted set of due entries without applications' recurring
+schedules, so that a search for ``send_at``s need not pass a million of those.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -22,11 +25,18 @@ from notify.schedules.schedule import Schedule
 
 _PAGE: Final = 200
 _FILLED: Final = "filled"
+# Each ``application_key`` begins with these digits, so that one range counts all their members.
+_OWNED: Final = "a991a991a991a991"
 
 # For scripts whose KEYS[1] is the sorted set of due entries. An entry may have the wrong type.
 INDEX_FUNCTIONS: Final = f"""
 local FILLED, prefix = '{_FILLED}', string.sub(KEYS[1], 1, -#':schedule' - 1)
-local index = prefix .. ':recipients'
+local index, mirror = prefix .. ':recipients', prefix .. ':mirror'
+local function mirror_score(entry)
+  if string.find(entry, '.', #prefix + 1, true) then return end
+  local score = redis.call('ZSCORE', KEYS[1], entry)
+  if score then redis.call('ZADD', mirror, score, entry) else redis.call('ZREM', mirror, entry) end
+end
 local function each_member(entry, action)
   local listed = redis.pcall('HGET', entry, 'recipients')
   for hash in string.gmatch(type(listed) == 'string' and listed or '', '%x+') do
@@ -58,6 +68,7 @@ for n = 2, #KEYS do
   else
     add_members(KEYS[n])
   end
+  mirror_score(KEYS[n])
 end
 return names
 """
@@ -87,6 +98,12 @@ end
 return names
 """
 )
+_MIRROR: Final = Script(INDEX_FUNCTIONS + "for n = 2, #KEYS do mirror_score(KEYS[n]) end")
+# Returns 1 if the mirror leaves out any entries, and exactly as many as applications own.
+_IS_MIRRORED: Final = Script(f"""{INDEX_FUNCTIONS}
+local owned = redis.call('ZLEXCOUNT', index, '({_OWNED}', '({_OWNED}g')
+return owned > 0 and redis.call('ZCARD', KEYS[1]) == owned + redis.call('ZCARD', mirror) and 1 or 0
+""")
 
 
 class _Stored(Protocol):
@@ -116,7 +133,7 @@ def recurring_key(selector: str) -> str:
 
 def application_key(application: str) -> str:
     """The hash under which all recurring schedules of an application are listed."""
-    return recurring_key(f"{APPLICATION} {application}")
+    return _OWNED + recurring_key(f"{APPLICATION} {application}")
 
 
 def index_keys(schedule: Schedule | None) -> list[str]:
@@ -166,6 +183,15 @@ class RecipientIndex(Generic[_Entry]):
         self._read = read
         self._on_missed = on_missed
         self._due_key, self._key = f"{prefix}:schedule", f"{prefix}:recipients"
+        self._mirror_key = f"{prefix}:mirror"
+
+    def send_at_key(self) -> str:
+        """The key of the smallest sorted set that has all ``send_at``s by their due times.
+
+        An earlier release does not write the mirror, which is then not used until a sweep.
+        """
+        is_mirrored = self._redis.run(_IS_MIRRORED, (self._due_key,), ())
+        return self._mirror_key if is_mirrored else self._due_key
 
     def entries(self, key: str, limit: int | None = None) -> list[_Entry]:
         """Returns the entries, in any state, that are listed under this hash.
@@ -194,6 +220,9 @@ class RecipientIndex(Generic[_Entry]):
             self._client.zadd(self._key, {_FILLED: 0})
         for page in self._pages(self._key):
             self._prune(page)
+            yield
+        for page in self._pages(self._mirror_key):
+            self._redis.run(_MIRROR, (self._due_key, *page), ())
             yield
 
     def repair_all(self) -> None:

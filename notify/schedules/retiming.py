@@ -16,7 +16,7 @@ _SWEEP_EVERY: Final = 86400.0
 
 
 class Retimer:
-    """Sweeps the schedules at its start, whenever this host's rules change, and once a day."""
+    """Sweeps the schedules at its start, after a restore, when the rules change, and daily."""
 
     def __init__(self, schedules: Schedules) -> None:
         self._schedules = schedules
@@ -28,6 +28,10 @@ class Retimer:
 
     def step(self) -> bool:
         """Takes a page if one is due, and returns whether it did."""
+        if self._schedules.ledger.consent.waiting:
+            # People's zones may be missing now, and their restore does not move any schedule.
+            self.restart()
+            return False
         if self._version != current_rules().version:
             self.restart()
         return self._sweeper.step()

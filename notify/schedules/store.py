@@ -2,9 +2,11 @@
 
 Below the prefix (``notify:beat:``) there are:
 
-    NAME         RedBeat's hash: "definition", with the schedule as one JSON text, and "meta"
+    NAME         RedBeat's hash: "definition", with the schedule as one JSON text, and "meta";
+                 "tenant" repeats its tenant, which the beat reads for a whole backlog
     :schedule    RedBeat's sorted set: entries by the second they are due; inactive ones below 0
     :recipients  the entries by recipient, template and label; see ``recipient_index``
+    :mirror      ``:schedule`` without applications' recurring schedules; see ``recipient_index``
     :lock        held by the leading beat
     :copies      the stamps of the copies that ``notify schedule export`` wrote, by host and path
 
@@ -110,23 +112,24 @@ _APPLICATIONS_HISTORY: Final = 3
 _SAMPLE: Final = 50
 _Item = TypeVar("_Item")
 
-# KEYS: the sorted set, then the entries. ARGV, 7 for each entry: the expected meta ("" for none)
+# KEYS: the sorted set, then the entries. ARGV, 8 for each entry: the expected meta ("" for none)
 # and definition ("" for any, if there is a meta); the new definition and meta ("" keeps them); the
-# new score ("" removes the entry); the hashes for the index; the ``stop_argument``. Returns 1 for
-# each entry that was written, otherwise 0. Two more ARGV are a hash of the index, and the number of
-# its entries at which nothing is written.
+# new score ("" removes the entry); the hashes for the index; the ``stop_argument``; the tenant.
+# Returns 1 for each entry that was written, otherwise 0. Two more ARGV are a hash of the index, and
+# the number of its entries at which nothing is written.
 _WRITE: Final = Script(
     INDEX_FUNCTIONS
     + STOP_FUNCTIONS
     + """
 if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('ZADD', index, 0, FILLED) end
-local hash, limit = ARGV[7 * #KEYS - 6], tonumber(ARGV[7 * #KEYS - 5])
+local hash, limit = ARGV[8 * #KEYS - 7], tonumber(ARGV[8 * #KEYS - 6])
 if hash and redis.call('ZLEXCOUNT', index, '(' .. hash .. ':', '(' .. hash .. ';') >= limit then
   return {0}
 end
 local done = {}
 for n = 2, #KEYS do
-  local was, of, definition, meta, score, recipients, stop = unpack(ARGV, 7 * n - 13, 7 * n - 7)
+  local was, of, definition, meta, score, recipients, stop, tenant =
+    unpack(ARGV, 8 * n - 15, 8 * n - 8)
   local found = redis.pcall('HMGET', KEYS[n], 'meta', 'definition')
   if (found[1] or '') ~= was or ((of ~= '' or was == '') and (found[2] or '') ~= of) then
     done[n - 1] = 0
@@ -134,6 +137,8 @@ for n = 2, #KEYS do
     if definition ~= '' then
       redis.call('HSET', KEYS[n], 'definition', definition)
       reindex(KEYS[n], definition, recipients)
+      if tenant ~= '' then redis.call('HSET', KEYS[n], 'tenant', tenant)
+      else redis.call('HDEL', KEYS[n], 'tenant') end
     end
     if meta ~= '' then redis.call('HSET', KEYS[n], 'meta', meta) end
     if score ~= '' then redis.call('ZADD', KEYS[1], score, KEYS[n])
@@ -142,6 +147,7 @@ for n = 2, #KEYS do
       redis.call('DEL', KEYS[n])
       redis.call('ZREM', KEYS[1], KEYS[n])
     end
+    mirror_score(KEYS[n])
     log_stop(stop)
     done[n - 1] = 1
   end
@@ -155,9 +161,19 @@ return done
 _REMOVE: Final = Script(f"""{NOTE_FUNCTIONS}{INDEX_FUNCTIONS}{STOP_FUNCTIONS}
 unindex(KEYS[2])
 local removed = redis.call('DEL', KEYS[2]) + redis.call('ZREM', KEYS[1], KEYS[2])
+mirror_score(KEYS[2])
 if removed > 0 and KEYS[3] then delete_note(KEYS[3], KEYS[4]) end
 if removed > 0 or ARGV[2] == '1' then log_stop(ARGV[1]) end
 return removed
+""")
+# KEYS: entries, which may be gone or have the wrong type.
+_TENANTS: Final = Script("""
+local tenants = {}
+for n, entry in ipairs(KEYS) do
+  local tenant = redis.pcall('HGET', entry, 'tenant')
+  tenants[n] = type(tenant) == 'string' and tenant or ''
+end
+return tenants
 """)
 # KEYS: the sorted set. ARGV: the time, and the most entries to list.
 _DUE: Final = Script("""
@@ -639,6 +655,7 @@ class Schedules:
                 arguments.append("" if each.score is None else repr(each.score))
                 arguments.append(" ".join(index_keys(each.schedule)) if edited else "")
                 arguments.append(stop_argument(event, each.name, each.position.watermark))
+                arguments.append((each.schedule.tenant or "") if each.schedule else "")
             keys = [self.due_key, *(self.prefix + each.name for each in chunk)]
             written: Command[list[int]] = _WRITE.command(keys, [*arguments, *(quota or ())])
             if replicated:
@@ -681,6 +698,10 @@ class Schedules:
                 raise scores
         return [_parse_entry(*each) for each in zip(names, rows, scores, strict=True)]
 
+    def tenants(self, names: Sequence[str]) -> list[str]:
+        """Returns each entry's tenant, or an empty text, without reading its schedule."""
+        return [*self._shared.run(_TENANTS, [self.prefix + name for name in names], ())]
+
     def names(self) -> list[str]:
         """Returns the names of all schedules, sorted."""
         with translated(self.redis):
@@ -699,13 +720,26 @@ class Schedules:
             for chunk in chunks(map(self._name, keys)):
                 yield from (each for each in self.read(chunk) if each.score is not None)
 
-    def scan(self, named: Callable[[str], object] | None = None) -> Iterator[list[Entry]]:
+    def scan(
+        self,
+        named: Callable[[str], object] | None = None,
+        *,
+        key: str | None = None,
+        due_by: datetime | None = None,
+    ) -> Iterator[list[Entry]]:
         """Yields pages of all entries, or of those whose names pass a test, in no order.
 
-        They may be written in between. While many are being removed, one may come twice.
+        They may be written in between. While many are being removed, one may come twice. ``key``
+        is the sorted set to read. ``due_by`` leaves out applications' recurring schedules that are
+        not due by then.
         """
         with translated(self.redis):
-            names = (self._name(key) for key, _ in self.redis.zscan_iter(self.due_key, count=CHUNK))
+            rows = self.redis.zscan_iter(key or self.due_key, count=CHUNK)
+            names = (
+                name
+                for name, score in ((self._name(member), score) for member, score in rows)
+                if not (due_by and application_of(name)) or 0 <= score <= due_by.timestamp()
+            )
             for chunk in chunks(filter(named, names) if named else names):
                 entries = self.read(chunk)
                 yield [each for each in entries if each.score is not None]
@@ -774,7 +808,8 @@ class Schedules:
         if kind == RECIPIENT:
             return self.by_recipient.entries(value)
         if kind == APPLICATION:
-            pages = self.scan(lambda name: name.startswith(f"{value}:"))
+            key = self.by_recipient.send_at_key()
+            pages = self.scan(lambda name: name.startswith(f"{value}:"), key=key)
             entries = [each for page in pages for each in page]
         else:
             entries = self.by_recipient.entries(selector_key(selector))

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from notify.core.pages import Page
 from notify.errors import InvalidInput
-from notify.intake.fairness import ALLOWANCE
+from notify.intake.fairness import ALLOWANCE, sender_name
 from notify.redis_client.connection import translated
 from notify.schedules.names import application_of, sender_of
 from notify.schedules.store import CHUNK, ENDED, QUARANTINED, STATES, Entry, Schedules, chunks
@@ -84,34 +84,50 @@ def entries_in_order(
 class Overtaking:
     """Finds the due entries that wait behind another sender's burst, so that they fire first.
 
-    One instance serves one backlog, and looks at each of its names once.
+    A sender is an application or, ``by_tenant``, one tenant of it. One instance serves one backlog,
+    and looks at each of its names once.
     """
 
-    def __init__(self, schedules: Schedules) -> None:
+    def __init__(self, schedules: Schedules, *, by_tenant: bool) -> None:
         self._schedules = schedules
+        self._by_tenant = by_tenant
         self._after: _Position = (0.0, "")
+        self._counts = Counter[str]()
         self._bursting = set[str]()
 
     def names(self, now: float) -> list[str]:
         """Returns the entries of senders without a burst that the earlier calls have not seen."""
-        found, counts = list[str](), Counter[str]()
-        for position in islice(_positions(self._schedules, self._after, now), _LOOK_AHEAD):
-            self._after, sender = position, sender_of(position[1])
-            if sender not in self._bursting:
-                found.append(position[1])
-                counts[sender] += 1
-                if counts[sender] == ALLOWANCE:
-                    self._bursting.add(sender)
-                if len(found) == CHUNK:
-                    break
-        return [name for name in found if sender_of(name) not in self._bursting]
+        found: dict[str, str] = {}
+        for position, sender in self._senders(now):
+            self._after = position
+            if sender in self._bursting:
+                continue
+            found[position[1]] = sender
+            self._counts[sender] += 1
+            if self._counts[sender] == ALLOWANCE:
+                self._bursting.add(sender)
+                found = {name: each for name, each in found.items() if each != sender}
+            if len(found) == CHUNK:
+                break
+        # A steady trickle during a long backlog must not add up to a burst.
+        if len(found) < CHUNK or len(self._counts) > _MAX_NAMES:
+            self._counts.clear()
+        return [*found]
+
+    def _senders(self, now: float) -> Iterator[tuple[_Position, str]]:
+        for chunk in chunks(islice(_positions(self._schedules, self._after, now), _LOOK_AHEAD)):
+            names = [name for _, name in chunk]
+            senders = [*map(sender_of, names)]
+            if self._by_tenant:
+                senders = [*map(sender_name, senders, self._schedules.tenants(names))]
+            yield from zip(chunk, senders, strict=True)
 
 
 def _positions(schedules: Schedules, after: _Position, until: float) -> Iterator[_Position]:
     size, more = _READ_AT_ONCE, True
     while more:
         with translated(schedules.redis):
-            window, more = _positions_after(schedules, after, size)
+            window, more = _positions_after(schedules, schedules.due_key, after, size)
         for position in window:
             if position[0] > until:
                 return
@@ -129,7 +145,8 @@ def _read_page(
     limit: int,
 ) -> Page[Entry, str]:
     with translated(schedules.redis):
-        window, more = _positions_after(schedules, after, names)
+        key = schedules.by_recipient.send_at_key()
+        window, more = _positions_after(schedules, key, after, names)
     named = [each for each in window if each[1].startswith(prefix) and each[0] != ENDED]
     found: list[Entry] = []
     for start in range(0, len(named), _READ_AT_ONCE):
@@ -156,7 +173,7 @@ def _cursor(position: _Position) -> str:
 
 
 def _positions_after(
-    schedules: Schedules, after: _Position, names: int
+    schedules: Schedules, key: str, after: _Position, names: int
 ) -> tuple[list[_Position], bool]:
     """Reads a window of the sorted set, and says whether it goes on.
 
@@ -164,7 +181,7 @@ def _positions_after(
     bisection. Ranks shift while entries fire; the window overlaps, which shows that none is missed.
     """
     redis: Any = schedules.redis
-    key, score = schedules.due_key, after[0]
+    score = after[0]
 
     def read(rank: int, count: int) -> list[_Position]:
         rows = redis.zrange(key, rank, rank + count - 1, withscores=True)

@@ -57,7 +57,7 @@ def due_schedules(stores: Stores) -> Iterator[Repair]:
     """Lists what a beat would fire now, once the schedules are reconciled."""
     now = stores.ledger.now().astimezone(UTC)
     with Schedules(stores.settings) as schedules:
-        for page in _verdicts(schedules, stores):
+        for page in _verdicts(schedules, stores, due_by=now + _CLOCK_MARGIN):
             for entry, _, cancellation in page:
                 if entry.schedule is None or entry.state != "active" or cancellation:
                     continue
@@ -84,9 +84,11 @@ def _carry_out(page: Sequence[_Verdict], schedules: Schedules) -> None:
     schedules.write(others)
 
 
-def _verdicts(schedules: Schedules, stores: Stores) -> Iterator[list[_Verdict]]:
+def _verdicts(
+    schedules: Schedules, stores: Stores, due_by: datetime | None = None
+) -> Iterator[list[_Verdict]]:
     is_behind = needs_restore(stores)
-    for entries in schedules.scan():
+    for entries in schedules.scan(due_by=due_by):
         stops = schedules.stops(entries)
         if is_behind:
             _add_archived(stops, entries, stores)

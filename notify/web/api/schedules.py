@@ -58,6 +58,7 @@ def list_schedules(
     if key.isolated:
         return SchedulePage(schedules=[], next=None)
     entries, following = applications.list_page(services.schedules, key.name, **dict(query))
+    entries = applications.as_stopped(services.schedules, entries)
     return SchedulePage(schedules=[*map(_response, entries)], next=following)
 
 
@@ -102,7 +103,10 @@ def put_schedule(
 def get_schedule(name: _Name, key: _Key, services: ServicesDep) -> StoredSchedule:
     """Returns a schedule with its next and its last occurrences."""
     with _not_found_as_problem(key):
-        return _response(services.schedules.get(stored_name(key.name, name)))
+        stored = services.schedules.get(stored_name(key.name, name))
+        if not (remaining := applications.as_stopped(services.schedules, [stored])):
+            raise NotFound(name)
+        return _response(remaining[0])
 
 
 @router.delete(

@@ -11,11 +11,13 @@ from redis.connection import AbstractConnection
 
 from notify import People
 from notify.errors import NotFound, QueueFull
+from notify.intake.fairness import ALLOWANCE
 from notify.ledger import Cancellation
 from notify.schedules import applications, beat, files
 from notify.schedules.firing import Firing
 from notify.schedules.planning import plan
 from notify.schedules.recipient_index import application_key
+from notify.schedules.retiming import Retimer
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import CHUNK, QUARANTINED, Occurrence, new_entry
 from tests.support.intake.schedule_rig import HOUR, rig
@@ -72,6 +74,65 @@ def test_other_senders_overtake_a_burst(rig):
     senders = [each.partition(":")[0] for each in rig.tick()]
     assert (senders.index("shop"), senders.index("zoo")) == (0, CHUNK + 1)
     assert len({each.labels["schedule"] for each in rig.broker.taken}) == 2 * CHUNK + 3
+
+
+@pytest.mark.parametrize(("tenants", "within"), [(1, 1), (13, CHUNK + 13 * ALLOWANCE)])
+def test_a_tenant_overtakes_the_bursts_of_other_tenants(rig, monkeypatch, tenants, within):
+    def fire(names, _now):
+        order.extend(names)
+        rig.schedules.redis.zrem(
+            rig.schedules.due_key, "", *(rig.schedules.prefix + n for n in names)
+        )
+
+    order, one = [], Schedule(name="zoo.own", **API, **AT_NINE | {"zone": "UTC"})
+    burst = [one.evolve(name=f"shop.{n:04}", tenant=f"t{n % tenants}") for n in range(3 * CHUNK)]
+    small = one.evolve(name="shop.small", tenant="small")
+    rig.schedules.put([*burst, small, one], datetime.now(UTC) - DAY)
+    monkeypatch.setattr(rig.scheduler, "_fire_named", fire)
+    rig.tick()
+    assert order[0] == "zoo.own" and order.index("shop.small") <= within
+    assert len(order) == len({*order}) == len(burst) + 2
+
+
+def test_correcting_a_template_ends_the_quarantine_of_applications_schedules(rig, settings):
+    def edit_and_lead(variable):
+        (folder / "template.toml").write_text(
+            f'description = "x"\n[variables.{variable}]\ntype = "line"\nsample = "x"\n'
+        )
+        (folder / "sms.txt").write_text("Hello {{ " + variable + " }}")
+        rig.schedules.redis.delete(rig.scheduler.lock.name)
+        return len(rig.tick()), rig.schedules.counts()["quarantined"]
+
+    (folder := settings.templates / "weekly").mkdir(parents=True)
+    edit_and_lead("name")
+    content = {"body": None, "template": "weekly", "variables": {"name": "Bo"}}
+    rig.put("shop.own", **API, **content)
+    rig.put("operators", **content)
+    assert [*map(edit_and_lead, ("other", "other", "name"))] == [(0, 2), (0, 2), (1, 1)]
+    assert rig.schedules.get("shop.own").error == ""
+
+
+def test_due_times_follow_the_zones_that_a_restore_brings_back(rig, settings):
+    def zone_after_sweep(waiting):
+        schedules.ledger.consent.waiting = waiting
+        while retimer.step():
+            pass
+        return schedules.get("own").schedule.person_zone
+
+    schedules, retimer = rig.schedules, Retimer(rig.schedules)
+    schedules.put([Schedule(name="own", **AT_NINE)])
+    assert zone_after_sweep(False) == "UTC"
+    with closing(People(settings)) as people:
+        people.put("bo", zone="Asia/Tokyo")
+    assert [*map(zone_after_sweep, (True, False))] == ["UTC", "Asia/Tokyo"]
+
+
+def test_a_scan_can_pass_over_applications_schedules_that_are_not_due(rig):
+    rig.put("shop.due", **API)
+    for name, values in (("shop.later", API), ("operators", {})):
+        rig.put(name, since=-DAY, **values)
+    (page,) = rig.schedules.scan(due_by=datetime.now(UTC))
+    assert {each.name for each in page} == {"shop.due", "operators"}
 
 
 def test_a_new_leader_releases_only_what_was_quarantined_as_unreadable(rig):
@@ -131,7 +192,7 @@ def test_apply_leaves_them_alone_and_the_copy_restores_them(rig, shell):
         schedules.remove("crowd.7")
     del before["crowd.7"]
     assert (files.count_lost(schedules), files.count_lost(schedules, 5)) == (len(before), 5)
-    shell("schedule apply --copy --yes")
+    assert "and 2 more" in str(shell("schedule apply --copy --yes"))
     assert {each.name: each for each in schedules.entries()} == before
     assert [*applications.list_page(schedules, "shop", 5, None)] == [[before["shop.own"]], None]
 

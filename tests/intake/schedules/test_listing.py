@@ -69,6 +69,28 @@ def test_pages_have_each_match_once(page, monkeypatch, limit, names):
     assert len(ids(page, limit=limit)) == 37
 
 
+def test_recurring_schedules_make_no_empty_pages(page, schedules, monkeypatch):
+    def first_page():
+        one = page(state=State.SCHEDULED, application="shop")
+        return [each.record.id for each in one.scheduled], one.next
+
+    monkeypatch.setattr("notify.schedules.upcoming._MAX_NAMES", 40)
+    daily = schedules.get("shop-daily").schedule
+    schedules.put(daily.evolve(name=f"shop.{n}", origin="api") for n in range(100))
+    schedules.pause("shop:last")
+    for name in ("shop:00", "shop.0"):
+        schedules.remove(name)
+    assert first_page() == (["shop:last", *SHOP[1:]], None)
+    assert {each.name for each in schedules.selected("application shop")} > {*SHOP[1:]}
+
+    # An earlier release stores one, and then removes another.
+    schedules.redis.zrem(f"{schedules.prefix}:mirror", schedules.prefix + "shop:05")
+    assert ids(page, application="shop") == ["shop:last", *SHOP[1:]]
+    schedules.redis.zrem(schedules.due_key, schedules.prefix + "shop:last")
+    schedules.by_recipient.repair_all()
+    assert first_page() == (SHOP[1:], None)
+
+
 def test_each_filter_applies(page):
     past = LATER - timedelta(days=9)
     for wanted in ({"channel": "email"}, {"template": "a"}, {"provider": "a"}, {"until": past}):

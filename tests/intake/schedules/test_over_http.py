@@ -173,6 +173,24 @@ def test_a_key_cannot_resume_what_it_cannot_send(site):
         assert site.apps["limited"].call("POST", f"schedules/{name}/resume").status_code == status
 
 
+def test_times_may_have_fractions_of_a_second(site):
+    stored = put(site, start="2035-03-19T08:00:00.123Z", end="2035-03-20T09:00:00.999999")
+    assert stored.json()["next_occurrences"] == ["2035-03-19T09:00:00+01:00"]
+
+
+def test_a_misspelled_zone_gets_a_suggestion(site):
+    assert "Berlin meant? Nothing" in put(site, zone="europe/berlin").json()["detail"]
+
+
+def test_a_deleted_tenants_schedule_shows_as_paused_before_it_is_due(site):
+    app = site.apps["shop"]
+    assert app.call("PUT", "tenants/gone", {"name": "Gone"}).ok
+    assert put(site, **RUN, tenant="gone").ok and app.call("DELETE", "tenants/gone").ok
+    shown = app.call("GET", "schedules/weekly").json()
+    assert (shown["state"], shown["next_occurrences"]) == ("paused", [])
+    assert app.call("GET", "schedules").json()["schedules"] == [shown]
+
+
 def test_numbers_keep_their_digits(site, schedules):
     body = json.dumps(WEEKLY | RUN).replace("7.5", "0.12345678901234567890")
     headers = {"Content-Type": "application/json"}

@@ -54,7 +54,15 @@ ACCOUNT = ProviderAccount(channel="email", provider="relay")
 URL = "https://shop.example/hook"
 OWNER = "owner"
 """The id or name under which the existing keys were written."""
-SHARED = {"marker", "probe", "cancelled", "beat::schedule", "beat::recipients", "consent:log"}
+SHARED = {
+    "marker",
+    "probe",
+    "cancelled",
+    "beat::schedule",
+    "beat::recipients",
+    "beat::mirror",
+    "consent:log",
+}
 """Keys to which every caller adds."""
 
 

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from notify.config.channels import RetrySettings
 from notify.core.outcomes import (
     DEFAULT_RETRY_DELAYS,
+    CannotSend,
     Dead,
     Decision,
     Delivered,
@@ -26,6 +27,7 @@ from notify.core.outcomes import (
     backoff,
     decide,
     delay_for,
+    overall_outcome,
 )
 
 QUEUED = datetime(2027, 3, 1, 9, 0, tzinfo=UTC)
@@ -291,3 +293,49 @@ def test_shorter_waits_do_not_use_up_the_retries_sooner(retries: int) -> None:
         attempt, age = attempt + (not decision.early), age + decision.seconds
     usual = sum(min(5 * 2**n, 3600) for n in range(retries))
     assert usual <= age < usual + 80
+
+
+@pytest.mark.parametrize(("asked", "seconds"), [(100, 102.5), (1, 1.025)])
+def test_jitter_only_lengthens_the_wait_that_a_rate_limit_asks_for(asked, seconds) -> None:
+    limited = TemporaryFailure(Reason.PROVIDER_BUSY, code="421", retry_after=asked)
+    assert limited.rate_limited
+    assert after(limited, policy=RetryPolicy(jitter=0.05)).seconds == pytest.approx(seconds)
+
+
+@pytest.mark.parametrize(("age", "early"), [(30, True), (31, False), (32, False)])
+def test_an_outage_uses_up_a_retry_once_the_policys_delays_have_passed(age, early) -> None:
+    decision = decide(
+        TemporaryFailure(Reason.CONNECTION_FAILED, retry_after=10),
+        attempt=3,
+        first_queued=QUEUED,
+        expires_at=None,
+        policy=RetryPolicy(),
+        now=QUEUED + timedelta(seconds=age),
+        random=0.5,
+        outage_delay=10,
+    )
+    assert decision == Retry(seconds=10, early=early)
+
+
+LIMITED = TemporaryFailure(Reason.PROVIDER_BUSY, code="421")
+UNABLE = CannotSend(Reason.UNSUPPORTED, "too long")
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "deciding"),
+    [
+        ((BUSY, LOST), LOST),
+        ((BUSY, REFUSED), REFUSED),
+        ((BUSY, UNABLE), BUSY),
+        ((BUSY, BUSY, GREY), GREY),
+        ((LIMITED, GREY, BUSY), LIMITED),
+    ],
+)
+def test_one_outcome_of_several_providers_decides(outcomes, deciding) -> None:
+    assert overall_outcome(dict(zip("abc", outcomes, strict=False)), untried=False) is deciding
+
+
+def test_a_message_is_unsupported_only_once_every_provider_was_asked() -> None:
+    assert isinstance(overall_outcome({"a": UNABLE}, untried=True), TemporaryFailure)
+    failure = overall_outcome({"a": UNABLE}, untried=False)
+    assert failure.detail == "no provider can send it (a: too long)"

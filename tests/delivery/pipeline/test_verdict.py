@@ -10,7 +10,14 @@ from notify.config.categories import Category
 from notify.core.conditions import Conditions, ends_with_step
 from notify.core.endpoints import StoredEndpoint
 from notify.core.kinds import Kind
-from notify.core.labels import CATEGORY_LABEL, CONDITIONS_LABEL, PERSON_LABEL, UNTIL_LABEL
+from notify.core.labels import (
+    CATEGORY_LABEL,
+    CONDITIONS_LABEL,
+    PERSON_LABEL,
+    REPLY_FROM_LABEL,
+    UNTIL_LABEL,
+    InternalLabels,
+)
 from notify.core.memories import Retentions
 from notify.core.message import Envelope
 from notify.core.outcomes import PermanentFailure, Reason
@@ -20,6 +27,7 @@ from notify.delivery.verdict import FLOODED, ClaimFacts, judge
 from notify.directory.endpoints import EndpointTarget
 from notify.directory.suppressions import RecipientStatus, Suppression
 from tests.support.deployment import sms
+from tests.support.providers.values import mail
 
 NOW = datetime(2026, 12, 1, 12, tzinfo=UTC)
 ACCEPTED = NOW - timedelta(minutes=1)
@@ -147,3 +155,66 @@ def test_a_suppression_says_whether_the_message_was_unwanted(opted_out_at, requi
     for unreserved in (None, found.failure):
         facts = replace(facts_with(), recipient=RecipientStatus(found), category=category)
         assert judge(replace(facts, unreserved=unreserved)).code == code
+
+
+def aged(days, labels=None):
+    at = NOW - timedelta(days=days)
+    return Envelope(notification=sms(created_at=at, labels=labels or {}), first_queued=at)
+
+
+@pytest.mark.parametrize(
+    ("days", "facts", "expected"),
+    [
+        (6, {"interrupted": True}, "Proceed"),
+        (7, {"interrupted": True}, "Proceed"),
+        (8, {"interrupted": True}, "unknown_outcome"),
+        (8, {"interrupted": True, "may_resend": True}, "Proceed"),
+        (8, {}, "Proceed"),
+        (31, {"has_items": True}, "too_old"),
+    ],
+)
+def test_a_send_whose_claim_may_have_expired_is_not_repeated(verdict, days, facts, expected):
+    assert verdict(Kind.PLAIN, envelope=aged(days), **facts) == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "facts", "code"),
+    [
+        (Kind.RUN, {"has_items": True}, "run_steps"),
+        (Kind.RUN, {"interrupted": True}, "claims"),
+        (Kind.DIGEST, {"interrupted": True}, "digest_items"),
+        (Kind.DIGEST, {"has_items": True}, None),
+    ],
+)
+def test_an_old_run_names_the_memory_that_has_expired(monkeypatch, kind, facts, code):
+    facts = replace(facts_with(), envelope=aged(8), **facts)
+    monkeypatch.setattr(Envelope, "kind", kind)
+    monkeypatch.setattr(InternalLabels, "of_digest", kind is Kind.DIGEST)
+    assert getattr(judge(facts), "code", None) == code
+
+
+@pytest.mark.parametrize("kind", [Kind.CALLBACK, Kind.MESSAGE])
+def test_a_reply_and_a_message_without_a_person_can_be_erased_and_cancelled(verdict, kind):
+    facts = {"envelope": aged(0, {REPLY_FROM_LABEL: "a" * 32}), "person": None}
+    assert verdict(kind, **facts) == "Proceed"
+    assert verdict(kind, "cancelled", **facts) == "cancelled"
+    assert verdict(kind, "address_erased", "cancelled", **facts) == "erased"
+
+
+def test_a_delivery_never_goes_to_a_later_endpoint_with_the_same_id(verdict):
+    assert verdict(Kind.DELIVERY, envelope=aged(0)) == "Proceed"
+    assert verdict(Kind.DELIVERY, envelope=aged(1)) == "endpoint_deleted"
+
+
+def test_an_email_gets_its_tenants_new_sender_unless_it_is_stopped(verdict):
+    labels = {PERSON_LABEL: "p", CONDITIONS_LABEL: Conditions(of_tenant=("sender",)).to_label()}
+    envelope = Envelope(notification=mail(labels=labels), first_queued=NOW)
+    tenant = Tenant(id="t", stored=True, sender="new@example.com")
+    assert verdict(Kind.MESSAGE, envelope=envelope, tenant=tenant) == "NewSender"
+    assert verdict(Kind.MESSAGE, "cancelled", envelope=envelope, tenant=tenant) == "cancelled"
+    assert verdict(Kind.MESSAGE, envelope=envelope, tenant=None) == "Proceed"
+
+
+def test_a_message_that_an_optional_suppression_stops_was_unwanted():
+    found = replace(SUPPRESSION, reason="bounced", scope="optional")
+    assert judge(replace(facts_with(), recipient=RecipientStatus(found))).code == "opted_out"

@@ -8,8 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from notify.schedules.firing import Firing
 from notify.schedules.planning import MOST_COUNTED, FiringPlan, plan
 from notify.schedules.schedule import ON_TIME, Schedule
+from notify.schedules.store import Occurrence, Position, new_entry
 
 BERLIN = {"zone": "Europe/Berlin"}
 NIGHT = ("22:00-07:00",)
@@ -232,3 +234,15 @@ def _check(made: Schedule, watermark: datetime, now: datetime, found: FiringPlan
     in_time = [each for each in planned if 0 <= late[each] <= made.misfire.grace]
     if in_time and not (made.quiet_hours(now) and made.quiet_policy == "skip"):
         assert in_time[-1] in found.fire or planned[-1] > found.watermark
+
+
+def test_a_firing_does_not_move_back_the_watermark_of_a_concurrent_edit() -> None:
+    hourly = Schedule(
+        name="s", cron="0 * * * *", channel="sms", recipient="+491701234567", body="Hi"
+    )
+    before, edited_at = AT_NINE - timedelta(minutes=1), AT_NINE + timedelta(hours=2)
+    read, edited = (new_entry(hourly, Position(watermark=at)) for at in (before, edited_at))
+    done = {AT_NINE: Occurrence(planned=AT_NINE, id="first")}
+    firing = Firing(entry=read, schedule=hourly, plan=plan(hourly, before, AT_NINE), done=done)
+    assert firing.advanced(read, edited_at).position.watermark == AT_NINE
+    assert firing.advanced(edited, edited_at).position.watermark == edited_at

@@ -1,6 +1,8 @@
 """What a run does next, as a table. No server is needed."""
 
+import json
 import math
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -8,6 +10,7 @@ import pytest
 
 from notify.core.history import (
     Cause,
+    HistoryEvent,
 )
 from notify.core.outcomes import (
     DEFAULT_RETRY_DELAYS,
@@ -20,7 +23,7 @@ from notify.core.outcomes import (
 from notify.core.record import State
 from notify.ledger.runs import FixedStep, RunState
 from notify.templates.workflow import Workflow
-from notify.workflows.routing import Reach, Send, Situation, route
+from notify.workflows.routing import Ask, Reach, Send, Situation, route
 
 START = datetime(2027, 3, 1, 12, tzinfo=UTC)
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -45,6 +48,11 @@ PUSH, SMS, HOOK, EMAIL = range(4)
 SENT, FAILED, WAITING = State.SENT, State.FAILED, State.WAITING
 
 
+def decoded(text):
+    """An equal string that is another object, like one that was read from Redis."""
+    return json.loads(json.dumps(text))
+
+
 def situation(step=None, after=0, messages=(), receipts=(), expires=True, **more):
     """``after`` seconds into a step, whose messages have these states and receipts."""
     steps, ids = (), [f"m{n}" for n in range(len(messages) or 1)]
@@ -54,7 +62,7 @@ def situation(step=None, after=0, messages=(), receipts=(), expires=True, **more
             number=step,
             messages={id: [planned.send[0], "somewhere"] for id in ids},
             started_at=started,
-            until=planned.until if planned.wait else None,
+            until=decoded(planned.until) if planned.wait else None,
             ends_at=started + planned.wait if planned.wait else None,
             expires=expires,
             events=[["passed", "", each.send[0]] for each in WORKFLOW.steps[:step]],
@@ -221,3 +229,89 @@ def test_a_wait_takes_few_evaluations_and_ends_on_time(given, most, end):
         evaluations += 1
     assert evaluations <= most
     assert end <= after < end + 5
+
+
+FALSE = Reach((), Cause.CONDITION, "its condition is false")
+EXCLUDED = dict.fromkeys(NOBODY, FALSE)
+SKIPPED_HOOK = {"step": HOOK, "messages": [State.SKIPPED], "email": NONE}
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ({"undecided": [PUSH, SMS], "quiet": NOON}, Ask(PUSH)),
+        ({"undecided": [SMS], "quiet": NOON}, waits(3600)),
+        ({"undecided": [SMS]}, Ask(SMS)),
+        ({"undecided": [SMS], "sms": NONE}, Ask(SMS)),
+        ({"undecided": [HOOK]}, send(PUSH)),
+        ({"undecided": [EMAIL]} | NOBODY, Ask(EMAIL)),
+        ({"undecided": [PUSH], "step": SMS, "messages": [FAILED]}, send(HOOK)),
+        (EXCLUDED, "skipped: excluded"),
+        (EXCLUDED | {"inbox": FALSE}, "skipped: excluded"),
+        (EXCLUDED | {"inbox": OFF}, "skipped: opted_out"),
+        (EXCLUDED | {"always": True}, Routed()),
+        (EXCLUDED | {"always": True, "email": NONE}, "dead: unreachable"),
+        (SKIPPED_HOOK | EXCLUDED, "dead: unreachable"),
+        (SKIPPED_HOOK | {"unlisted": True}, "skipped: not_on_allowlist"),
+        (SKIPPED_HOOK | {"unlisted": True, "always": True}, Routed()),
+    ],
+)
+def test_conditions_are_asked_as_late_as_possible_and_exclusions_are_no_failures(given, expected):
+    assert comparable(route(situation(**given)).action) == expected
+
+
+def after_always(channel, *steps, **given):
+    always = FixedStep(number=-1, messages={"a": [decoded(channel), "somewhere"]}, started_at=0)
+    return replace(situation(**given), state=RunState(always=always, steps=steps))
+
+
+@pytest.mark.parametrize(
+    ("channel", "given", "expected"),
+    [
+        ("inbox", {"push": NONE}, send(PUSH)),
+        ("inbox", {"push": Reach((), Cause.CHANNELS)}, send(PUSH)),
+        ("inbox", {"push": FALSE, "sms": NONE}, send(HOOK)),
+        ("inbox", {"push": NONE, "expires_at": START}, "dead: expired"),
+        ("inbox", {"quiet": NOON}, waits(3600)),
+        ("email", {"push": NONE}, send(SMS)),
+        ("webhook", {"push": NONE}, send(SMS)),
+    ],
+)
+def test_a_step_without_an_address_still_waits_for_the_inbox_item(channel, given, expected):
+    assert comparable(route(after_always(channel, **given)).action) == expected
+
+
+def test_a_run_that_has_only_its_inbox_item_is_no_dead_letter():
+    waited = FixedStep(number=PUSH, messages={}, started_at=0, until="read", ends_at=1)
+    assert route(after_always("inbox", waited, **NOBODY)).action == Routed()
+    without_steps = Workflow(category="orders", always=["inbox"])
+    assert route(replace(after_always("inbox"), workflow=without_steps)).action == Routed()
+
+
+@pytest.mark.parametrize("state", [FAILED, State.UNDELIVERED])
+def test_a_fallback_names_its_messages_and_passes_over_no_later_step(state):
+    (event,) = route(situation(SMS, messages=[state], email=NONE)).events
+    assert (event.ids, event.cause) == (["m0"], state)
+
+
+def test_a_step_passes_over_only_its_own_unusable_channels():
+    steps = [{"send": ["push"], "wait": "1m"}, {"send": ["sms", "email"]}]
+    workflow = Workflow(category="orders", steps=steps)
+    for push, passed in ((NONE, ["push", "sms"]), (Reach(["device"]), [])):
+        events = route(replace(situation(push=push, sms=NONE), workflow=workflow)).events
+        assert [each.channel for each in events] == passed
+
+
+def test_a_run_without_a_step_says_why():
+    assert route(situation(**NOBODY)).action.detail.startswith("push: no address; sms: no")
+    assert route(situation(**SKIPPED_HOOK | EXCLUDED)).action.cause == Cause.NO_STEP_LEFT
+
+
+def test_a_wait_below_every_delay_takes_the_shortest_queue():
+    assert delay_within(0.5, [1, 5]) == 1
+
+
+@pytest.mark.parametrize("kind", ["condition", "started"])
+def test_only_passing_over_a_channel_rules_it_out(monkeypatch, kind):
+    monkeypatch.setattr(FixedStep, "history", [HistoryEvent(kind, "", channel="sms")])
+    assert route(situation(PUSH, 600, [SENT])).action == send(SMS)

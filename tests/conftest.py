@@ -28,6 +28,7 @@ from tests.support.looping import closing_transfers
 from tests.support.rabbitmq.vhosts import ReusedVhost, Vhost, new_vhost
 
 pytest_plugins = [
+    "tests.support.plugins.budgets",
     "tests.support.plugins.capabilities",
     "tests.support.plugins.retries",
     "tests.support.plugins.scheduling",

@@ -49,10 +49,11 @@ def test_an_inbox_token_expires_and_does_not_open_the_preferences():
     assert LINKS.read(token, "preferences", now=0) is None
 
 
+@pytest.mark.quick
 def test_a_changed_token_is_refused():
     token = token_of(LINKS.preferences_url(ADA, "news"))
     changed = [token.replace(ADA, BO), token.replace("news", "orders"), token[:-1], f"{token}\n"]
-    for each in [*changed, token.upper(), "", "é", f"{ADA}.news.{'0' * 32}"]:
+    for each in [*changed, token.upper(), "", "é", f"{ADA}.news.", f"{ADA}.news.{'0' * 32}"]:
         assert LINKS.read(each, "preferences", now=0) is None
     assert LinkSettings().read(token, "preferences", now=0) is None
 

@@ -12,6 +12,7 @@ from notify.providers.email.smtp_replies import SmtpStage, readable, refusal
 from notify.providers.redaction import excerpt, private_to
 from notify.recipients import normalise_phone
 from notify.templates.variables import VariableType
+from tests.support.plugins.budgets import check_budget
 
 # So long that a search that begins anew at each character takes seconds.
 SHORT = 20_000
@@ -47,6 +48,7 @@ def _dial(text: str) -> None:
         normalise_phone(text + "!", "DE")
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("unit", UNITS)
 @pytest.mark.parametrize("read", [_refuse, _quote, _quote_data, _fill_in, _dial])
 def test_four_times_the_text_takes_no_ten_times_as_long(
@@ -68,4 +70,4 @@ def test_four_times_the_text_takes_no_ten_times_as_long(
         return min(times)
 
     short, long = least(SHORT), least(4 * SHORT)
-    assert long < max(0.001, 10 * short)
+    check_budget(long, max(0.001, 10 * short))

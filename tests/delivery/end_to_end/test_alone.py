@@ -10,6 +10,7 @@ import redis
 
 from notify.core.message import Envelope
 from tests.support.deployment import Deployment, sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -49,6 +50,7 @@ def test_it_may_wait_long_for_its_turn_with_others_behind_it(
     assert deployment.depth("notify.dead") == 0
 
 
+@pytest.mark.budgeted
 def test_it_is_handed_back_when_its_worker_stops(deploy: Callable[..., Deployment]) -> None:
     limit = PROVIDER + 'rate = "6/h"\n'
     deployment = deploy(providers={"sms": limit}, concurrency=1)
@@ -61,7 +63,7 @@ def test_it_is_handed_back_when_its_worker_stops(deploy: Callable[..., Deploymen
     time.sleep(4)  # until it waits for its turn
     stopped = time.monotonic()
     assert worker.stop() == 0
-    assert time.monotonic() - stopped < 10
+    check_budget(time.monotonic() - stopped, 10)
     deployment.until_depth("notify.sms.normal", 1)
     assert deployment.depth("notify.dead") == 0
     assert deployment.ledger.record(patient.notification.id) is None

@@ -16,6 +16,7 @@ from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.testing.sandbox import Answer
 from tests.support.deployment import Deployment, sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.waiting import eventually
 
@@ -110,6 +111,7 @@ def test_retries_that_never_succeed_end_in_the_archive(deploy: Callable[..., Dep
 
 
 @pytest.mark.promise
+@pytest.mark.quick
 def test_the_same_id_is_delivered_once_and_other_content_is_a_conflict(
     deployment: Deployment,
 ) -> None:
@@ -138,6 +140,7 @@ def test_an_expired_notification_is_archived_unsent(deployment: Deployment) -> N
     assert deployment.sandbox.received() == []
 
 
+@pytest.mark.budgeted
 @pytest.mark.promise
 def test_urgent_does_not_wait_behind_normal(deployment: Deployment) -> None:
     deployment.sandbox.script("*", then=Answer(delay=0.3))
@@ -149,7 +152,7 @@ def test_urgent_does_not_wait_behind_normal(deployment: Deployment) -> None:
     published = time.time()
     deployment.send(urgent)
     arrived = deployment.sandbox.wait_for(1, 20, urgent.recipient)[0].at
-    assert arrived - published < 5
+    check_budget(arrived - published, 5)
     assert deployment.ready() > 0
 
 

@@ -15,6 +15,7 @@ from notify.local.servers import PrivateServers
 from notify.stores import provision
 from notify.testing.sandbox import Answer
 from tests.support.deployment import Deployment, Process, sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.rabbitmq.node import evaluate
 from tests.support.waiting import eventually
@@ -41,6 +42,7 @@ def impatient(servers: PrivateServers, seconds: float) -> Iterator[None]:
         evaluate(servers, _SET.format(1_800_000, 60_000))
 
 
+@pytest.mark.budgeted
 def test_a_gateway_slower_than_the_consumer_timeout_stops_nothing(
     deploy: Callable[..., Deployment], restartable: PrivateServers
 ) -> None:
@@ -59,7 +61,7 @@ def test_a_gateway_slower_than_the_consumer_timeout_stops_nothing(
         after = sms(recipient="+491720000000")
         deployment.send(after)
         deployment.sandbox.wait_for(1, 30, after.recipient)
-        assert time.monotonic() - lost < WITHIN
+        check_budget(time.monotonic() - lost, WITHIN)
         for notification in (late, *others):
             assert deployment.until_sent(notification.id).attempt == 1
         row = eventually(lambda: deployment.store.get(never.id), "a dead letter", 40)[0]
@@ -70,6 +72,7 @@ def test_a_gateway_slower_than_the_consumer_timeout_stops_nothing(
     assert worker.popen.poll() is None
 
 
+@pytest.mark.budgeted
 @pytest.mark.promise
 def test_a_frozen_redis_pauses_a_worker_that_goes_on_when_it_answers(
     deployment: Deployment, restartable_redis: PrivateServers
@@ -95,7 +98,7 @@ def test_a_frozen_redis_pauses_a_worker_that_goes_on_when_it_answers(
         os.kill(restartable_redis.redis_pid, signal.SIGCONT)
     thawed = time.monotonic()
     deployment.sandbox.wait_for(len(begun) + 1, 30)
-    assert time.monotonic() - thawed < WITHIN
+    check_budget(time.monotonic() - thawed, WITHIN)
     for notification in (*begun, *backlog):
         assert deployment.until_sent(notification.id).attempt == 1
     sent = Counter(item.id for item in deployment.sandbox.received())
@@ -106,6 +109,7 @@ def test_a_frozen_redis_pauses_a_worker_that_goes_on_when_it_answers(
     assert worker.popen.poll() is None
 
 
+@pytest.mark.budgeted
 @pytest.mark.promise
 def test_a_queue_that_is_made_anew_is_consumed(deployment: Deployment) -> None:
     """Deleted and declared within milliseconds, when some of its messages were delivered."""
@@ -120,7 +124,7 @@ def test_a_queue_that_is_made_anew_is_consumed(deployment: Deployment) -> None:
     deployment.send(*after)
     for notification in after:
         worker = supervised(deployment, worker, notification.id)
-    assert time.monotonic() - anew < 30
+    check_budget(time.monotonic() - anew, 30)
     sent = Counter(item.id for item in deployment.sandbox.received())
     assert sent == Counter(n.id for n in (*before, *after))
 

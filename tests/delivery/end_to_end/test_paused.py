@@ -9,6 +9,7 @@ import requests
 from notify.broker.topology import work_queue
 from tests.support.celery_cli import cut
 from tests.support.deployment import Deployment, Process, sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -27,11 +28,12 @@ def paused(deployment: Deployment) -> Process:
     return worker
 
 
+@pytest.mark.budgeted
 def test_it_stops_within_seconds(deployment: Deployment) -> None:
     worker = paused(deployment)
     stopped = time.monotonic()
     assert worker.stop() == 0
-    assert time.monotonic() - stopped < 8
+    check_budget(time.monotonic() - stopped, 8)
     assert deployment.ready() == 20
 
 

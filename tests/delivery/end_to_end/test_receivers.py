@@ -12,6 +12,7 @@ from notify.client import Client
 from notify.core.notification import Notification
 from notify.testing.sandbox import EVERYONE, Answer, Sandbox
 from tests.support.deployment import Deployment
+from tests.support.plugins.budgets import check_budget
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -60,7 +61,9 @@ def seconds_to(deployment: Deployment, receiver: Sandbox, *notifications: Notifi
     return time.monotonic() - started
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("status", [429, 503])
+@pytest.mark.quick
 def test_who_asks_for_patience_gets_it_and_nobody_else_has_to_wait(
     status: int, deploy: Callable[..., Deployment], start: Start
 ) -> None:
@@ -73,9 +76,9 @@ def test_who_asks_for_patience_gets_it_and_nobody_else_has_to_wait(
     urgent = hook(busy, priority="urgent")
     deployment.send(second, urgent)
     others = [hook(good, f"/hook/{n}", p) for n in range(3) for p in ("normal", "urgent")]
-    assert seconds_to(deployment, good, *others) < SOON
+    check_budget(seconds_to(deployment, good, *others), SOON)
     # Platforms answer for one URL at a time.
-    assert seconds_to(deployment, busy, hook(busy, "/hook/b")) < SOON
+    check_budget(seconds_to(deployment, busy, hook(busy, "/hook/b")), SOON)
     for worker in workers:
         deployment.until_logged(worker, '"outcome":"receiver held"')
     assert [item.id for item in busy.received("/hook/a")] == [first.id]
@@ -88,6 +91,7 @@ def test_who_asks_for_patience_gets_it_and_nobody_else_has_to_wait(
     assert "/hook/a" not in text
 
 
+@pytest.mark.budgeted
 def test_a_robot_that_gets_too_much_stops_no_other(
     deploy: Callable[..., Deployment],
 ) -> None:
@@ -101,9 +105,10 @@ def test_a_robot_that_gets_too_much_stops_no_other(
     deployment.send(first)
     deployment.until_settled(first.id)
     others = [hook(robots, f"/hook/{n}") for n in range(5)]
-    assert seconds_to(deployment, robots, *others) < SOON
+    check_budget(seconds_to(deployment, robots, *others), SOON)
 
 
+@pytest.mark.budgeted
 def test_silence_keeps_a_few_threads_busy_and_not_all(
     deploy: Callable[..., Deployment], start: Start
 ) -> None:
@@ -113,10 +118,11 @@ def test_silence_keeps_a_few_threads_busy_and_not_all(
     deployment.send(*(hook(silent) for _ in range(40)))
     silent.wait_for(1, 20, accepted_only=False)
     for _ in range(3):
-        assert seconds_to(deployment, good, hook(good)) < SOON
+        check_budget(seconds_to(deployment, good, hook(good)), SOON)
     assert len(silent.received()) <= 2
 
 
+@pytest.mark.budgeted
 @pytest.mark.promise
 def test_ten_silent_receivers_leave_a_thread_for_whoever_answers(
     deploy: Callable[..., Deployment], start: Start
@@ -128,7 +134,7 @@ def test_ten_silent_receivers_leave_a_thread_for_whoever_answers(
     for each in silent:
         each.wait_for(1, 20, accepted_only=False)
     for _ in range(3):
-        assert seconds_to(deployment, good, hook(good)) < SOON
+        check_budget(seconds_to(deployment, good, hook(good)), SOON)
 
 
 @pytest.mark.drill

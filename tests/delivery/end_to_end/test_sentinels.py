@@ -13,6 +13,7 @@ import pytest
 from notify.client import Client
 from notify.local.servers import Servers
 from tests.support.deployment import Deployment, sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.redis.sentinels import Watched
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -58,7 +59,9 @@ class Load:
                 self.ids.add(notification.id)
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("killed", [True, False], ids=["killed", "paused"])
+@pytest.mark.quick
 def test_workers_go_on_with_the_next_master_and_send_nothing_without_a_claim(
     killed: bool, deploy: Callable[..., Deployment], watched: Watched
 ) -> None:
@@ -76,7 +79,7 @@ def test_workers_go_on_with_the_next_master_and_send_nothing_without_a_claim(
             deployment.until_logged(worker, '"event":"paused"')
             before = len(deployment.sandbox.received())
             deployment.sandbox.wait_for(before + 1, 3 * WITHIN)
-            assert time.monotonic() - lost < WITHIN
+            check_budget(time.monotonic() - lost, WITHIN)
             # One that was only paused believes for a while that it still is the master.
             paused.close()
             deployment.sandbox.wait_for(before + 100, 60)

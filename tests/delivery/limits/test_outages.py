@@ -15,6 +15,7 @@ from notify.limits import Granted, Limits, Sample
 from notify.local.servers import PrivateServers
 from notify.redis_client.connection import SharedRedis
 from tests.delivery.limits.driver import SMS, limited
+from tests.support.plugins.budgets import check_budget
 
 pytestmark = pytest.mark.redis
 
@@ -39,7 +40,7 @@ def refusal(limits: Limits, act: Callable[[Limits], object]) -> str:
     started = time.monotonic()
     with pytest.raises(LedgerUnavailable) as raised:
         act(limits)
-    assert time.monotonic() - started < 1
+    check_budget(time.monotonic() - started, 1)
     text = str(raised.value)
     assert text.startswith("Redis: ")
     for value in (RECIPIENT, "d1gest", "order-7", "t0ken", "ada"):
@@ -47,6 +48,7 @@ def refusal(limits: Limits, act: Callable[[Limits], object]) -> str:
     return text
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("act", ALL.values(), ids=list(ALL))
 def test_a_refused_connection(act: Callable[[Limits], object]) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -63,6 +65,7 @@ def impatient(redis_url: str, prefix: str) -> Iterator[Limits]:
     limits.close()
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("act", ALL.values(), ids=list(ALL))
 def test_a_frozen_server(
     act: Callable[[Limits], object], impatient: Limits, restartable_redis: PrivateServers
@@ -78,6 +81,7 @@ def test_a_frozen_server(
     act(impatient)
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("name", ["release", "states", "take_trial_permit", "set_mode"])
 def test_a_full_server_answers_and_can_be_steered(
     name: str, limits: Limits, raw: redis.Redis, restartable_redis: PrivateServers

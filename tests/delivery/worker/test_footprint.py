@@ -27,6 +27,8 @@ UNITS = {
 BEATEN = "notify_heartbeat_last_success_timestamp_seconds"
 
 
+@pytest.mark.drill
+@pytest.mark.latency
 def test_a_small_host_is_enough(deploy: Callable[..., Deployment]) -> None:
     first = first_of(len(PROCESSES))
     deployment = deploy(metrics=f'{first}\nlook_every = "0.5s"\nheartbeat_every = "2s"')

@@ -18,6 +18,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from tests.delivery.worker.strangers import Stranger, changed, good, own, publish
 from tests.support.deployment import Deployment, sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
@@ -47,6 +48,7 @@ def memory_at_most(pid: int) -> int:
     return int(re.findall(r"VmHWM:\s*(\d+) kB", status)[0]) // 1024
 
 
+@pytest.mark.budgeted
 def test_no_message_of_a_publisher_holds_up_an_urgent_text(deployment: Deployment) -> None:
     """Celery's own tasks, a bomb, and what is nested deep enough to end Python 3.13."""
     deployment.fork = False  # its memory is measured
@@ -78,7 +80,7 @@ def test_no_message_of_a_publisher_holds_up_an_urgent_text(deployment: Deploymen
     assert sorted(each or b"" for each in raw) == sorted(stranger.body for stranger in strangers)
     assert deployment.depth(VICTIM) == 0
     assert worker.popen.poll() is None
-    assert memory_at_most(worker.popen.pid) < 250
+    check_budget(memory_at_most(worker.popen.pid), 250)
 
 
 def forged_letter(id: str) -> Stranger:

@@ -33,7 +33,7 @@ from tests.support.providers.replying import (
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("opt-outs")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 KEYS = {
     "crm": {"scopes": ["suppress", "suppressions"]},

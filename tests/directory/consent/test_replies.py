@@ -42,7 +42,7 @@ from tests.support.providers.replying import (
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("replies")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 SETTING = 'replies_callback = "desk"\n'
 GATEWAY = """

@@ -14,7 +14,7 @@ from tests.support.deployment import ROOT, Deployment
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.web.api_client import Application, problem
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("people-api")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 KEYS = {
     "accounts": {"scopes": ["people"]},

@@ -201,6 +201,8 @@ def test_an_escaped_cell_is_read_back_unchanged(text):
     assert original_text(reversible_cell(text)) == text
 
 
+@pytest.mark.drill
+@pytest.mark.latency
 def test_memory_does_not_grow_with_the_number_of_people(run):
     def peak(count):
         rows = "".join(f"u{count}-{n},{n}-{'a' * 50}@example.com\n" for n in range(count))

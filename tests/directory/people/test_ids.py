@@ -19,7 +19,7 @@ from tests.support.waiting import eventually
 from tests.support.web.nginx import documented_proxy
 from tests.support.workflows.people_site import people_site
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("people-ids")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 
 @pytest.fixture(scope="module")

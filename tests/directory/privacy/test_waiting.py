@@ -14,10 +14,7 @@ from tests.support.directory.store_contents import everything
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import people_site
 
-pytestmark = [
-    *(pytest.mark.broker, pytest.mark.redis, pytest.mark.promise),
-    pytest.mark.xdist_group("erasing what waits"),
-]
+pytestmark = [*(pytest.mark.broker, pytest.mark.redis, pytest.mark.promise)]
 
 SECRET = "open-sesame"
 

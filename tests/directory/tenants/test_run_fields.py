@@ -18,7 +18,7 @@ from tests.support.web.api_client import NEXT_YEAR, problem
 from tests.support.workflows.people_site import Someone
 from tests.support.workflows.waiting_places import DIGEST, make_due
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("run fields")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 INVOICE = Attachment("7.pdf", b"%PDF\x00\xff")
 

@@ -293,7 +293,8 @@ def test_a_name_that_is_a_schedules_is_refused(deployment: Deployment) -> None:
         run_batch(deployment.settings, "schedule-bills-20270301T080000Z", [sms()])
 
 
-@pytest.mark.slow
+@pytest.mark.drill
+@pytest.mark.latency
 def test_memory_does_not_grow_with_the_rows(deployment: Deployment, tmp_path: Path) -> None:
     """A hundred thousand wrong and good rows are checked, and the good ones published."""
     measured = tmp_path / "measured.py"

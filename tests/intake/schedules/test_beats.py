@@ -24,6 +24,7 @@ from notify.testing.sandbox import EVERYONE, Answer
 from tests.intake.schedules.people import table
 from tests.support.cli.running import Ran, shell_of
 from tests.support.deployment import Deployment, Process
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.waiting import eventually
@@ -125,6 +126,7 @@ def test_each_planned_instant_is_delivered_once(deployment: Deployment, shell: S
     assert [row["name"] for row in json.loads(shell("schedule", "list", "--json").out)] == ["tick"]
 
 
+@pytest.mark.budgeted
 @pytest.mark.slow
 @pytest.mark.parametrize("harm", ["kill", "pause", "partition"])
 def test_another_beat_takes_over_and_no_occurrence_is_lost(
@@ -146,7 +148,7 @@ def test_another_beat_takes_over_and_no_occurrence_is_lost(
         else:
             proxy.pause()
         deployment.until_logged(other, '"leading"', 30)
-        assert datetime.now(UTC) - lost < timedelta(seconds=15)
+        check_budget((datetime.now(UTC) - lost).total_seconds(), 15)
         eventually(lambda: queue.drain() >= len(wanted), "all occurrences", 40)
         if harm == "pause":
             first.popen.send_signal(signal.SIGCONT)
@@ -204,6 +206,7 @@ def test_killed_after_it_published_it_is_published_again_and_sent_once(
     assert delivered(deployment) == {f"schedule:once:{at:%Y%m%dT%H%M%SZ}": 1}
 
 
+@pytest.mark.budgeted
 def test_a_beat_that_is_stopped_makes_way_at_once(deployment: Deployment, shell: Shell) -> None:
     first = beat(deployment)
     deployment.until_logged(first, '"leading"')
@@ -215,7 +218,7 @@ def test_a_beat_that_is_stopped_makes_way_at_once(deployment: Deployment, shell:
     assert first.stop() == 0
     deployment.until_logged(other, "schedule fired")
     # Far sooner than a lock that was left behind would have run out.
-    assert datetime.now(UTC) - began < timedelta(seconds=9)
+    check_budget((datetime.now(UTC) - began).total_seconds(), 9)
     assert other.stop(5) == 0
 
 

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from notify.config.zone_rules import load_zone
 from notify.schedules.recurrence import Recurrence
 from tests.intake.schedules.reference import MINUTE, Clock, Fields, changes, clock, firings, zones
+from tests.support.plugins.budgets import check_budget
 
 COARSE = (
     "30 2 * * *",
@@ -174,12 +175,13 @@ def test_days_of_twelve_years(text: str) -> None:
     assert [*Recurrence(cron=text).between(start - MINUTE, mornings[-1])] == expected
 
 
+@pytest.mark.budgeted
 def test_looking_back_over_a_long_gap_does_not_list_the_months_before_it() -> None:
     began = time.process_time()
     newest = Recurrence(cron="* * * JAN-JUN *").backwards(datetime(2027, 12, 31, tzinfo=UTC))
     july = datetime(2027, 7, 1, tzinfo=UTC)
     assert list(islice(newest, 100)) == [july - n * MINUTE for n in range(1, 101)]
-    assert time.process_time() - began < 2
+    check_budget(time.process_time() - began, 2)
 
 
 @settings(max_examples=200, deadline=None)

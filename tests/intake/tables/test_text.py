@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from notify.errors import InvalidInput
 from tests.support.intake.table_files import PHONE, problems, read, refusal, texts
+from tests.support.plugins.budgets import check_budget
 
 HEAD = "recipient,text\n"
 ROW = {"recipient": PHONE, "text": 'Grüße, "Ada"; à bientôt'}
@@ -182,6 +183,7 @@ def test_an_array_is_split_correctly_wherever_a_chunk_ends(values, indent, shift
     assert [row.cells for row in rows] == items
 
 
+@pytest.mark.budgeted
 def test_a_row_of_many_lines_is_refused_at_the_limit():
     content = gzip.compress(f"{HEAD}{PHONE},".encode() + b'"ab\n",' * 1_000_000, compresslevel=1)
     tracemalloc.start()
@@ -191,7 +193,7 @@ def test_a_row_of_many_lines_is_refused_at_the_limit():
     finally:
         tracemalloc.stop()
     assert message.startswith("list:2: the row has more than 1048576 characters")
-    assert peak < 25_000_000
+    check_budget(peak, 25_000_000)
 
 
 def test_thousands_of_empty_columns_are_read():

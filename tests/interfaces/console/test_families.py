@@ -23,12 +23,7 @@ from tests.support.workflows.endpoints_site import KEY, Customer
 from tests.support.workflows.people_site import Someone, people_site, sms_then_email
 from tests.support.workflows.waiting_places import make_due
 
-pytestmark = [
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.slow,
-    pytest.mark.xdist_group("family-status"),
-]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
 REFUSED = Answer(smtp_stage="rcpt", smtp_reply="550 5.7.1 not wanted")
 CODE = {"code": "7"}

@@ -27,12 +27,7 @@ from tests.support.workflows.digests import FILES, send_item, write_digest
 from tests.support.workflows.people_site import CATEGORIES, Someone, people_site, sms_then_email
 from tests.support.workflows.waiting_places import make_due, quiet_now
 
-pytestmark = [
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.slow,
-    pytest.mark.xdist_group("outcomes"),
-]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
 SMS = 'steps = [{ send = ["sms"] }]'
 BOTH = 'steps = [{ send = ["sms", "email"] }]'

@@ -22,7 +22,7 @@ from tests.support.web.browser import watched_page
 from tests.support.web.page_checks import HOSTILE, check_page
 from tests.support.workflows.people_site import Someone, people_site, sms_then_email, write_workflow
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("runs")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 WORKFLOWS = {
     "fallback": f'always = ["inbox"]\n{sms_then_email("delivered")}',

@@ -33,12 +33,7 @@ from tests.support.workflows.endpoints_site import KEY
 from tests.support.workflows.people_site import people_site, sms_then_email, write_workflow
 from tests.support.workflows.waiting_places import make_due
 
-pytestmark = [
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.slow,
-    pytest.mark.xdist_group("console-tasks"),
-]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
 STAFF = ("ada", "bo", "cy", "di", "ed", "flo")
 EMAIL, CODE = 'steps = [{ send = ["email"] }]', {"code": "7"}

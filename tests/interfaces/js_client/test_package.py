@@ -31,7 +31,6 @@ from tests.support.manual import fenced
 from tests.support.providers.push_values import NODE
 from tests.support.rabbitmq.vhosts import new_vhost
 
-pytestmark = pytest.mark.xdist_group("js-client")
 CASES = Path(__file__).with_name("cases.ts")
 GUIDE = dict(fenced(ROOT / "ops/guides/js-client.md", "ts"))
 KEYS = {

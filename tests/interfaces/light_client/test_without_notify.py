@@ -120,6 +120,7 @@ def test_the_reference_librarys_signature_is_accepted(secret):
     assert verify_callback(body.encode(), signed(body), secret).sequence == 3
 
 
+@pytest.mark.quick
 def test_a_forged_old_or_malformed_callback_is_refused():
     body = json.dumps({"data": EVENT})
     for content, headers in [
@@ -128,6 +129,8 @@ def test_a_forged_old_or_malformed_callback_is_refused():
         (body, signed(body, age=timedelta(minutes=6))),
         (body, signed(body) | {"Webhook-Timestamp": "now"}),
         (body, signed(body) | {"Webhook-Signature": "v1,ü"}),
+        (body, signed(body) | {"Webhook-Signature": "v1,"}),
+        (body, signed(body) | {"Webhook-Signature": ""}),
         (body, {}),
         ("[]", signed("[]")),
     ]:

@@ -20,6 +20,7 @@ from notify.web.api.body_limits import limits_for
 from notify.web.api.models import NewNotification
 from tests.support.configs import WEBHOOK, load
 from tests.support.deployment import ROOT, Deployment
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.web.api_client import TEXT, Application, problem
 
@@ -136,6 +137,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("case", REFUSED)
 def test_refusing_a_body_takes_little_memory_and_delays_nobody(api, case):
     """A delay is measured in the API's CPU time, so a busy machine does not add to it."""
@@ -149,8 +151,8 @@ def test_refusing_a_body_takes_little_memory_and_delays_nobody(api, case):
             assert api.reader.call("GET", "templates").status_code == 200
             delays.append(api.cpu_seconds() - start)
     assert refusal.result().status_code == status, refusal.result().text[:500]
-    assert max(delays) < 0.5
-    assert api.memory("VmHWM") - before < 100 * MB
+    check_budget(max(delays), 0.5)
+    check_budget(api.memory("VmHWM") - before, 100 * MB)
 
 
 def first_response(application, path, length):

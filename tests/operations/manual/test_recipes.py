@@ -18,7 +18,7 @@ from tests.support.manual import MANUAL, commands, fenced
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("recipes")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 PAGE, SECRET = MANUAL.with_name("recipes.md"), "k" * 44
 

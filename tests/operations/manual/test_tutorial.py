@@ -29,12 +29,7 @@ from tests.support.ports import first_of, is_listening
 from tests.support.waiting import eventually
 from tests.support.web.browser import browser as browser
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.xdist_group("tutorial"),
-]
+pytestmark = [pytest.mark.slow, pytest.mark.broker, pytest.mark.redis]
 
 TUTORIAL = MANUAL.with_name("tutorial.md")
 PATIENCE = 120

@@ -7,7 +7,7 @@ import pytest
 from tests.operations.systemd.host import UNITS
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
 APPLYING = "secrets-for-notify.service"
 SECRETS = "/etc/notify/secrets"

@@ -9,7 +9,7 @@ import pytest
 from tests.operations.systemd.host import SANDBOX, Host
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
 CONNECTING = Path(__file__).parents[3] / "ops/runbooks/connect-an-application.md"
 RECEIPTS = """

@@ -20,6 +20,7 @@ __all__ = ["signer"]
 
 
 @pytest.mark.parametrize("text", TEXTS)
+@pytest.mark.quick
 def test_what_arrives_verifies(
     sandbox: Sandbox, signer: tuple[DkimSettings, bytes], text: str
 ) -> None:

@@ -17,6 +17,7 @@ from notify.core.outcomes import (
 )
 from notify.providers import Provider, build_provider
 from notify.testing.sandbox import SMTP_CONNECTION, Answer, Sandbox
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.mail_peers import mail_server, say_nothing
 from tests.support.providers.peers import Peer, blackhole, refused_port
 from tests.support.providers.values import ADDRESS, TEXTS, failure, kind, mail, mail_settings
@@ -115,13 +116,14 @@ def test_every_stage_dropped(
     assert mails.send(mail(), deadline=2).code == "250"
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("word", ["EHLO", "MAIL", "RCPT", "DATA", "."])
 @pytest.mark.parametrize("hello", [b"250 peer\r\n", b"250-peer\r\n250 PIPELINING\r\n"])
 def test_a_silent_server_is_given_up_at_the_deadline(word: str, hello: bytes) -> None:
     started = monotonic()
     with Peer(mail_server({"EHLO": hello, word: say_nothing})) as peer:
         error = failure(build_provider(mail_settings(peer.port)), mail(), deadline=1.0)
-    assert monotonic() - started < 4
+    check_budget(monotonic() - started, 4)
     assert kind(error) == (
         (UnknownOutcome, Reason.DEADLINE_PASSED)
         if word == "."

@@ -10,6 +10,7 @@ import pytest
 
 from notify.core.outcomes import Reason, TemporaryFailure
 from notify.providers import build_provider
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.mail_peers import mail_server
 from tests.support.providers.peers import Peer, blackhole
 from tests.support.providers.values import failure, kind, mail, mail_settings
@@ -40,15 +41,17 @@ def test_one_that_does_not_answer_leaves_time_for_the_next(
         assert provider.send(mail(), deadline=3).code == "250"
 
 
+@pytest.mark.budgeted
 def test_thousands_of_addresses_end_at_the_deadline_too(resolver: list[Any], silent: Any) -> None:
     resolver += [silent] * 4000
     provider = build_provider(mail_settings(25, host="many.example"))
     started = monotonic()
     error = failure(provider, mail(), deadline=0.5)
     assert kind(error) == (TemporaryFailure, Reason.CONNECTION_FAILED)
-    assert monotonic() - started < 3
+    check_budget(monotonic() - started, 3)
 
 
+@pytest.mark.budgeted
 def test_a_lookup_that_hangs_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     release = threading.Event()
 
@@ -62,7 +65,7 @@ def test_a_lookup_that_hangs_is_given_up(monkeypatch: pytest.MonkeyPatch) -> Non
     error = failure(provider, mail(), deadline=0.5)
     release.set()
     assert kind(error) == (TemporaryFailure, Reason.CONNECTION_FAILED)
-    assert monotonic() - started < 3
+    check_budget(monotonic() - started, 3)
 
 
 @pytest.mark.parametrize("host", ["nonexistent.invalid", "a" * 64 + ".example", "a..b.example"])

@@ -24,6 +24,7 @@ from notify.errors import ConfigError
 from notify.providers import Provider, build_provider
 from notify.providers.email import smtp
 from notify.testing.sandbox import Sandbox
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.mail_peers import mail_server, say_nothing
 from tests.support.providers.peers import Peer, refused_port
 from tests.support.providers.values import ADDRESS, failure, kind, mail, mail_settings
@@ -109,6 +110,7 @@ def test_tls(security: str, server_tls: ssl.SSLContext, certificate: tuple[Path,
         assert kind(failure(wary, mail())) == (TemporaryFailure, Reason.TLS_UNTRUSTED)
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("security", ["starttls", "tls"])
 def test_the_deadline_holds_over_tls(
     security: str, server_tls: ssl.SSLContext, certificate: tuple[Path, Path]
@@ -121,7 +123,7 @@ def test_the_deadline_holds_over_tls(
         settings = mail_settings(peer.port, security=security, ca_file=str(certificate[0]))
         error = failure(build_provider(settings), mail(), deadline=0.5)
     assert kind(error) == (UnknownOutcome, Reason.DEADLINE_PASSED)
-    assert monotonic() - started < 2
+    check_budget(monotonic() - started, 2)
 
 
 @pytest.mark.parametrize(

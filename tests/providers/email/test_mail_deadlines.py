@@ -11,6 +11,7 @@ import pytest
 
 from notify.core.outcomes import Reason, TemporaryFailure, UnknownOutcome
 from notify.providers import Provider, build_provider
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.mail_peers import Reply, mail_server, say_nothing
 from tests.support.providers.peers import Peer
 from tests.support.providers.values import failure, kind, mail, mail_settings
@@ -114,6 +115,7 @@ def test_the_deadline_holds_on_a_connection_that_is_used_again(
         assert peer.connections == 1
 
 
+@pytest.mark.budgeted
 def test_a_reply_that_never_ends_ends_at_the_deadline(
     security: str, tls: ssl.SSLContext | None, certificate: tuple[Path, Path]
 ) -> None:
@@ -132,7 +134,7 @@ def test_a_reply_that_never_ends_ends_at_the_deadline(
             provider.send(mail(), deadline=30.0)
         started = monotonic()
         error = failure(provider, mail(), deadline=1.0)
-        assert monotonic() - started < 20
+        check_budget(monotonic() - started, 20)
     assert kind(error) == (UnknownOutcome, Reason.DEADLINE_PASSED)
 
 

@@ -15,6 +15,7 @@ from notify.core.outcomes import (
 )
 from notify.providers import Provider
 from notify.testing.sandbox import Answer, Sandbox
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.peers import (
     OK,
     Peer,
@@ -36,6 +37,7 @@ def _bad_status_line(connection: socket.socket) -> None:
     connection.sendall(b"220 mail.example ESMTP\r\n")
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize(
     ("serve", "reason"),
     [
@@ -55,7 +57,7 @@ def test_no_answer_after_the_request_is_unknown(
     with Peer(serve) as peer:
         error = failure(hooks, hook(peer.url), deadline=0.4)
     assert kind(error) == (UnknownOutcome, reason)
-    assert monotonic() - started < 2
+    check_budget(monotonic() - started, 2)
 
 
 def test_a_request_that_nobody_reads_is_unknown(hooks: Provider) -> None:
@@ -67,6 +69,7 @@ def test_a_request_that_nobody_reads_is_unknown(hooks: Provider) -> None:
     assert kind(error) == (UnknownOutcome, Reason.DEADLINE_PASSED)
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize(
     "serve",
     [
@@ -91,7 +94,7 @@ def test_a_success_counts_whatever_follows_its_status(
     with Peer(serve) as peer:
         receipt = hooks.send(hook(peer.url), deadline=0.4)
     assert receipt.code in ("200", "204")
-    assert monotonic() - started < 2
+    check_budget(monotonic() - started, 2)
     assert "/hook" not in "".join(r.getMessage() for r in caplog.records if r.levelno > 10)
 
 
@@ -122,15 +125,17 @@ def test_endless_headers_do_not_hold_us(hooks: Provider) -> None:
     assert kind(error) == (TemporaryFailure, Reason.PROVIDER_BUSY)
 
 
+@pytest.mark.budgeted
 def test_a_gzip_bomb_is_not_inflated(hooks: Provider) -> None:
     bomb = gzip.compress(b"0" * 50_000_000)
     head = f"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: {len(bomb)}\r\n\r\n"
     with Peer(answering(head.encode() + bomb)) as peer:
         started = monotonic()
         assert hooks.send(hook(peer.url), deadline=2).code == "200"
-    assert monotonic() - started < 2
+    check_budget(monotonic() - started, 2)
 
 
+@pytest.mark.budgeted
 def test_never_sent_is_temporary(hooks: Provider) -> None:
     expected = TemporaryFailure, Reason.CONNECTION_FAILED
     assert kind(failure(hooks, hook(f"http://127.0.0.1:{refused_port()}/"))) == expected
@@ -144,7 +149,7 @@ def test_never_sent_is_temporary(hooks: Provider) -> None:
         error = failure(hooks, hook(f"http://127.0.0.1:{port}/"), deadline=0.3)
     assert kind(error) == expected
     assert error.detail == "timed out"
-    assert monotonic() - started < 2
+    check_budget(monotonic() - started, 2)
 
 
 def test_a_host_that_cannot_be_encoded_is_refused(hooks: Provider) -> None:

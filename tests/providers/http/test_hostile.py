@@ -17,6 +17,7 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.providers import Provider, build_provider
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.peers import Peer, read_request, reading, reset_on_close
 from tests.support.providers.values import failure, hook, kind, sms, sms_settings
 
@@ -156,6 +157,7 @@ def peak() -> Iterator[Callable[[], int]]:
     tracemalloc.stop()
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize(("name", "serve", "expected"), HOSTILE, ids=[case[0] for case in HOSTILE])
 def test_an_attempt_costs_its_deadline_and_a_little_memory(
     hooks: Provider,
@@ -167,13 +169,14 @@ def test_an_attempt_costs_its_deadline_and_a_little_memory(
     with Peer(serve) as peer:
         started = monotonic()
         error = failure(hooks, hook(peer.url), deadline=DEADLINE)
-        assert monotonic() - started < DEADLINE + 1
+        check_budget(monotonic() - started, DEADLINE + 1)
         assert peer.connections == 1
     assert kind(error) == expected
-    assert peak() < MEMORY
+    check_budget(peak(), MEMORY)
     assert len(error.answer) <= 300
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize(("name", "serve", "expected"), ENDLESS, ids=[each[0] for each in ENDLESS])
 def test_what_does_not_end_is_not_read_until_the_deadline(
     hooks: Provider, name: str, serve: Serve, expected: tuple[type[DeliveryFailure], Reason]
@@ -182,16 +185,17 @@ def test_what_does_not_end_is_not_read_until_the_deadline(
     with Peer(serve) as peer:
         started = monotonic()
         error = failure(hooks, hook(peer.url), deadline=20)
-        assert monotonic() - started < 20
+        check_budget(monotonic() - started, 20)
     assert kind(error) == expected
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("serve", [reading, _by_bytes(b"\x16\x03\x03\x40\x00")])
 def test_tls_that_stalls_in_the_handshake(hooks: Provider, serve: Serve) -> None:
     with Peer(serve) as peer:
         started = monotonic()
         error = failure(hooks, hook(peer.url.replace("http", "https", 1)), deadline=DEADLINE)
-        assert monotonic() - started < DEADLINE + 1
+        check_budget(monotonic() - started, DEADLINE + 1)
     assert kind(error) == (TemporaryFailure, Reason.CONNECTION_FAILED)
 
 

@@ -21,6 +21,7 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.providers.http.client import MAX_BODY, HttpClient, Request, Response
+from tests.support.plugins.budgets import check_budget
 from tests.support.plugins.capabilities import UNSHARE
 from tests.support.providers.name_lookups import Resolver
 from tests.support.providers.peers import (
@@ -311,12 +312,13 @@ def test_an_address_that_does_not_answer_leaves_time_for_the_next(
         server.join()
 
 
+@pytest.mark.budgeted
 def test_many_addresses_end_at_the_deadline_too(monkeypatch: pytest.MonkeyPatch) -> None:
     with blackhole() as port:
         Resolver(monkeypatch, ["127.0.0.1"] * 1000, port=port)
         started = monotonic()
         error = failure(HttpClient(), Request(url=f"http://many.example:{port}/"), 0.3)
-        assert monotonic() - started < 2
+        check_budget(monotonic() - started, 2)
     assert (*kind(error), error.detail) == (
         TemporaryFailure,
         Reason.CONNECTION_FAILED,
@@ -343,13 +345,14 @@ def send():
         except TemporaryFailure as failure:
             print(failure.reason, failure.detail, flush=True)
     del client
-    print(time.monotonic() - started < 3, len(server.recv(512)) > 0, flush=True)
+    print(time.monotonic() - started, len(server.recv(512)) > 0, sep="\\n", flush=True)
 thread = threading.Thread(target=send)
 thread.start()
 thread.join()
 """
 
 
+@pytest.mark.budgeted
 @pytest.mark.needs_mounts
 def test_a_name_lookup_that_hangs_is_given_up(tmp_path: Path) -> None:
     """Neither the request waits for it, nor the thread or the process that ends."""
@@ -366,8 +369,10 @@ def test_a_name_lookup_that_hangs_is_given_up(tmp_path: Path) -> None:
         text=True,
         timeout=60,
     )
-    assert monotonic() - started < 25
-    assert done.stdout.splitlines() == ["connection_failed timed out"] * 2 + ["True True"], done
+    check_budget(monotonic() - started, 25)
+    *failures, seconds, was_asked = done.stdout.splitlines()
+    assert (failures, was_asked) == (["connection_failed timed out"] * 2, "True"), done
+    check_budget(float(seconds), 3)
 
 
 def test_ctrl_c_ends_a_request() -> None:

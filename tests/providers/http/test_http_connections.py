@@ -19,6 +19,7 @@ from notify.core.outcomes import (
 from notify.providers import Provider, build_provider
 from notify.providers.http import client as http
 from notify.testing.sandbox import Sandbox
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.peers import (
     OK,
     Peer,
@@ -76,6 +77,7 @@ def test_an_idle_connection_is_not_trusted(monkeypatch: pytest.MonkeyPatch) -> N
         assert peer.connections == 2
 
 
+@pytest.mark.budgeted
 def test_the_deadline_holds_on_a_used_connection(hooks: Provider) -> None:
     def serve(connection: socket.socket) -> None:
         answering(OK)(connection)
@@ -85,7 +87,7 @@ def test_the_deadline_holds_on_a_used_connection(hooks: Provider) -> None:
         hooks.send(hook(peer.url), deadline=2)
         started = monotonic()
         assert failure(hooks, hook(peer.url), deadline=0.3).reason is Reason.DEADLINE_PASSED
-        assert monotonic() - started < 2
+        check_budget(monotonic() - started, 2)
         assert peer.connections == 1
 
 
@@ -144,14 +146,16 @@ def test_a_server_without_tls(hooks: Provider, serve: Callable[[socket.socket], 
     assert error.reason in (Reason.TLS_FAILED, Reason.CONNECTION_FAILED)
 
 
+@pytest.mark.budgeted
 def test_a_handshake_without_an_answer(hooks: Provider) -> None:
     started = monotonic()
     with Peer(reading) as peer:
         error = failure(hooks, hook(peer.url.replace("http", "https")), deadline=0.3)
     assert kind(error) == (TemporaryFailure, Reason.CONNECTION_FAILED)
-    assert monotonic() - started < 2
+    check_budget(monotonic() - started, 2)
 
 
+@pytest.mark.budgeted
 def test_tls_works_is_reused_and_obeys_the_deadline(
     server_tls: ssl.SSLContext, ca_file: str
 ) -> None:
@@ -167,7 +171,7 @@ def test_tls_works_is_reused_and_obeys_the_deadline(
         started = monotonic()
         error = failure(hooks, notification, deadline=0.3)
         assert kind(error) == (UnknownOutcome, Reason.DEADLINE_PASSED)
-        assert monotonic() - started < 2
+        check_budget(monotonic() - started, 2)
 
 
 def test_the_environment_is_ignored(

@@ -10,6 +10,7 @@ import pytest
 
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.providers import Provider, build_provider
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.name_lookups import Opened, Resolver
 from tests.support.providers.peers import OK, Peer, answering, drip, reading, refused_port
 from tests.support.providers.proxies import Proxying
@@ -115,6 +116,7 @@ def _refusing(answer: bytes) -> Any:
     return Proxying(0, refuse=answer)
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize(
     ("serve", "reason", "detail"),
     [
@@ -138,7 +140,7 @@ def test_a_proxy_that_does_not_help(serve: Any, reason: Reason, detail: str | No
         error = failure(provider, sms(), deadline=0.8)
     assert kind(error) == (TemporaryFailure, reason)
     assert detail is None or error.detail == detail
-    assert monotonic() - started < 3
+    check_budget(monotonic() - started, 3)
 
 
 def _providers(proxy: str) -> list[Provider]:

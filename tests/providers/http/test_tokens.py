@@ -19,6 +19,7 @@ from notify.config.providers import ProfileProvider
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason, TemporaryFailure
 from notify.providers.http.tokens import Token, TokenCache
 from notify.providers.http_provider import HttpProvider
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.contracts import answer_of
 from tests.support.providers.peers import (
     Peer,
@@ -325,13 +326,14 @@ LOST = [
 ]
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize(("serve", "reason"), LOST)
 def test_an_endpoint_that_does_not_answer(serve: Serve, reason: Reason) -> None:
     gateway = Gateway()
     with Peer(gateway.serve) as api, Peer(serve) as login:
         started = time.monotonic()
         error = failure(provider(base(api), base(login)), sms(), deadline=0.5)
-        assert time.monotonic() - started < 1.5
+        check_budget(time.monotonic() - started, 1.5)
     assert kind(error) == (TemporaryFailure, reason)
     assert gateway.sends == []
 

@@ -19,6 +19,7 @@ from tests.stores.archive.running import FaultyStore, archiving
 from tests.stores.archive.waiting import ALL, letters, until_archived, until_empty
 from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import dead, sms, work_message
+from tests.support.plugins.budgets import check_budget
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.broker
@@ -203,6 +204,7 @@ def test_a_renewed_consumer_loses_nothing(rabbit: Rabbit, store: DeadLetterStore
     assert running.statuses.count("connecting to RabbitMQ") == 1
 
 
+@pytest.mark.budgeted
 def test_a_stop_finishes_the_batch_in_hand(rabbit: Rabbit, store: DeadLetterStore) -> None:
     started = threading.Event()
 
@@ -215,11 +217,12 @@ def test_a_stop_finishes_the_batch_in_hand(rabbit: Rabbit, store: DeadLetterStor
         assert started.wait(10)
         before = time.monotonic()
         running.finish()
-        assert time.monotonic() - before < 2
+        check_budget(time.monotonic() - before, 2)
     assert store.count(ALL) == 10
     assert rabbit.ready() == 0
 
 
+@pytest.mark.budgeted
 def test_a_store_that_hangs_cannot_hold_the_stop(rabbit: Rabbit, store: DeadLetterStore) -> None:
     started, released = threading.Event(), threading.Event()
 
@@ -232,7 +235,7 @@ def test_a_store_that_hangs_cannot_hold_the_stop(rabbit: Rabbit, store: DeadLett
         assert started.wait(10)
         before = time.monotonic()
         running.finish()
-        assert time.monotonic() - before < 3
+        check_budget(time.monotonic() - before, 3)
     eventually(lambda: rabbit.ready() == 10, "the letters are back in the queue")
     released.set()
     until_archived(store, 10)  # by the thread that hung, while the store is still open
@@ -265,6 +268,7 @@ def test_ten_thousand_letters(
         print(f"\narchived 10,000 letters: {10_000 / seconds:,.0f} a second")  # noqa: T201
 
 
+@pytest.mark.budgeted
 def test_large_letters_wait_in_rabbitmq_and_not_in_memory(
     rabbit: Rabbit, store: DeadLetterStore
 ) -> None:
@@ -285,5 +289,5 @@ def test_large_letters_wait_in_rabbitmq_and_not_in_memory(
     finally:
         slow.set()
         tracemalloc.stop()
-    assert held < size * number * 3 // 4
+    check_budget(held, size * number * 3 // 4)
     assert archive.additions >= 4

@@ -92,11 +92,12 @@ TABLE: list[tuple[str, int, int, Claim]] = [
 def test_a_claim(
     state: str, generation: int, attempt: int, answer: Any, driver: LedgerDriver
 ) -> None:
+    before = driver.ledger.now()
     driver.arrange(state, 2, 3)
     claim = driver.claim(generation, attempt)
     if isinstance(answer, Busy):
         assert isinstance(claim, Busy)
-        assert 29 < claim.seconds <= 30
+        assert 29.99 - (driver.ledger.now() - before).total_seconds() < claim.seconds <= 30
     else:
         assert claim == answer
     assert 0 < driver.raw.pttl(driver.key) <= RETENTION * 1000

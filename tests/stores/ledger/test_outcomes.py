@@ -173,6 +173,7 @@ def test_a_delivered_record_is_small_and_reads_back(
     claim = driver.claimed(2**31 - 1, 2**31 - 1)
     receipt = Receipt(provider="p" * 32, provider_id=provider_id)
     digest = driver.notification.digest
+    before = driver.ledger.now().replace(microsecond=0)
     assert driver.ledger.record_sent(
         ID, claim, content_hash=digest, receipt=receipt, retention=RETENTION
     )
@@ -182,7 +183,7 @@ def test_a_delivered_record_is_small_and_reads_back(
     assert (record.state, record.content_hash, record.provider) == ("sent", digest, "p" * 32)
     assert (record.generation, record.attempt) == (2**31 - 1, 2**31 - 1)
     assert record.provider_id == kept or (kept is None and set(record.provider_id) == {"x"})
-    assert abs(record.changed_at.timestamp() - driver.ledger.now().timestamp()) < 5
+    assert before <= record.changed_at <= driver.ledger.now()
 
 
 def test_reading_tells_of_nobody_and_of_a_live_lease(driver: LedgerDriver) -> None:
@@ -192,7 +193,7 @@ def test_reading_tells_of_nobody_and_of_a_live_lease(driver: LedgerDriver) -> No
     record = driver.ledger.record(ID)
     assert record is not None
     assert record.lease_until
-    assert 28 < record.lease_until.timestamp() - driver.ledger.now().timestamp() <= 30
+    assert (record.lease_until - record.changed_at).total_seconds() == 30
     assert (record.queue, record.created_at) == ("sms.normal", record.changed_at)
 
 

@@ -17,6 +17,7 @@ from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, ManagementUnavailable, TopologyMismatch
 from notify.local.servers import PrivateServers, Servers
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.node import alarm
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.rabbitmq.topology import QUEUE, Rabbit
@@ -74,12 +75,13 @@ def test_an_exchange_declared_otherwise_is_named(vhost: Vhost) -> None:
         rabbit.declare()
 
 
+@pytest.mark.budgeted
 def test_a_broker_that_stops_answering_is_no_mismatch(rabbit: Rabbit, proxy: Proxy) -> None:
     proxy.pause_after(b"\x00\x0a\x00\x29")  # connection.open-ok
     started = time.monotonic()
     with pytest.raises(BrokerUnavailable):
         declare(BrokerSettings(urls=(proxy.url,), confirm_timeout=1), rabbit.topology)
-    assert time.monotonic() - started < 3
+    check_budget(time.monotonic() - started, 3)
 
 
 def test_a_connection_lost_while_declaring_is_no_mismatch(rabbit: Rabbit, proxy: Proxy) -> None:

@@ -13,6 +13,7 @@ from notify.config import BrokerSettings
 from notify.core.notification import Notification
 from notify.local.servers import Servers
 from tests.support.deployment import sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.topology import Rabbit, outgoing
 from tests.support.rabbitmq.vhosts import Vhost
 from tests.support.waiting import eventually
@@ -25,6 +26,7 @@ def mail() -> Notification:
     return Notification(channel="email", recipient="ada@example.com", subject="s", body="b")
 
 
+@pytest.mark.budgeted
 def test_two_hundred_come_back_to_their_queues_and_none_early(
     rabbit: Rabbit, publisher: Publisher
 ) -> None:
@@ -47,7 +49,7 @@ def test_two_hundred_come_back_to_their_queues_and_none_early(
     waits = [at - published[id] for id, (_, at) in arrived.items()]
     # RabbitMQ counts in whole milliseconds.
     assert min(waits) > 0.998
-    assert max(waits) < 4
+    check_budget(max(waits), 4)
     assert Counter(queue for queue, _ in arrived.values()) == {
         "notify.sms.normal sms.normal": 100,
         "notify.email.normal email.normal": 100,

@@ -11,6 +11,7 @@ from notify.broker import Outgoing, Publisher
 from notify.core.message import Message
 from notify.errors import QueueFull, Unroutable
 from tests.support.deployment import sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.rabbitmq.topology import Rabbit, outgoing
 from tests.support.waiting import eventually
@@ -195,6 +196,7 @@ def test_a_broker_that_falls_silent_holds_the_source_back(
     assert proxy.accepted == 1
 
 
+@pytest.mark.budgeted
 @pytest.mark.slow
 def test_any_number_takes_the_same_memory(rabbit: Rabbit, publisher: Publisher) -> None:
     # A single object left of each would be 750 kilobytes.
@@ -218,4 +220,4 @@ def test_any_number_takes_the_same_memory(rabbit: Rabbit, publisher: Publisher) 
         tracemalloc.stop()
     assert count == total == rabbit.depth()
     # A window of these takes less.
-    assert most - before < 500_000
+    check_budget(most - before, 500_000)

@@ -12,6 +12,7 @@ from notify.config import BrokerSettings
 from notify.errors import BrokerBlocked, BrokerUnavailable, NotifyError, Unconfirmed
 from notify.local.servers import PrivateServers
 from tests.support.deployment import sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.node import alarm, restart
 from tests.support.rabbitmq.topology import Rabbit, message, outgoing
 from tests.support.waiting import eventually
@@ -19,6 +20,7 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
 
 
+@pytest.mark.budgeted
 def test_an_alarm_is_told_in_time_and_loses_nothing(
     rabbit: Rabbit, publisher: Publisher, restartable: PrivateServers
 ) -> None:
@@ -30,11 +32,11 @@ def test_an_alarm_is_told_in_time_and_loses_nothing(
             started = time.monotonic()
             with pytest.raises(BrokerBlocked, match="does not take messages: "):
                 publisher.publish("notify", message(notification), timeout=1)
-            assert time.monotonic() - started < 2
+            check_budget(time.monotonic() - started, 2)
         started = time.monotonic()
         many = [sms() for _ in range(50)]
         results = list(publisher.publish_many(map(outgoing, many), window=20, timeout=0.5))
-        assert time.monotonic() - started < 6
+        check_budget(time.monotonic() - started, 6)
         assert Counter(result.key for result in results) == Counter(n.id for n in many)
         assert {type(result.error) for result in results} == {BrokerBlocked}
     for notification in blocked:

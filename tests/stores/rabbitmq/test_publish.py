@@ -19,6 +19,7 @@ from notify.core.message import Message
 from notify.errors import BrokerUnavailable, QueueFull, Unconfirmed, Unroutable
 from notify.telemetry.metrics import ProcessMetrics
 from tests.support.deployment import sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.rabbitmq.topology import QUEUE, Rabbit, message
 from tests.support.waiting import eventually
@@ -186,23 +187,26 @@ def test_a_refusal_on_an_old_channel_is_tried_again_on_a_new_one(
     eventually(lambda: proxy.sent.count(b"notify-attempt") == sent + 4, "each was sent twice")
 
 
+@pytest.mark.budgeted
 def test_a_refused_port_is_reported_in_time(refused: str, publishing: Publishing) -> None:
     started = time.monotonic()
     with pytest.raises(BrokerUnavailable, match="cannot connect") as raised:
         publishing(refused).publish("notify", message(), timeout=1)
-    assert time.monotonic() - started < 2
+    check_budget(time.monotonic() - started, 2)
     assert "guest" not in str(raised.value)
 
 
+@pytest.mark.budgeted
 def test_a_broker_that_does_not_answer_is_reported_in_time(
     silent: str, publishing: Publishing
 ) -> None:
     started = time.monotonic()
     with pytest.raises(BrokerUnavailable, match="cannot connect"):
         publishing(silent, connect_timeout=10).publish("notify", message(), timeout=1)
-    assert time.monotonic() - started < 2
+    check_budget(time.monotonic() - started, 2)
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("first", ["refused", "silent"])
 def test_the_next_broker_is_used_where_one_does_not_answer(
     first: str, rabbit: Rabbit, publishing: Publishing, request: pytest.FixtureRequest
@@ -210,7 +214,7 @@ def test_the_next_broker_is_used_where_one_does_not_answer(
     publisher = publishing(request.getfixturevalue(first), rabbit.url, connect_timeout=0.5)
     started = time.monotonic()
     publisher.publish("notify", message(), timeout=5)
-    assert time.monotonic() - started < 3
+    check_budget(time.monotonic() - started, 3)
     assert rabbit.depth() == 1
 
 
@@ -267,6 +271,8 @@ def test_callers_that_wait_for_one_connection_all_learn_that_the_password_is_wro
         assert call.exception().lasting
 
 
+@pytest.mark.budgeted
+@pytest.mark.quick
 def test_a_silent_connection_ends_in_unconfirmed(
     rabbit: Rabbit, proxy: Proxy, publishing: Publishing
 ) -> None:
@@ -276,12 +282,14 @@ def test_a_silent_connection_ends_in_unconfirmed(
     started = time.monotonic()
     with pytest.raises(Unconfirmed):
         publisher.publish("notify", message(), timeout=1)
-    assert 0.9 < time.monotonic() - started < 2
+    assert time.monotonic() - started > 0.9
+    check_budget(time.monotonic() - started, 2)
     proxy.flow()
     publisher.publish("notify", message())
     assert 2 <= rabbit.depth() <= 3
 
 
+@pytest.mark.budgeted
 def test_a_message_larger_than_all_buffers_is_bounded_too(
     proxy: Proxy, publishing: Publishing
 ) -> None:
@@ -291,9 +299,10 @@ def test_a_message_larger_than_all_buffers_is_bounded_too(
     started = time.monotonic()
     with pytest.raises(Unconfirmed):
         publisher.publish("notify", message(sms("x" * 16_000_000)), timeout=1)
-    assert time.monotonic() - started < 3
+    check_budget(time.monotonic() - started, 3)
 
 
+@pytest.mark.budgeted
 def test_a_broker_that_falls_silent_while_connecting_is_bounded_too(
     proxy: Proxy, publishing: Publishing
 ) -> None:
@@ -303,7 +312,7 @@ def test_a_broker_that_falls_silent_while_connecting_is_bounded_too(
     started = time.monotonic()
     with pytest.raises(BrokerUnavailable):
         publisher.publish("notify", message(), timeout=1)
-    assert time.monotonic() - started < 3
+    check_budget(time.monotonic() - started, 3)
 
 
 def test_a_late_confirm_is_not_taken_for_the_next_message(

@@ -15,6 +15,7 @@ from notify.core.notification import Notification
 from notify.errors import BrokerBlocked, NotifyError, QueueFull, Unconfirmed, Unroutable
 from notify.local.servers import PrivateServers
 from tests.support.deployment import ROOT, sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.node import alarm
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.rabbitmq.topology import Rabbit, message
@@ -151,6 +152,7 @@ def test_who_is_out_of_time_takes_nothing_from_the_others(
     eventually(lambda: proxy.open == 1, "one connection")
 
 
+@pytest.mark.budgeted
 def test_all_are_out_of_time_when_they_said(proxy: Proxy, publishing: Publishing) -> None:
     publisher = publishing(proxy.url)
     publisher.publish("notify", message())
@@ -158,7 +160,7 @@ def test_all_are_out_of_time_when_they_said(proxy: Proxy, publishing: Publishing
     started = time.monotonic()
     answers = at_once(publisher, ["notify"] * 16, timeout=1)
     assert {type(each) for each in answers} == {Unconfirmed}
-    assert time.monotonic() - started < 4
+    check_budget(time.monotonic() - started, 4)
 
 
 def test_a_cut_connection_is_replaced_by_one_for_all(
@@ -189,6 +191,7 @@ def test_a_large_message_and_small_ones_beside_it(rabbit: Rabbit, publisher: Pub
     assert rabbit.depth() == 34
 
 
+@pytest.mark.budgeted
 @pytest.mark.slow
 def test_a_blocked_broker_is_told_to_all_in_time(
     rabbit: Rabbit, publisher: Publisher, restartable: PrivateServers
@@ -198,7 +201,7 @@ def test_a_blocked_broker_is_told_to_all_in_time(
         started = time.monotonic()
         answers = at_once(publisher, ["notify"] * 16, timeout=1)
         assert {type(each) for each in answers} == {BrokerBlocked}
-        assert time.monotonic() - started < 4
+        check_budget(time.monotonic() - started, 4)
     assert at_once(publisher, ["notify"] * 16) == [None] * 16
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from notify.broker import Outgoing, Publisher, PublishResult
 from tests.support.deployment import sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.rabbitmq.topology import Rabbit, outgoing
 from tests.support.waiting import eventually
@@ -106,6 +107,7 @@ def test_runs_one_after_another_take_turns_with_a_connection(
     assert proxy.accepted == 1
 
 
+@pytest.mark.budgeted
 def test_confirms_that_came_while_the_source_was_slow_are_not_awaited_again(
     rabbit: Rabbit, proxy: Proxy, publishing: Publishing
 ) -> None:
@@ -124,4 +126,4 @@ def test_confirms_that_came_while_the_source_was_slow_are_not_awaited_again(
         # The thread wakes up after all confirms have come, also on a busy machine.
         patch.setattr("notify.broker.publisher._LINGER", 0.4)
         assert errors(publisher.publish_many(items())) == [None] * 65
-    assert time.monotonic() - ended < 1
+    check_budget(time.monotonic() - ended, 1)

@@ -17,15 +17,10 @@ from notify.testing.sandbox import Answer, Received
 from tests.stores.rabbitmq_cluster.cluster import SIZE, Cluster
 from tests.stores.rabbitmq_cluster.deployment import ClusterDeployment
 from tests.support.deployment import sms
+from tests.support.plugins.budgets import check_budget
 from tests.support.waiting import eventually
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.timeout(1800),
-    pytest.mark.xdist_group("cluster"),
-]
+pytestmark = [pytest.mark.slow, pytest.mark.broker, pytest.mark.redis, pytest.mark.timeout(1800)]
 
 QUEUE = work_queue("sms", "normal")
 # A worker that waits for longer than this counts as one that has stopped.
@@ -68,6 +63,7 @@ class Sender:
                 self.confirmed[notification.id] = begun
 
 
+@pytest.mark.budgeted
 def test_a_leader_that_moves_costs_nothing(
     cluster: Cluster, deploy_on: Callable[..., ClusterDeployment]
 ) -> None:
@@ -87,9 +83,10 @@ def test_a_leader_that_moves_costs_nothing(
     eventually(lambda: deployment.depth(QUEUE) == 0, "an empty queue")
     received = deployment.sandbox.received()
     assert Counter(item.id for item in received) == Counter(n.id for n in notifications)
-    assert longest_gap(received) < WITHIN
+    check_budget(longest_gap(received), WITHIN)
 
 
+@pytest.mark.budgeted
 @pytest.mark.promise
 def test_a_node_that_dies_is_replaced_by_the_others(
     cluster: Cluster, deploy_on: Callable[..., ClusterDeployment]
@@ -105,7 +102,7 @@ def test_a_node_that_dies_is_replaced_by_the_others(
         killed = time.time()
         first = eventually(lambda: first_sent_after(deployment, sender, killed), "a delivery", 60)
         sender.finish()
-    assert first - killed < WITHIN
+    check_budget(first - killed, WITHIN)
     assert {type(error) for error in sender.errors.values()} <= TYPED
     for id in sender.confirmed:
         assert deployment.until_sent(id).attempt == 1
@@ -155,6 +152,7 @@ def unreachable() -> Iterator[int]:
                 filler.close()
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("dead", [refused, silent, unreachable])
 def test_a_first_url_that_leads_nowhere_is_passed_over(
     deploy_on: Callable[..., ClusterDeployment], dead: Callable[[], AbstractContextManager[int]]
@@ -171,10 +169,11 @@ def test_a_first_url_that_leads_nowhere_is_passed_over(
         deployment.start("worker", "sms", "normal")
         assert deployment.sandbox.wait_for(1, 60)[0].id == id
         delivered = time.monotonic()
-    assert published - begun < 5
-    assert delivered - published < WITHIN
+    check_budget(published - begun, 5)
+    check_budget(delivered - published, WITHIN)
 
 
+@pytest.mark.budgeted
 @pytest.mark.promise
 def test_without_a_majority_nothing_is_confirmed(
     cluster: Cluster, deploy_on: Callable[..., ClusterDeployment]
@@ -190,12 +189,12 @@ def test_without_a_majority_nothing_is_confirmed(
         begun = time.monotonic()
         with pytest.raises(tuple(TYPED)):
             client.send(without)
-        assert time.monotonic() - begun < deployment.settings.broker.confirm_timeout + 3
+        check_budget(time.monotonic() - begun, deployment.settings.broker.confirm_timeout + 3)
         assert [item.id for item in deployment.sandbox.received()] == [before.id]
         cluster.start(cluster.nodes[2])
         back = time.monotonic()
         eventually(lambda: confirmed(client, after.id), "a confirm", 60)
-        assert time.monotonic() - back < WITHIN
+        check_budget(time.monotonic() - back, WITHIN)
         # The same id again: it may have been queued, and must not be delivered twice.
         client.send(without)
     for notification in (without, after):

@@ -22,6 +22,7 @@ from notify.errors import LedgerUnavailable
 from notify.local.servers import PrivateServers
 from notify.redis_client.connection import Command, Script, SharedRedis, open_redis, translated
 from tests.stores.redis.interrupting import check_interrupted, run
+from tests.support.plugins.budgets import check_budget
 from tests.support.providers.peers import Peer, make_certificate, reading, server_side
 from tests.support.redis.relay import Relay
 from tests.support.waiting import eventually
@@ -104,6 +105,7 @@ def frozen(own: PrivateServers) -> Iterator[None]:
         os.kill(own.redis_pid, signal.SIGCONT)
 
 
+@pytest.mark.budgeted
 @pytest.mark.promise
 def test_a_frozen_server_holds_nobody_and_nothing_is_repeated(
     restartable_redis: PrivateServers, redis_url: str, key: str, pool: ThreadPoolExecutor
@@ -114,7 +116,7 @@ def test_a_frozen_server_holds_nobody_and_nothing_is_repeated(
             started = time.monotonic()
             asked = [pool.submit(run, shared, "INCR", key) for _ in range(50)]
             assert {failed(each) for each in asked} == {"Redis: TimeoutError"}
-            assert time.monotonic() - started < 5
+            check_budget(time.monotonic() - started, 5)
         # The one over the connection that there was had been sent.
         eventually(lambda: run(shared, "GET", key) == "2", "the first", 5)
         assert run(shared, "INCR", key) == 3
@@ -270,6 +272,7 @@ def another_protocol(connection: socket.socket) -> None:
     connection.sendall(b"HTTP/1.1 400\r\n\r\n")
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize(
     ("then", "error"),
     [
@@ -288,7 +291,7 @@ def test_a_server_that_does_not_answer_as_redis_does(
         started = time.monotonic()
         with pytest.raises(LedgerUnavailable, match=f"^Redis: {error}( at [0-9.:]+)?$"):
             run(shared, "PING")
-        assert time.monotonic() - started < 3
+        check_budget(time.monotonic() - started, 3)
 
 
 def test_who_reads_nothing_does_not_hold_the_sender() -> None:

@@ -15,6 +15,7 @@ from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger
 from notify.local.servers import PrivateServers
 from notify.redis_client.connection import SharedRedis
+from tests.support.plugins.budgets import check_budget
 from tests.support.redis.ledger_driver import ID, LedgerDriver
 from tests.support.waiting import eventually
 
@@ -46,7 +47,7 @@ def refusal(
     started = time.monotonic()
     with pytest.raises(LedgerUnavailable) as raised:
         act(driver)
-    assert time.monotonic() - started < seconds
+    check_budget(time.monotonic() - started, seconds)
     text = str(raised.value)
     assert text.startswith("Redis: ")
     for value in (ID, driver.notification.recipient, driver.notification.digest, "me", "wr0ng"):
@@ -64,6 +65,7 @@ def setting(raw: redis.Redis, name: str, value: str) -> Iterator[None]:
         raw.config_set(name, before)
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("act", ALL.values(), ids=list(ALL))
 def test_a_refused_connection(act: Callable[[LedgerDriver], object], raw: redis.Redis) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -73,6 +75,7 @@ def test_a_refused_connection(act: Callable[[LedgerDriver], object], raw: redis.
     driver.ledger.close()
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("act", ALL.values(), ids=list(ALL))
 def test_a_frozen_server(
     act: Callable[[LedgerDriver], object],
@@ -98,6 +101,7 @@ def url_without_password(raw: redis.Redis) -> str:
     return f"redis://{options['host']}:{options['port']}/{options['db']}"
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("act", WRITES.values(), ids=list(WRITES))
 def test_a_full_server_takes_no_claims_but_answers(
     act: Callable[[LedgerDriver], object],
@@ -111,6 +115,7 @@ def test_a_full_server_takes_no_claims_but_answers(
     assert isinstance(driver.claim(), Claimed)
 
 
+@pytest.mark.budgeted
 @pytest.mark.parametrize("act", WRITES.values(), ids=list(WRITES))
 def test_a_replica_takes_no_claims(
     act: Callable[[LedgerDriver], object],
@@ -126,6 +131,7 @@ def test_a_replica_takes_no_claims(
     assert isinstance(driver.claim(), Claimed)
 
 
+@pytest.mark.budgeted
 def test_a_wrong_password(raw: redis.Redis, redis_url: str) -> None:
     address = urlsplit(redis_url).netloc.rpartition("@")[2]
     driver = LedgerDriver(
@@ -136,6 +142,7 @@ def test_a_wrong_password(raw: redis.Redis, redis_url: str) -> None:
     driver.ledger.close()
 
 
+@pytest.mark.budgeted
 def test_a_missing_password(raw: redis.Redis, restartable_redis: PrivateServers) -> None:
     raw.ping()
     with setting(raw, "requirepass", "s3cret"):

@@ -23,7 +23,7 @@ def run(name: str, directory: Path, *options: str) -> dict[str, Any]:
 def drill(test):
     """Marks a test that runs a drill which the guarantees cite."""
     marks = pytest.mark
-    for mark in (marks.drill, marks.promise, marks.broker, marks.redis, marks.timeout(900)):
+    for mark in (marks.drill, marks.promise, marks.broker, marks.redis):
         test = mark(test)
     return test
 

@@ -29,12 +29,7 @@ from tests.support.deployment import ROOT
 from tests.support.providers.submission import PASSWORD, submission_server
 from tests.support.waiting import eventually
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.xdist_group("installed"),
-]
+pytestmark = [pytest.mark.slow, pytest.mark.broker, pytest.mark.redis]
 
 INSTRUCTIONS = re.compile(r"(?s)(  curl .*)\n(  \. .*  notify find \S+)\n\nThe console: (\S+)\n")
 CREATE_KEY = "notify api-key create shop --scope read"

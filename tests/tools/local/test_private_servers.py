@@ -17,12 +17,7 @@ from notify.errors import Unavailable
 from notify.local.servers import PrivateServers, Servers, ports
 from tests.tools.local.processes import family, listening_addresses, runs, survivors, wait_for
 
-pytestmark = [
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.slow,
-    pytest.mark.xdist_group("private-servers"),
-]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
 IPV4_LOOPBACK = "0100007F"
 IPV6_LOOPBACK = "0" * 24 + "01000000"

@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 import pytest
 
 from notify.testing.sandbox import HTTP_CONNECTION, Answer, Sandbox
+from tests.support.plugins.budgets import check_budget
 from tests.tools.sandbox.clients import RawConnection, ask, connect, request, send_sms, sms_body
 
 UNICODE = "Größe 你好世界 👩‍👩‍👧 é ​ ends"
@@ -121,6 +122,7 @@ def test_a_delayed_answer_comes_late_but_is_recorded_at_once(sandbox: Sandbox) -
         assert time.monotonic() - started >= 0.3
 
 
+@pytest.mark.budgeted
 def test_leaving_the_sandbox_does_not_wait_for_a_delay() -> None:
     with Sandbox() as sandbox:
         sandbox.script("+1", Answer(delay=300))
@@ -134,7 +136,7 @@ def test_leaving_the_sandbox_does_not_wait_for_a_delay() -> None:
             sandbox.wait_for(2, timeout=5)
             started = time.monotonic()
             sandbox.__exit__()
-            assert time.monotonic() - started < 30
+            check_budget(time.monotonic() - started, 30)
 
 
 def test_draining_answers_what_was_asked_and_takes_nothing_more() -> None:

@@ -6,6 +6,7 @@ import time
 import pytest
 
 from notify.testing.sandbox import SMTP_CONNECTION, Answer, Sandbox
+from tests.support.plugins.budgets import check_budget
 from tests.tools.sandbox.clients import RawConnection, begin, give, mail, send_mail
 
 A = "a@example.org"
@@ -128,6 +129,7 @@ def test_a_reply_can_come_byte_by_byte(sandbox: Sandbox) -> None:
         assert time.monotonic() - started >= 0.005 * (len(LATER) + 1)
 
 
+@pytest.mark.budgeted
 def test_leaving_the_sandbox_hangs_up_on_waiting_clients() -> None:
     with Sandbox() as sandbox:
         sandbox.script(A, Answer(delay=300))
@@ -139,5 +141,5 @@ def test_leaving_the_sandbox_hangs_up_on_waiting_clients() -> None:
             sandbox.wait_for(1, timeout=5)
             started = time.monotonic()
             sandbox.__exit__()
-            assert time.monotonic() - started < 30
+            check_budget(time.monotonic() - started, 30)
             assert idle.ending() == "closed"

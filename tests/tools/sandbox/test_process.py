@@ -14,6 +14,7 @@ import pytest
 from notify.errors import InvalidInput, Unavailable
 from notify.testing import sandbox as package
 from notify.testing.sandbox import Answer, Sandbox, SandboxClient, read_record
+from tests.support.plugins.budgets import check_budget
 from tests.tools.sandbox.clients import RawConnection, mail, request, send_mail, send_sms
 
 COMMAND = [sys.executable, "-W", "error", "-m", "notify.testing.sandbox"]
@@ -140,6 +141,7 @@ def test_the_plain_control_api(sandbox: Sandbox) -> None:
     assert sandbox.received() == []
 
 
+@pytest.mark.budgeted
 def test_leaving_the_sandbox_does_not_wait_for_a_long_poll() -> None:
     with Sandbox() as sandbox, RawConnection.to(sandbox.http_url) as line:
         ask = b"GET /_sandbox/received?since=%d&wait=20 HTTP/1.1\r\n\r\n"
@@ -149,7 +151,7 @@ def test_leaving_the_sandbox_does_not_wait_for_a_long_poll() -> None:
         line.send(ask % 1)
         started = time.monotonic()
         sandbox.__exit__()
-        assert time.monotonic() - started < 10
+        check_budget(time.monotonic() - started, 10)
 
 
 def test_the_exported_names_exist() -> None:

@@ -12,13 +12,7 @@ from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import Customer, endpoints_site, verifies
 
-pytestmark = [
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.slow,
-    pytest.mark.promise,
-    pytest.mark.xdist_group("endpoint-matrix"),
-]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.promise]
 
 SECRETS = {"old": new_secret(), "new": new_secret()}
 QUEUED = "event in a queue"

@@ -26,12 +26,7 @@ from tests.support.workflows.people_site import (
 )
 from tests.support.workflows.waiting_places import make_due, quiet_now
 
-pytestmark = [
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.slow,
-    pytest.mark.xdist_group("changes"),
-]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
 SMS = 'steps = [{ send = ["sms"] }]'
 TEXT = 'description = "Test"\nvariables.text = { type = "text", links = true, sample = "a" }'

@@ -25,13 +25,7 @@ from tests.support.workflows.waiting_places import (
     wake,
 )
 
-pytestmark = [
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.slow,
-    pytest.mark.promise,
-    pytest.mark.xdist_group("matrix"),
-]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.promise]
 
 PLACES = waiting_places.PLACES | {
     "unread digest": waiting_places.PLACES["digest"]._replace(rule=UNREAD_DIGEST)
@@ -265,6 +259,7 @@ def last_record(cell):
 
 
 @pytest.mark.parametrize(("change", "place"), APPLYING)
+@pytest.mark.quick
 def test_a_change_has_one_result_wherever_the_notification_waits(change, place, matrix):
     cell, rule = matrix[0][change, place], CHANGES[change]
     is_answered = rule.uses == "condition" and place == "between steps"  # with the first step

@@ -19,7 +19,7 @@ from tests.support.waiting import eventually
 from tests.support.web.api_client import problem
 from tests.support.workflows.endpoints_site import CALLBACK_SECRET, Customer, verifies
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("events")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 HOUR = timedelta(hours=1)
 
 
@@ -38,6 +38,7 @@ def listed(site, customer, state, name="main"):
 
 
 @pytest.mark.promise
+@pytest.mark.quick
 def test_each_endpoint_that_wants_an_event_gets_it_once_with_its_own_secret(site, customer):
     wanting = {"all": [], "star": ["*"], "group": ["invoice.*"], "exact": ["x", "invoice.paid"]}
     others = {"other": ["invoice.sent"], "prefix": ["invoice"], "case": ["Invoice.*"], "off": []}

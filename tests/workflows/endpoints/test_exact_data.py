@@ -10,7 +10,7 @@ from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
 from tests.support.web.api_client import LATER
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("exact-data")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 DATA = '{"z":1.123456789012345678,"b":[12345678901234567.89,1.10,1E3,0.5],"a":{"y":"1.10","x":7}}'
 
 

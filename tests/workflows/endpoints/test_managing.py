@@ -15,7 +15,7 @@ from tests.support.waiting import eventually
 from tests.support.web.api_client import problem
 from tests.support.workflows.endpoints_site import verifies
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("endpoints")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 
 def cli(site, *arguments):

@@ -23,7 +23,7 @@ from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import endpoints_site, verifies
 from tests.support.workflows.light_calls import listed
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("endpoint-outage")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
 LOGIN = {"Authorization": "Bearer opensesame"}
 

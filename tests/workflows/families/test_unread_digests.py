@@ -9,7 +9,7 @@ from tests.support.workflows.digests import FILES, listed, send_item
 from tests.support.workflows.people_site import people_site, sms_then_email
 from tests.support.workflows.waiting_places import make_due
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("unread digests")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 READ_BEFORE = {"some": (3, 4), "all": (1, 2, 3, 4), "mixed": (2, 3, 4), "ordinary": (1, 2, 3, 4)}
 
 

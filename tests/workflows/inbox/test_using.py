@@ -23,7 +23,7 @@ from tests.support.waiting import eventually
 from tests.support.web.api_client import Application, problem
 from tests.workflows.inbox.items import fill, ids, new_item
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("inbox")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 MARKUP = '<img src=x onerror="alert(1)"> &amp; Grüße 😎'
 
 

@@ -21,7 +21,7 @@ from tests.support.workflows.families_site import families_site
 from tests.support.workflows.people_site import CONTENT, write_workflow
 from tests.support.workflows.stepping import stepped_notify
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("conditions")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 CODE = {"code": "7"}
 FILES = {"inbox.txt": "Hello", "json.json": "{}"}

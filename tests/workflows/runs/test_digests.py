@@ -19,12 +19,7 @@ from tests.support.web.api_client import Application
 from tests.support.workflows.digests import listed, send_item, until_all_listed, write_digest
 from tests.support.workflows.people_site import Someone, events, people_site
 
-pytestmark = [
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.slow,
-    pytest.mark.xdist_group("digests"),
-]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
@@ -129,6 +124,7 @@ def test_a_cron_digest_is_due_in_the_persons_zone(site):
 
 
 @pytest.mark.promise
+@pytest.mark.quick
 def test_items_that_arrive_while_digests_close_are_each_sent_once(site):
     who, workflow = site.someone(), write_digest(site, 'wait = "1s"')
     sent, give_up = [], time.monotonic() + 100

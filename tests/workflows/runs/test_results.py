@@ -19,7 +19,7 @@ from tests.support.workflows.families_site import families_site
 from tests.support.workflows.people_site import sms_then_email
 from tests.support.workflows.stepping import stepped_notify
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("results")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 EMAIL = 'steps = [{ send = ["email"] }]'
 FALLBACK, CONFIRMED = sms_then_email("sent", "5m"), sms_then_email("delivered", "5m")

@@ -9,12 +9,7 @@ from tests.support.workflows.people_site import sms_then_email
 from tests.support.workflows.waiting_places import make_due
 from tests.workflows.topics.broadcasts import run_of
 
-pytestmark = [
-    pytest.mark.broker,
-    pytest.mark.redis,
-    pytest.mark.promise,
-    pytest.mark.xdist_group("begun digests"),
-]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise]
 
 WAYS = {"id": "cancelled", "label": "cancelled", "topic": "left_topic"}
 

@@ -12,7 +12,7 @@ from tests.support.web.api_client import LATER
 from tests.support.workflows.digests import FILES
 from tests.workflows.topics.broadcasts import run_of
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("api templates")]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 STEPS = 'steps = [{ send = ["sms"] }]'
 DIGEST = f'digest = {{ wait = "1s" }}\n{STEPS}'
 APPROVED = '{"provider_template": "news", "provider_variables": [{{ count }}, {{ number }}]}'

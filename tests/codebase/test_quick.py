@@ -1,0 +1,75 @@
+"""``ops/test --quick`` has a test of every guarantee, scope and signature."""
+
+import re
+import subprocess
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+GUARANTEES = {
+    "When a send call returns": ("stores/rabbitmq/test_publish", "a_silent_connection_ends"),
+    "No confirmed notification": ("delivery/end_to_end/test_bad_days", "a_worker_killed_in_mid"),
+    "A notification that is known": ("delivery/end_to_end/test_delivery", "the_same_id"),
+    "If Notify cannot know": ("delivery/end_to_end/test_bad_days", "an_interrupted_send"),
+    "A person who has opted out": ("workflows/runs/test_runs", "a_person_who_opted_out"),
+    "On [three hosts]": ("delivery/end_to_end/test_sentinels", "workers_go_on"),
+    "A failover of a Redis": ("stores/managed/test_redis", "every_process_works"),
+    "On [a cluster]": ("stores/redis_cluster/test_partitions", "an_id_is_known_during"),
+    "A provider outage": ("delivery/end_to_end/test_failover", "an_outage_of_the_first"),
+    "A failing or [slow]": ("delivery/end_to_end/test_receivers", "who_asks_for_patience"),
+    "A single notification": ("delivery/worker/test_bulk", "a_single_one_does_not_wait"),
+    "A [schedule]": ("intake/schedules/test_firing", "it_is_fired_once"),
+    "A [broadcast]": ("workflows/topics/test_broadcasts", "each_person_gets_one_run"),
+    "An [event]": ("workflows/endpoints/test_events", "each_endpoint_that_wants"),
+    "A replay": ("intake/batches/test_replay_kills", "it_is_killed_again"),
+    "Every notification": ("delivery/end_to_end/test_record", "what_was_sent_refused"),
+    "A receipt": ("providers/receipts/test_storing", "early_late_and_doubled"),
+    "Each status change": ("providers/receipts/test_whole_way", "callbacks_wait_for_rabbitmq"),
+    "A [run]": ("workflows/runs/test_races", "a_worker_that_dies"),
+    "A run's message": ("workflows/runs/test_runs", "an_sms_that_is_still_retried"),
+    "Each item": ("workflows/runs/test_digests", "items_that_arrive_while"),
+    "A message that crashes": ("delivery/end_to_end/test_poison", "poison_reaches_the_limit"),
+    "A worker that cannot send": ("delivery/end_to_end/test_liveness", "a_worker_whose_probes"),
+}
+"""The first words of each guarantee, with a test's file and the first words of its name."""
+OTHERS = {
+    "changes during a wait": ("workflows/changes/test_matrix", "a_change_has_one_result"),
+    "a lost store": ("operations/recovery/test_endings", "only_a_notification"),
+    "scopes": ("interfaces/web/test_scopes", "a_route_needs_its_scope"),
+    "wrong keys": ("interfaces/web/test_scopes", "no_route_accepts"),
+    "receipts' signatures": ("providers/receipts/test_signatures", "only_the_right_signature"),
+    "receipts' URLs": ("providers/receipts/test_signatures", "only_the_right_token"),
+    "SNS": ("providers/vendors/test_sns_messages", "a_wrong_signature"),
+    "AWS": ("providers/vendors/test_amazon", "the_signature_equals"),
+    "DKIM": ("providers/email/test_dkim", "what_arrives_verifies"),
+    "webhooks": ("providers/webhooks/test_standard_webhooks", "signatures_of_other"),
+    "links": ("config/test_link_tokens", "a_changed_token"),
+    "callbacks": ("interfaces/light_client/test_without_notify", "a_forged_old"),
+}
+
+
+def test_every_guarantee_names_a_test():
+    page = (ROOT / "ops/guides/guarantees.md").read_text()
+    tables = re.findall(r"^\| Guarantee .*\n.*\n((?:\|.*\n)+)", page, re.MULTILINE)
+    rows = [row.removeprefix("| ") for row in "".join(tables).splitlines()]
+    assert [next(filter(row.startswith, GUARANTEES), row) for row in rows] == [*GUARANTEES]
+
+
+@pytest.fixture(scope="module")
+def arguments():
+    array = re.search(r"(?ms)^quick=\(.*?^\)", (ROOT / "ops/test").read_text())[0]
+    script = array + '; printf "%s\\n" "${quick[@]}"'
+    return subprocess.check_output(["bash", "-c", script], text=True).splitlines()
+
+
+@pytest.mark.parametrize("subject", GUARANTEES | OTHERS)
+def test_the_quick_run_selects_the_test(subject, arguments):
+    path, start = (GUARANTEES | OTHERS)[subject]
+    module = import_module(f"tests.{path.replace('/', '.')}")
+    (test,) = (value for name, value in vars(module).items() if name.startswith(f"test_{start}"))
+    marks = [getattr(each, "pytestmark", []) for each in (module, test)]
+    assert "quick" in {m.name for own in marks for m in (own if isinstance(own, list) else [own])}
+    assert arguments[arguments.index("-m") + 1].startswith("quick or ")
+    assert not f"--ignore=tests/{path}.py".startswith(tuple(arguments))

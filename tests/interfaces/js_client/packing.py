@@ -48,5 +48,12 @@ def install_into_empty_project(folder):
 
 
 def compile_typescript(project, *arguments):
-    options = "--strict", "--target", "es2022", "--lib", "es2022,dom,dom.iterable"
+    options = (
+        "--strict",
+        "--skipDefaultLibCheck",
+        "--target",
+        "es2022",
+        "--lib",
+        "es2022,dom,dom.iterable",
+    )
     run(TOOLS / ".bin/tsc", *options, *arguments, cwd=project)

@@ -6,22 +6,24 @@ The names are a stored format. Workers read them without the archive's libraries
 from typing import Final
 
 IDENTITY: Final = "identity"
-"""Tells this archive, with its backups and copies, from every other."""
+"""The row that identifies this archive. Backups and copies of the archive share its value."""
 EARLIER_ARCHIVE: Final = 1
-"""The identity of an archive that an earlier release has filled, so that its backups share it."""
+"""The fixed identity of an archive from an earlier release, which its backups therefore share."""
 LAST_CONSENT: Final = "consent"
 LAST_RECORD: Final = "changes"
-"""The numbers of the last change to consent, and to a record."""
+"""The rows with the sequence numbers of the last change to consent, and to a record."""
 CHECKPOINT: Final = "changes_checkpoint"
-"""See ``archive.records.counter``."""
+"""The row with a checkpoint of the records' change counter; see ``archive.records.counter``."""
 COUNTER: Final = "redis_counter"
-"""A value that Redis has made durable, see ``ledger.counters``."""
+"""The row with a counter value that Redis has made durable; see ``ledger.counters``."""
 COUNTED: Final = "redis_counted"
-"""The sum of ``LAST_CONSENT`` and ``LAST_RECORD`` before that counter was last raised."""
+"""The row with the sum of ``LAST_CONSENT`` and ``LAST_RECORD`` before ``COUNTER`` was last
+raised."""
 RECOVERED_BROKER: Final = "recovered_broker"
-"""When the queues were created whose predecessors' loss has been recovered, in microseconds."""
+"""The row that marks a loss of RabbitMQ's queues as recovered. Its value is the time at which the
+new queues were created, in microseconds."""
 
 
 def partition_counter(number: int) -> str:
-    """Like ``COUNTER``, for a partition on a cluster."""
+    """Returns the name of the ``COUNTER`` row for a ledger partition on a Redis cluster."""
     return f"{COUNTER}:{number}"

@@ -104,11 +104,14 @@ class Attachment:
 
     @property
     def encoded_size(self) -> int:
-        """The number of bytes that its content takes in the JSON form; 0 for a file."""
+        """The size of the base64 content in the JSON form, in bytes; 0 for a file in a folder."""
         return 0 if self.content is None else 4 * ((self.size + 2) // 3)
 
     def summary(self) -> dict[str, Any]:
-        """What identifies it in hashes, without the content. This is a stored format."""
+        """Returns the fields that identify the attachment in hashes, without the content.
+
+        This is a stored format.
+        """
         values = {name: getattr(self, name) for name in _FILE_KEYS}
         return values | {"inline": True} if self.inline else values
 

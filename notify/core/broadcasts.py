@@ -32,7 +32,7 @@ _RATE: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}:[^:]{1,64}")
 
 
 def read_topic(topic: Any, field: str = "topic") -> str:
-    """Raises ``InvalidNotification``."""
+    """Validates and returns a topic's name. Raises ``InvalidNotification``."""
     if not isinstance(topic, str) or not TOPIC.fullmatch(topic):
         problem = (
             "must be 1 to 128 letters, digits or characters of _.:@=+~-, a letter or digit first,"
@@ -97,33 +97,40 @@ class FanOutProgress:
     """How far a broadcast has got. Its audience is walked in the order of the members' keys."""
 
     after: str = ""
-    """The cursor: every member up to this key is dealt with."""
+    """The cursor: the key of the last member of the audience who has been processed."""
     published: int = 0
     excluded: int = 0
     audience: int = 0
-    """An upper bound when it began. Somebody in two topics counts twice."""
+    """An upper bound of the audience's size when the broadcast began. Somebody in two topics counts
+    twice."""
     due: str = ""
-    """The first copy's time, which a later copy from a repeated request must not move."""
+    """The time at which the broadcast was first due. A repeated request must not move it."""
 
     @classmethod
     def from_dict(cls, values: Mapping[str, Any]) -> Self:
-        """Ignores unknown fields. Raises ``ValueError``, ``TypeError`` or ``AttributeError``."""
+        """Reads the JSON form.
+
+        Ignores unknown fields. Raises ``ValueError``, ``TypeError`` or ``AttributeError``.
+        """
         kinds = {name: type(default) for name, default in asdict(cls()).items()}
         return cls(**{name: kinds[name](values[name]) for name in kinds if name in values})
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BroadcastOrigin:
-    """What the field ``via`` says. It is no content, so no hash includes it."""
+    """The parsed field ``via``, which describes the broadcast that a notification belongs to.
+
+    The field is not content, so no hash includes it.
+    """
 
     due: datetime
     """When the broadcast was due. A later subscription does not count."""
     topics: tuple[str, ...] = ()
-    """Those that have led to a run's person; empty if they were listed."""
+    """The topics through which a run's person was found; empty if the person was listed by id."""
     urgent: bool = False
-    """Whether it was urgent before its size made it bulk."""
+    """Whether the broadcast was urgent before a large audience moved it to the bulk queues."""
     progress: FanOutProgress | None = None
-    """The broadcast's own."""
+    """The progress of the fan-out. Only the broadcast has this, and not its runs or messages."""
 
     def to_dict(self) -> dict[str, Any]:
         values = {
@@ -136,7 +143,7 @@ class BroadcastOrigin:
 
     @classmethod
     def from_dict(cls, values: Any) -> "BroadcastOrigin":
-        """Raises ``InvalidNotification``."""
+        """Parses the field ``via``. Raises ``InvalidNotification``."""
         try:
             topics = _as_list("via", values.get("topics", ()), MAX_TOPICS)
             via = _read_via(values["due"], values.get("urgent") is True, *topics)
@@ -159,7 +166,10 @@ class BroadcastOrigin:
 
 @lru_cache(maxsize=64, typed=True)
 def _read_via(due: Any, urgent: bool, *topics: Any) -> BroadcastOrigin:
-    """Most runs and messages of a broadcast have the same ``via``, and each is read often."""
+    """Builds a ``BroadcastOrigin`` from the parts of ``via``, and caches the result.
+
+    Most runs and messages of a broadcast have the same ``via``, and each is read often.
+    """
     if (time := read_time(due)) is None:
         raise ValueError
     return BroadcastOrigin(

@@ -17,7 +17,7 @@ from notify.core.replies import ReplyText
 OptOutReason = Literal["unsubscribe", "complaint", "stop"]
 
 CALLBACK_PROVIDER_PREFIX: Final = "callback-"
-"""Each callback has a provider of its own, with this before its name."""
+"""The prefix that turns a callback's name into the name of that callback's own provider."""
 RESULT_EVENTS: Final = (Result.REACHED, Result.MISSED)
 """The results of a run to which a callback can subscribe."""
 RECEIVED: Final = "received"

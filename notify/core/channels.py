@@ -34,18 +34,18 @@ _CONTENT_FIELDS: Final = ("body", "data", "html", "link", "subject")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecipientKind:
-    """What a channel sends to."""
+    """A type of recipient, such as a phone number or a URL, with the rules for validation."""
 
     problem: Callable[[str], str | None]
-    """Returns what is wrong with a recipient, without quoting it, or None."""
+    """Returns the validation error for a recipient, or None. The error never quotes the value."""
     clean: Callable[[str], str] = trim
-    """Removes what does not belong to a recipient. May raise ``InvalidNotification``."""
+    """Removes padding and formatting from a recipient. May raise ``InvalidNotification``."""
     example: str
     """A valid recipient, with which the samples of templates are checked."""
     nobody: str
     """A valid recipient that cannot exist, for heartbeats."""
     noun: str = "address"
-    """What help texts call a recipient."""
+    """The word for such a recipient in help texts."""
 
 
 # No country has the code 999, and RFC 2606 reserves the name "invalid".
@@ -97,14 +97,15 @@ class ChannelSpec:
     processes have 0 to 4 and 11, and the limit is 19."""
     provider_types: tuple[str, ...] = ("profile", "python")
     extras: tuple[str, ...] = ()
-    """The optional fields that it uses, such as ``attachments`` and ``unsubscribe``."""
+    """The optional fields that the channel uses, such as ``attachments`` and ``unsubscribe``."""
     raw_payload: bool = False
     """Whether ``data`` is the whole payload. A template with data then renders nothing else, and a
     notification needs only some content field, which may be empty."""
     title: str = ""
-    """Its name on pages, if that is not its capitalised name."""
+    """The channel's display name. By default, pages show the capitalised name."""
     position: int = 100
-    """Its place among a person's addresses and preferences. By default it comes last."""
+    """The channel's sort position among a person's addresses and preferences. By default it comes
+    last."""
 
     @cached_property
     def unused_content(self) -> tuple[str, ...]:
@@ -205,7 +206,10 @@ else:
 
 
 def recipient_kind(channel: str) -> RecipientKind | None:
-    """Returns None for an unknown channel, which a dead letter may have."""
+    """Returns a channel's type of recipient.
+
+    Returns None for an unknown channel, which a dead letter may have.
+    """
     spec = CHANNEL_SPECS.get(channel)
     return spec.recipient if spec else None
 

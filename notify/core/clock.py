@@ -60,9 +60,9 @@ class SiteClock:
 
 
 SITE_CLOCK: Final = SiteClock()
-"""That of this process."""
+"""The site clock that the whole process shares."""
 
 
 def site_now() -> datetime:
-    """Returns the time with which to date a notification, or anything that is compared with one."""
+    """Returns the site's time, for dating notifications and anything that is compared with them."""
     return SITE_CLOCK.now()

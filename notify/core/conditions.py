@@ -1,4 +1,4 @@
-"""``Conditions``: what must still be true of a person when a run's message is sent.
+"""``Conditions``: the checks on a person that a worker repeats before sending a run's message.
 
 They travel in a label, so that they survive retries, dead letters and replays, also through
 processes of earlier releases. A message of an earlier release has none, and is not checked.
@@ -22,7 +22,8 @@ _MAX_LABEL_VALUE: Final = 256
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Conditions:
     stored: tuple[str, ...] = ()
-    """Set if the recipient must be one of the person's stored ones: the channels of its step."""
+    """The channels of the message's step. Set only if the recipient must still be among the
+    person's stored addresses or devices."""
     waits: bool = False
     """Whether the message waits for the end of quiet hours."""
     quiet: tuple[str, ...] = ()
@@ -42,7 +43,10 @@ class Conditions:
     """The run's own ``expires_at`` in epoch seconds, if the message expires with its step."""
 
     def to_label(self) -> str:
-        """Such as "stored=sms|waits|quiet=22:00-07:00". Spans that do not fit are left out."""
+        """Encodes the conditions as a label, such as "stored=sms|waits|quiet=22:00-07:00".
+
+        Spans that do not fit are left out.
+        """
         values = {"stored": ",".join(self.stored), "zone": self.zone, "quiet": ";".join(self.quiet)}
         values["of_tenant"] = ",".join(self.of_tenant)
         values["with_step"] = "" if self.with_step is None else str(int(self.with_step))
@@ -55,7 +59,7 @@ class Conditions:
 
     @classmethod
     def of(cls, labels: Mapping[str, str]) -> Self:
-        """Reads a message's labels. Ignores what only another version of Notify knows."""
+        """Reads the conditions from a message's labels, ignoring other versions' additions."""
         internal = InternalLabels(labels)
         text = "" if internal.person is None else internal.conditions or ""
         found = {name: value for name, _, value in (p.partition("=") for p in text.split("|"))}
@@ -74,13 +78,19 @@ class Conditions:
 
 
 def ends_with_step(labels: Mapping[str, str]) -> bool:
-    """Whether a message expires with its step. Earlier releases say only that it is watched."""
+    """Whether a message expires when its workflow step ends.
+
+    A message of an earlier release does not say so, and counts if its run waits for its outcome.
+    """
     stated = Conditions.of(labels).with_step
     return InternalLabels(labels).until is not None if stated is None else stated
 
 
 def without_fallback(labels: Mapping[str, str]) -> dict[str, Any]:
-    """The fields to change in a message whose place no later step takes after all."""
+    """Returns the field changes that give a message the run's expiry instead of the step's.
+
+    They apply if no later step replaces the message after all.
+    """
     conditions = Conditions.of(labels)
     if conditions.with_step:
         own = replace(conditions, with_step=False, run_expiry=None).to_label()
@@ -92,7 +102,10 @@ def without_fallback(labels: Mapping[str, str]) -> dict[str, Any]:
 
 
 def for_any_recipient(labels: Mapping[str, str]) -> Mapping[str, str]:
-    """The labels of a message whose recipient an operator has replaced."""
+    """Returns a message's labels without the condition that the recipient is a stored address.
+
+    This is for a message whose recipient an operator has replaced.
+    """
     conditions = Conditions.of(labels)
     if not conditions.stored:
         return labels
@@ -100,7 +113,7 @@ def for_any_recipient(labels: Mapping[str, str]) -> Mapping[str, str]:
 
 
 def without_conditions(labels: Mapping[str, str]) -> Mapping[str, str]:
-    """The labels that lookups, callbacks and cancellations know."""
+    """Returns the labels without the conditions, as lookups, callbacks and cancellations need."""
     if not labels or InternalLabels(labels).person is None:
         return labels
     return without_labels(labels, CONDITIONS_LABEL)

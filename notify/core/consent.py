@@ -22,16 +22,17 @@ ERASURE_MARKS: Final = "erasure-mark:"
 PROVIDER_MODES: Final = "provider-mode:"
 SCHEDULE_STOPS: Final = "schedule-stop:"
 FACTS: Final = (CANCELLATIONS, ERASURE_MARKS, PROVIDER_MODES, SCHEDULE_STOPS)
-"""How the subjects begin that stop a send, and that expire; see ``directory.facts``."""
+"""The key prefixes of the subjects that stop a send and later expire; see ``directory.facts``."""
 ERASED: Final = "erased"
 """The action of an erasure, and the recipient of a suppression that has only its hash."""
 BY_RECIPIENT: Final = "recipient ("
-"""How the author of a change begins if the recipient made it, as in "recipient (START)"."""
+"""The prefix of a change's author if the recipient made the change, as in "recipient (START)"."""
 OPTED_OUT: Final = "opted_out"
 """The reason of a suppression after a STOP, a complaint or an unsubscribe event."""
 
 Scope = Literal["all", "optional"]
-"""What a suppression stops. "optional" spares urgent email, and that of required categories."""
+"""The range of notifications that a suppression stops. "optional" spares urgent email, and that of
+required categories."""
 
 _STOP_OR_COMPLAINT: Final = re.compile(r"(?<![a-z])stop|complain|spam|abuse", re.IGNORECASE)
 # A provider's refusal has the reason recipient_refused, and its profile's words as the comment.
@@ -80,15 +81,15 @@ class SubjectState:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ErasureNote:
-    """What an erasure has covered, as hashes, and its entries in the archive's list."""
+    """The record of an erasure: the erased hashes, and the entries for the archive's list."""
 
     at: int
-    """In epoch microseconds."""
+    """The time of the erasure, in epoch microseconds."""
     actor: str
     counts: Mapping[str, int]
     salt: str
     proofs: Sequence[str]
-    """One for each id and address; the first is for the one that the request named."""
+    """A proof of erasure for each id and address, beginning with the one that the request named."""
     keys: Sequence[str]
     people: Sequence[str]
     mentions: Sequence[int]
@@ -104,7 +105,10 @@ def suppression_subject(channel: str, key: str) -> str:
 
 
 def erased_with(states: Iterable[SubjectState]) -> set[str]:
-    """The subjects that were erased together with these, which leaves no row of their own."""
+    """Returns the subscriptions of erased people and the endpoints of deleted tenants, as subjects.
+
+    These are removed with their owner, which leaves no row of their own in the archive.
+    """
     return {
         dependent + each.subject.removeprefix(family)
         for each in states

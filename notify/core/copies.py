@@ -1,4 +1,4 @@
-"""What became of an email's copies (``cc`` and ``bcc``).
+"""The outcomes of an email's copies (``cc`` and ``bcc``).
 
 An email is sent once, to its recipient and all remaining copies together. Its state is that of the
 recipient, and each copy has a state of its own.
@@ -13,7 +13,7 @@ _STORED: Final = ("kind", "recipient", "recipient_key", "reason", "code")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LeftOut:
-    """A copy that did not get an email which was sent.
+    """A ``cc`` or ``bcc`` address that was left out when the email was sent.
 
     ``reason`` is a ``Reason``, and ``code`` is the provider's. ``suppress`` means that the address
     does not exist.

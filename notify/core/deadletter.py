@@ -35,7 +35,7 @@ _MAX_DETAIL: Final = 500
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DeadLetter:
-    """Why a notification is dead, with all that is needed to look into it and to replay it.
+    """A notification that failed permanently, with the data needed for diagnosis and replay.
 
     ``notification`` is its JSON form as it was found. ``raw`` is the body of a message that
     could not be understood. ``headers`` are the message's, made fit for JSON, for context.
@@ -91,7 +91,10 @@ def from_envelope(
     attempts: Sequence[Mapping[str, Any]],
     now: datetime,
 ) -> DeadLetter:
-    """The dead letter of a notification to give up. ``detail`` must not hold personal data."""
+    """Builds the dead letter for a notification that is being given up.
+
+    ``detail`` must not hold personal data.
+    """
     notification = envelope.notification
     return DeadLetter(
         id=notification.id,
@@ -237,7 +240,10 @@ def _text(value: Any) -> str:
 
 
 def _reason(value: Any) -> str:
-    """Accepts any identifier, because a later version may know more reasons."""
+    """Validates a dead letter's reason.
+
+    Accepts any identifier, because a later version may know more reasons.
+    """
     if not _text(value).isidentifier() or len(value) > 64:
         raise ValueError
     return str(value)
@@ -412,9 +418,10 @@ def _header_counter(headers: Mapping[str, Any], name: str) -> int:
 
 
 def _work_queue_death(headers: Mapping[str, Any]) -> _Death | None:
-    """The latest death in a work queue. Deaths in delay queues are how retries work.
+    """Returns RabbitMQ's latest record of dead-lettering the message from a work queue.
 
-    ``x-death`` lists the latest first. ``x-last-death-*`` exists from RabbitMQ 4.0.
+    Delay queues are ignored, because they dead-letter every retry by design. ``x-death`` lists the
+    latest first. ``x-last-death-*`` exists from RabbitMQ 4.0.
     """
     keys = ("queue", "reason", "exchange")
     listed = headers.get("x-death")
@@ -438,7 +445,10 @@ def _work_queue_death(headers: Mapping[str, Any]) -> _Death | None:
 
 
 def _explain_death(death: _Death | None, problem: str, routing_key: str) -> tuple[Reason, str]:
-    """Our reason and detail for a death. ``problem`` is set if the notification is invalid."""
+    """Translates RabbitMQ's record of dead-lettering into Notify's reason and detail.
+
+    ``problem`` is set if the notification is invalid.
+    """
     suffix = f"; {problem}" if problem else ""
     if death is None:
         return Reason.UNROUTABLE, f"no queue for routing key {routing_key}{suffix}"

@@ -25,7 +25,7 @@ _P256_B: Final = 0x5AC635D8AA3A93E7B3EBBD55769886BC651D06B0CC53B0F63BCE3C3E27D26
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Device:
-    """The parts of an address."""
+    """The parts of a device's address."""
 
     provider: str
     token: str = field(repr=False)
@@ -57,7 +57,7 @@ def clean_device(text: str) -> str:
 
 
 def device_problem(address: str) -> str | None:
-    """What is wrong with the address of a device."""
+    """Returns the validation error for a device's address, or None."""
     device = Device.parse(address)
     if not _PROVIDER.fullmatch(device.provider) or device.token.startswith("//"):
         return _FORMS

@@ -1,4 +1,4 @@
-"""What an email needs from its provider, beyond a recipient, a subject and a text.
+"""The features that an email needs from a provider, beyond a recipient, a subject and a text.
 
 A provider gets an email only if it carries every feature that the email uses, so that nothing is
 dropped silently.
@@ -10,7 +10,8 @@ from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.notification import Notification
 
 FEATURES: Final = (*EMAIL_FIELDS, "unsubscribe", "attachments", "attachment_content")
-"""``attachments`` are files in a folder, and ``attachment_content`` travels in the notification."""
+"""The optional features of an email. ``attachments`` are files in a folder, and
+``attachment_content`` travels in the notification."""
 
 
 def features_of(notification: Notification) -> tuple[str, ...]:

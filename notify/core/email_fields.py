@@ -29,7 +29,7 @@ _NAMED: Final = re.compile(r'(?:"((?:[^"\\]|\\.)*)"\s*|([^<>@]*))<([^<>]*)>', re
 _LIST_ITEM: Final = re.compile(r'(?:"(?:[^"\\]|\\.)*"|\\"|[^,;])+', re.DOTALL)
 _NEEDS_QUOTES: Final = re.compile(r'[()<>\[\]:;@\\,"]')
 THREAD_HEADERS: Final = ("in-reply-to", "references")
-"""These hold message ids, and are folded only between two of them."""
+"""The headers that hold message ids. They are folded only between two ids."""
 _COPIED_HEADERS: Final = (*THREAD_HEADERS, "thread-index", "thread-topic")
 # They only tell a mail client how to file or show the email.
 _STANDARD_HEADERS: Final = (
@@ -104,7 +104,7 @@ def has_unsafe_characters(text: str) -> bool:
 
 
 def name_problem(name: str) -> str | None:
-    """Returns what is wrong with a display name, or None."""
+    """Returns the validation error for a display name, or None."""
     if len(name) > MAX_NAME:
         return f"must have at most {MAX_NAME} characters"
     if has_unsafe_characters(name):
@@ -211,7 +211,10 @@ def _repair_copied(name: str, value: str) -> str:
 
 
 def _read_header(name: str, value: Any) -> str:
-    """Returns a header's stored value; "" for an empty one, as a thread's first email has it."""
+    """Validates a custom header's value, and returns the stored form.
+
+    Returns "" for an empty threading header, such as the first email of a thread has.
+    """
     if name.lower() in _COPIED_HEADERS and isinstance(value, str | None):
         value = _repair_copied(name, value or "")
         if not value:

@@ -21,7 +21,10 @@ _RESERVED: Final = re.compile(
 
 
 def read_endpoint_headers(headers: Any) -> dict[str, str]:
-    """Raises ``InvalidNotification``, which quotes no value."""
+    """Validates and returns an endpoint's custom headers.
+
+    Raises ``InvalidNotification``, which quotes no value.
+    """
     if not isinstance(headers, Mapping) or len(headers) > MAX_HEADERS:
         raise InvalidNotification("headers", f"must map at most {MAX_HEADERS} names to values")
     seen = set()
@@ -55,7 +58,7 @@ def header_secrets(headers: Mapping[str, str]) -> Iterator[str]:
 
 
 def origin_of(url: str) -> tuple[str, str, int]:
-    """The scheme, host and port. Headers never follow an endpoint to another origin."""
+    """Returns a URL's scheme, host and port. Headers never follow an endpoint to another origin."""
     parts = urlsplit(url)
     port = parts.port or (443 if parts.scheme == "https" else 80)
     return parts.scheme, parts.hostname or "", port

@@ -39,9 +39,9 @@ MAX_ENDPOINTS: Final = 50
 MAX_PATTERNS: Final = 100
 MAX_EVENT_BYTES: Final = 131_072
 ROTATION: Final = timedelta(days=1)
-"""For how long the secret from before a rotation signs too."""
+"""How long the previous secret still signs deliveries after a rotation."""
 MISSED_WINDOW: Final = timedelta(days=7)
-"""For how long after its disabling an endpoint gets a dead letter for each event."""
+"""How long after an endpoint was disabled each of its events is still kept as a dead letter."""
 
 _ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 _TYPE: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}")
@@ -53,7 +53,10 @@ _PROBE_SUFFIX: Final = ":_once"
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Credentials:
-    """What is stored encrypted. ``previous`` signs beside ``secret`` until ``previous_until``."""
+    """An endpoint's URL, signing secrets and headers, which are stored encrypted.
+
+    ``previous`` signs beside ``secret`` until ``previous_until``.
+    """
 
     url: str = field(repr=False)
     secret: str | None = field(default=None, repr=False)
@@ -69,7 +72,10 @@ class Credentials:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StoredEndpoint:
-    """``sealed`` has the ``Credentials``, and ``url_key`` is the hash of their URL."""
+    """A tenant's webhook endpoint, as stored.
+
+    ``sealed`` has the encrypted ``Credentials``, and ``url_key`` is the hash of their URL.
+    """
 
     tenant: str
     id: str
@@ -98,7 +104,7 @@ def new_secret() -> str:
 
 
 def read_endpoint_id(id: Any) -> str:
-    """Raises ``InvalidNotification``."""
+    """Validates and returns an endpoint's id. Raises ``InvalidNotification``."""
     if not isinstance(id, str) or not _ID.fullmatch(id):
         problem = "must be 1 to 40 letters, digits, '_' or '-', beginning with a letter or digit"
         raise InvalidNotification("id", problem)
@@ -144,7 +150,10 @@ def delivery_of(event: Notification, endpoint: str) -> Notification:
 
 
 def as_probe(delivery: Notification) -> Notification:
-    """A probe tests a disabled endpoint: it is sent despite the disabling, and only once."""
+    """Returns a copy of a delivery that is marked as a probe.
+
+    A probe tests a disabled endpoint: it is sent despite the disabling, and only once.
+    """
     return delivery.evolve(id=delivery.id + _PROBE_SUFFIX)
 
 
@@ -153,7 +162,7 @@ def is_probe(item: Notification | DeadLetter | NotificationRecord) -> bool:
 
 
 def chat_text(content: Mapping[str, Any]) -> str:
-    """What a chat shows of an event: its ``text``, or else its type and its data."""
+    """Returns the chat message for an event: the event's ``text``, or else its type and data."""
     text = content["data"].get("text")
     text = text.replace("\0", "") if isinstance(text, str) else ""
     if not text.strip():

@@ -27,7 +27,7 @@ class ExactNumber(float):
 
 
 def read_number(text: str) -> float:
-    """The ``parse_float`` of a JSON decoder."""
+    """Parses a JSON float without losing digits. For use as a decoder's ``parse_float``."""
     number = float(text)
     return number if repr(number) == text else ExactNumber(text)
 
@@ -71,7 +71,7 @@ def _floats_last_first(value: Any) -> list[float]:
 
 
 parse_json: Final = json.JSONDecoder(parse_float=read_number).decode
-"""For text that Notify has stored; ``read_json`` reads text from outside."""
+"""Parses JSON that Notify has stored. Use ``read_json`` for text from outside."""
 compact_json: Final = json_writer(ensure_ascii=False, separators=(",", ":"))
 ascii_json: Final = json_writer(separators=(",", ":"))
 readable_json: Final = json_writer(ensure_ascii=False)

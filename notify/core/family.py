@@ -33,7 +33,7 @@ _LEFT_OUT: Final[Mapping[str, str]] = {
 
 
 def ancestor_ids(id: str, labels: Mapping[str, str] | None) -> list[str]:
-    """The ids of the parent and the grandparent, as far as it has any."""
+    """Returns the ids of a notification's parent and grandparent, where these exist."""
     if not labels:
         return []
     internal = InternalLabels(labels)
@@ -45,13 +45,13 @@ def parent_id(id: str, labels: Mapping[str, str] | None) -> str | None:
 
 
 def digest_in_family(id: str, labels: Mapping[str, str]) -> str | None:
-    """A digest's own id, or that of a message's digest."""
+    """Returns a digest's own id, the id of a message's digest, or None for other notifications."""
     internal = InternalLabels(labels)
     return internal.run or id if internal.of_digest else None
 
 
 def parent_kind(kind: Kind, labels: Mapping[str, str] | None) -> Kind | None:
-    """What the parent is, if it has one."""
+    """Returns the kind of a notification's parent, or None if this kind never has a parent."""
     match kind:
         case Kind.MESSAGE:
             return Kind.DIGEST if InternalLabels(labels).of_digest else Kind.RUN
@@ -81,7 +81,10 @@ def run_id(broadcast_id: str, key: str) -> str:
 
 
 def possible_broadcast(run: str | None, key: str) -> str | None:
-    """The id of the broadcast whose run to the person with this hash would have this id."""
+    """Returns the broadcast's id from a run's id, or None if ``run_id`` cannot have made that id.
+
+    ``key`` is the hash of the run's person.
+    """
     suffix = run_id("", key)
     return run.removesuffix(suffix) if run and run.endswith(suffix) else None
 
@@ -106,7 +109,7 @@ def emptied_text(reason: Reason) -> str:
 
 
 def left_out_notes(items: Mapping[str, Reason]) -> list[HistoryEvent]:
-    """The events with which a digest's history says that it goes on without these items."""
+    """Builds the history events which record that a digest continues without these items."""
     read = {id for id, reason in items.items() if reason is Reason.ALREADY_READ}
     groups = (Cause.ITEMS_UNWANTED, items.keys() - read), (Cause.ITEMS_READ, read)
     return [
@@ -117,7 +120,7 @@ def left_out_notes(items: Mapping[str, Reason]) -> list[HistoryEvent]:
 
 
 def left_out_items(event: HistoryEvent) -> list[str]:
-    """The items that are in none of the messages after this event of a digest's history."""
+    """Returns the ids of the items that this history event drops from a digest's later messages."""
     return event.ids if event.cause in _LEFT_OUT else []
 
 
@@ -141,18 +144,21 @@ def splits(digest_id: str, history: Iterable[Mapping[str, Any]]) -> list[History
 
 
 def split_from(digest_id: str) -> list[str]:
-    """The ids of the digests of which this one is a part, the nearest first."""
+    """Returns the ids of the digests from which this digest was split off, the nearest first."""
     source, _, number = digest_id.rpartition("-")
     return [source, *split_from(source)] if number.isdecimal() else []
 
 
 def moved_to(item_id: str, digest_id: str, history: Iterable[Mapping[str, Any]]) -> str | None:
-    """The part into which a digest has moved this item. Earlier releases did not note that."""
+    """Returns the id of the split-off digest to which an item was moved, or None.
+
+    Earlier releases did not note that.
+    """
     return next((each.part for each in splits(digest_id, history) if item_id in each.ids), None)
 
 
 def departed_items(history: Iterable[Mapping[str, Any]]) -> set[str]:
-    """The items that a digest has left out, or has moved into a part."""
+    """Returns the ids of the items that a digest has dropped, or moved to a split-off digest."""
     events = map(read_event, history)
     return {id for each in events for id in (each.ids if each.part else left_out_items(each))}
 

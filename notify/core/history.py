@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from notify.core.runs import EVENT, HistoryKind
 
 ALWAYS: Final = -1
-"""The number of the step that has the messages outside the workflow's steps."""
+"""The step number of a workflow's ``always`` messages, which are sent outside the steps."""
 
 
 class Cause(StrEnum):
@@ -32,7 +32,7 @@ class Cause(StrEnum):
     CONDITION = "condition"
     """The condition of its step is false."""
     CHANNELS = "channels"
-    """The run's ``channels`` leave it out."""
+    """The channel is not among the run's ``channels``."""
     # Conditions have chosen a step, a digest, or no digest.
     STEP_CHOSEN = "step_chosen"
     DIGEST_CHOSEN = "digest_chosen"
@@ -70,11 +70,15 @@ class Cause(StrEnum):
 
 
 EXCLUDING_CAUSES: Final = (Cause.CONDITION, Cause.CHANNELS)
-"""A run is judged as if its workflow lacked the channels that it passed over for these causes."""
+"""The causes for which a channel does not count towards a run's result. A run is judged as if its
+workflow lacked the channels that it passed over for these causes."""
 
 
 class HistoryEvent(NamedTuple):
-    """One event. ``detail`` is a sentence for people, and ``HistoryKind`` explains ``code``."""
+    """An event in a run's history.
+
+    ``detail`` is a sentence for people, and ``HistoryKind`` explains ``code``.
+    """
 
     kind: str
     detail: str
@@ -87,7 +91,7 @@ class HistoryEvent(NamedTuple):
     part: str = ""
     """The id of the digest that was split off."""
     why: str = ""
-    """For people: the obstacle of a channel that was passed over."""
+    """A readable explanation of why a channel was skipped."""
 
     @property
     def ids(self) -> list[str]:
@@ -119,7 +123,10 @@ _WITH_IDS: Final = frozenset(
 
 
 def read_event(entry: Mapping[str, Any]) -> HistoryEvent:
-    """Reads an entry of any release. In a dead letter, any publisher may have written it."""
+    """Reads a history entry that any release has stored.
+
+    In a dead letter, any publisher may have written it.
+    """
     get = entry.get
     kind, detail, code = str(get("reason") or ""), str(get("detail") or ""), str(get("code") or "")
     if "cause" not in entry and "channel" not in entry:
@@ -145,7 +152,7 @@ def read_history(entries: Iterable[Mapping[str, Any]]) -> list[HistoryEvent]:
 
 
 def passed_channels(events: Sequence[HistoryEvent]) -> list[HistoryEvent]:
-    """For each channel that a run has passed over and never used, the latest such event."""
+    """Returns the latest ``PASSED`` event of each channel that a run has skipped and never used."""
     used = {each.channel for each in events if each.kind == HistoryKind.MESSAGE}
     latest = {each.channel: each for each in events if each.kind == HistoryKind.PASSED}
     return [each for channel, each in latest.items() if channel not in used]

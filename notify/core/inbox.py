@@ -1,4 +1,4 @@
-"""The items of the in-app inbox, and the message in which a worker passes one to the archiver."""
+"""The items of the in-app inbox, and the message that carries an item to the archiver."""
 
 import json
 import re
@@ -45,7 +45,10 @@ class InboxItem:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class InboxPage:
-    """Items, newest first. ``unread`` counts the whole inbox, and ``next`` is a cursor."""
+    """A page of inbox items, newest first.
+
+    ``unread`` counts the whole inbox, and ``next`` is a cursor.
+    """
 
     items: tuple[InboxItem, ...] = ()
     unread: int = 0
@@ -80,7 +83,7 @@ def encode_item(new: NewItem) -> Message:
 
 
 def decode_item(body: bytes) -> NewItem:
-    """Reads what ``encode_item`` made, ignoring fields that a later release may add.
+    """Decodes a message from ``encode_item``, ignoring fields that a later release may add.
 
     Raises ``MessageError``, which quotes nothing of the message.
     """

@@ -1,4 +1,4 @@
-"""``Kind``: what a notification is. It is derived here, and never stored.
+"""``Kind``: the type of a notification, which is derived here and never stored.
 
 Notifications, envelopes, records and dead letters have it as their ``kind``. Dispatch on it with a
 ``match`` that ends in ``assert_never``, so that mypy finds a forgotten case.
@@ -19,34 +19,34 @@ from notify.core.placeholders import is_tenants_address
 from notify.core.runs import PERSON
 
 CALLBACK_PREFIX: Final = "status:"
-"""How the id of a callback begins. No publisher may use such an id."""
+"""The prefix of a callback's id. No publisher may use such an id."""
 
 
 class Kind(StrEnum):
-    """``family`` says how the kinds relate."""
+    """The type of a notification. The module ``family`` says how the kinds relate."""
 
     PLAIN = "plain"
     """Content for one address."""
     RUN = "run"
     """One workflow for one person."""
     MESSAGE = "message"
-    """What a run or a digest sends on one channel."""
+    """A notification that a run or a digest sends on one channel."""
     DIGEST = "digest"
     """Several runs for one person, which go through their workflow as one."""
     BROADCAST = "broadcast"
     """One workflow for many people."""
     EVENT = "event"
-    """What a tenant's endpoints are told."""
+    """An event that is fanned out to a tenant's webhook endpoints."""
     DELIVERY = "delivery"
     """An event on its way to one endpoint."""
     CALLBACK = "callback"
-    """Tells an application what became of one of its notifications."""
+    """A webhook that reports a notification's outcome to the application that sent it."""
     HEARTBEAT = "heartbeat"
     """The exporter's test message, which reaches no provider."""
 
 
 WORKFLOW_KINDS: Final = frozenset({Kind.RUN, Kind.DIGEST, Kind.BROADCAST})
-"""Those that name a workflow, and that the router evaluates."""
+"""The kinds that name a workflow, and that the router evaluates."""
 PARENT_KINDS: Final = WORKFLOW_KINDS | {Kind.EVENT}
 
 
@@ -58,7 +58,10 @@ def kind_from_fields(
     tenant: str | None,
     has_audience: bool,
 ) -> Kind:
-    """For a whole notification. A publisher cannot make it fan out by setting a label."""
+    """Derives the kind of a complete notification.
+
+    A publisher cannot make it fan out by setting a label.
+    """
     if channel == "webhook" and tenant is not None:
         is_event = is_tenants_address(recipient, tenant)
         is_delivery = is_tenants_address(recipient.rpartition("/")[0], tenant)
@@ -67,7 +70,7 @@ def kind_from_fields(
 
 
 def kind_from_labels(id: str, channel: str | None, labels: Mapping[str, str]) -> Kind:
-    """For what is kept of a notification, which may lack its content and its recipient."""
+    """Derives the kind of a stored notification, which may lack the content and the recipient."""
     origin = labels.get(BROADCAST_LABEL)
     to_endpoint = origin is not None and ENDPOINT_LABEL in labels
     return _kind(id, channel, labels, fans_out=origin == id, to_endpoint=to_endpoint)

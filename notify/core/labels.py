@@ -13,9 +13,10 @@ PERSON_LABEL: Final = "notify.person"
 """The hash of the person's id."""
 CATEGORY_LABEL: Final = "notify.category"
 UNTIL_LABEL: Final = "notify.until"
-"""What the router waits for. Only the messages of a step that has a next step have this label."""
+"""The state of a message that the router waits for. Only the messages of a step that has a next
+step have this label."""
 CONDITIONS_LABEL: Final = "notify.conditions"
-"""What a message's worker checks with its claim; see ``conditions``."""
+"""The conditions that a worker checks when claiming a message; see ``conditions``."""
 TENANT_LABEL: Final = "notify.tenant"
 """The ``tenant`` of a run or a message, by which its record is listed."""
 BROADCAST_LABEL: Final = "notify.broadcast"
@@ -36,11 +37,11 @@ IN_BATCH: Final = "notify.batch"
 class LabelRule(Flag):
     NONE = 0
     NOT_FROM_KEYS = auto()
-    """A request with an API key must not have it, because operators and workers trust it."""
+    """A request with an API key must not have the label, because operators and workers trust it."""
     NOT_ON_RUNS = auto()
-    """No request for a run may have it."""
+    """A request for a run must not have the label."""
     UNCOUNTED = auto()
-    """It does not count towards a notification's limit of labels."""
+    """The label does not count towards a notification's limit of labels."""
     RESERVED = NOT_FROM_KEYS | NOT_ON_RUNS | UNCOUNTED
 
 
@@ -143,7 +144,7 @@ def is_own_label(name: str) -> bool:
 
 
 def is_personal_label(name: str) -> bool:
-    """Whether its value identifies a person, and must therefore stay out of URLs."""
+    """Whether a label's value identifies a person, and must therefore stay out of URLs."""
     return name in (PERSON_LABEL, REPLY_FROM_LABEL)
 
 

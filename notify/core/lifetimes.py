@@ -3,9 +3,10 @@
 import time
 
 LIFETIME = 300.0
-"""Seconds. Its successor looks the server's name up again, and so follows a changed address."""
+"""A connection's maximum age in seconds. The next connection looks the server's name up again, and
+so follows a changed address."""
 
 
 def has_expired(opened: float) -> bool:
-    """Whether a connection that was opened then (``time.monotonic``) must be replaced."""
+    """Whether a connection is too old to reuse. ``opened`` is a value of ``time.monotonic``."""
     return time.monotonic() - opened > LIFETIME

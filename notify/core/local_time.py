@@ -1,4 +1,4 @@
-"""A ``send_at`` on each person's own clock.
+"""Support for a ``send_at`` in each person's own time zone.
 
 The run is published when that time comes in the first zone of the world. The router then holds it
 until the time has come in the zone that the person has at that moment.
@@ -13,10 +13,10 @@ from notify.core.times import local_instants
 from notify.errors import InvalidNotification
 
 PERSONS_ZONE: Final = "person"
-"""The ``zone`` of such a ``send_at``."""
+"""The value of ``zone`` that selects each person's own time zone."""
 FIRST_ZONE: Final = timezone(timedelta(hours=14))
 ALL_ZONES: Final = timedelta(hours=26)
-"""How long a local time takes from the first zone to the last."""
+"""The difference between the world's first and last time zones."""
 
 _LOCAL_TIME: Final = re.compile(r"[12][0-9]{3}-[0-9]{2}-[0-9]{2}[T ][0-9:.]{5,15}")
 

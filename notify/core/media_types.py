@@ -1,4 +1,4 @@
-"""Media types of attachments: their syntax, their defaults, and what mail clients need of them."""
+"""Media types of attachments: syntax, defaults, and the parameters that mail clients need."""
 
 import re
 from functools import cache
@@ -33,15 +33,20 @@ _METHOD: Final = re.compile(rb"^METHOD:([A-Z-]{1,20})\r?$", re.MULTILINE | re.IG
 
 
 def normalised_type(text: str) -> str:
-    """A media type as ``MEDIA_TYPE`` spells it. The values of parameters keep their case."""
+    """Normalises a media type to the spelling that ``MEDIA_TYPE`` matches.
+
+    The values of parameters keep their case.
+    """
     essence, *parts = (each.strip(" \t") for each in text.removesuffix(";").split(";"))
     parameters = (each.partition("=") for each in parts)
     return "; ".join([essence.lower(), *(f"{n.lower()}={value}" for n, _, value in parameters)])
 
 
 def media_type(file: str, *, inline: bool = False) -> str:
-    """The type that an attachment gets if none is given. It counts in hashes, so it is a stored
-    format; ``outgoing_type`` knows more."""
+    """Returns an attachment's default media type, from the file name.
+
+    The result counts in hashes, so it is a stored format; ``outgoing_type`` knows more types.
+    """
     found, compression = _media_types().guess_type(f"./{file}")
     if compression is not None:
         found = _COMPRESSED_TYPES.get(compression)
@@ -70,7 +75,10 @@ def _newer_type(file: str) -> str:
 
 
 def _needs_utf8(content: bytes) -> bool:
-    """Without a charset, text is read as ASCII."""
+    """Whether the content is UTF-8 with characters outside ASCII.
+
+    Without a charset, text is read as ASCII.
+    """
     try:
         return not content.decode().isascii()
     except UnicodeDecodeError:
@@ -79,7 +87,7 @@ def _needs_utf8(content: bytes) -> bool:
 
 @cache
 def _media_types() -> "mimetypes.MimeTypes":
-    """Python's built-in table only: the machine's would differ from host to host."""
+    """Returns Python's built-in table of media types. The system's table differs between hosts."""
     import mimetypes
 
     return mimetypes.MimeTypes()

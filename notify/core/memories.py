@@ -1,7 +1,8 @@
-"""What Redis remembers in order to guard a send, for how long, and what ends when it forgets. Pure.
+"""Retention of the Redis data that guards a send, and the notifications that outlive that data.
 
-Keys expire, while messages and dead letters wait without limit. A missing key proves nothing about
-a notification that is older than its memory, so the verdict ends that as ``expired``.
+Pure. Each type of such data, like claims or cancellations, is called a *memory*. Keys expire, while
+messages and dead letters wait without limit. A missing key proves nothing about a notification that
+is older than its memory, so the verdict ends that as ``expired``.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -23,7 +24,10 @@ FACTS_KEPT: Final = 90 * 86400
 
 
 class Memory(StrEnum):
-    """The value is stored, as the ``code`` of the attempt that has found a notification too old."""
+    """A type of expiring data in Redis that guards a send.
+
+    The value is stored, as the ``code`` of the attempt that has found a notification too old.
+    """
 
     RUN_STEPS = "run_steps"
     DIGEST_ITEMS = "digest_items"
@@ -45,7 +49,10 @@ class Retentions(NamedTuple):
 
 
 class MemoryRule(NamedTuple):
-    """A memory ``lasts`` so many seconds, and ``ends`` older notifications of these kinds."""
+    """The retention rule of a ``Memory``.
+
+    A memory ``lasts`` so many seconds, and ``ends`` older notifications of these kinds.
+    """
 
     lasts: Callable[[Retentions], float]
     ends: frozenset[Kind]
@@ -96,7 +103,7 @@ def outlived(
     retentions: Retentions,
     history: Sequence[Mapping[str, Any]] = (),
 ) -> Iterator[Memory]:
-    """Yields the memories that no longer cover a message, and so end it."""
+    """Yields each ``Memory`` whose retention a message has outlived. Any of them ends it."""
     notification = envelope.notification
     match kind := envelope.kind:
         case Kind.RUN:
@@ -122,14 +129,17 @@ def due_time(notification: Notification) -> datetime:
 
 
 def is_later_use(accepted: datetime, earlier: datetime, retention: float) -> bool:
-    """Whether an id that was in use at the ``earlier`` time was ``accepted`` as a new one."""
+    """Whether an id was ``accepted`` anew after the retention of an ``earlier`` use had ended."""
     return (accepted - earlier).total_seconds() > retention
 
 
 def _run_began(
     envelope: Envelope, retention: float, history: Sequence[Mapping[str, Any]]
 ) -> datetime:
-    """The earliest time at which a run can have made a message that it must not make again."""
+    """Returns the earliest time at which a run can have published a message.
+
+    The run's age counts from then, because it must not publish that message again.
+    """
     run, began = envelope.notification, envelope.first_queued
     if envelope.generation > 1 or run.via:
         due = due_time(run)

@@ -50,7 +50,8 @@ REDELIVERED: Final = "notify-redelivered"
 TEMPLATE_FILES: Final = "notify-template-files"
 
 MAX_TEMPLATE_FILES: Final = 96 * 1024
-"""All headers must fit into one AMQP frame of 128 KiB."""
+"""The size limit of the header ``TEMPLATE_FILES``. All headers must fit into one AMQP frame of 128
+KiB."""
 
 
 _CLOCK_DIFFERENCE: Final = 60.0
@@ -70,19 +71,21 @@ class Envelope:
 
     notification: Notification
     attempt: int = 1
-    """Counts from 1 in each generation."""
+    """The number of the attempt, which counts from 1 in each generation."""
     generation: int = 1
-    """A generation begins when the notification is published or replayed."""
+    """The number of the generation, from 1. A generation begins when the notification is published
+    or replayed."""
     first_queued: datetime = field(default_factory=site_now)
     """The start of the generation, from which the time for retries is measured."""
     trace: str | None = None
     """The publisher's ``traceparent`` header. Without it, the notification's ``trace`` is sent."""
     alone: bool = False
-    """Asks for a separate process, because the message may have killed a worker."""
+    """Whether the message needs a separate process, because it may have killed a worker."""
     provider: str = ""
-    """The provider that may have received it already, and can recognise a repeat."""
+    """The provider that may have received the notification already, and can recognise a repeat."""
     heartbeat: bool = False
-    """A heartbeat passes through the whole pipeline, but is not given to a provider."""
+    """Whether the message is a heartbeat. A heartbeat passes through the whole pipeline, but is not
+    given to a provider."""
     uncounted_attempts: int = 0
     """How many attempts of this generation used up no retry: they ended with a rate limit, were
     made early, or only waited or published a page. Older workers drop this and ``refusals``, and
@@ -90,15 +93,15 @@ class Envelope:
     refusals: int = 0
     """How many of the latest attempts in a row ended with a rate limit."""
     held: int = 0
-    """For how many seconds it was in quiet hours or lost, which do not count as time for
-    retries."""
+    """The seconds for which the notification was held for quiet hours or was lost. They do not
+    count as time for retries."""
     redelivered: bool = False
-    """RabbitMQ had delivered this attempt more than once before it was postponed for its shard."""
+    """Whether RabbitMQ had redelivered this attempt before a Redis shard's outage postponed it."""
     template_files: str = field(default="", repr=False)
     """The packed files of a run's workflow, which a publisher adds to some of its runs."""
     moved: bool = False
-    """It has the priority normal, but uses the bulk queues, as its retries and children do. Only
-    the routing key says so; see ``intake.fairness``."""
+    """Whether a notification of normal priority was moved to the bulk queues. Its retries and
+    children use those queues too. Only the routing key says so; see ``intake.fairness``."""
 
     @property
     def kind(self) -> Kind:
@@ -115,14 +118,14 @@ class Envelope:
 
     @property
     def queue(self) -> tuple[str, str]:
-        """The channel, and the priority after which its queue is named."""
+        """The channel and the priority that name the message's work queue."""
         return self.notification.channel, "bulk" if self.moved else self.notification.priority
 
     def evolve(self, **changes: Any) -> Self:
         return replace(self, **changes)
 
     def backdated(self, first_queued: datetime) -> Self:
-        """Returns a repeat that is as old as its lost original, and has the whole time for retries.
+        """Returns a copy with the age of a lost original, but with the full time for retries.
 
         Cancellations, erasures and audiences then treat it and its children like the original.
         """

@@ -43,7 +43,7 @@ from notify.errors import InvalidNotification
 
 VERSION: Final = 1
 PRIORITIES: Final = ("urgent", "normal", "bulk")
-"""From highest to lowest. Batches use ``bulk``."""
+"""The priorities, from highest to lowest. Batches use ``bulk``."""
 
 MAX_ID: Final = 128
 # These characters are safe in Redis keys and in AMQP and HTTP headers. There is no full stop,
@@ -271,7 +271,7 @@ class Notification:
 
     @property
     def email_fields(self) -> tuple[str, ...]:
-        """The names of those ``EMAIL_FIELDS`` that have a value."""
+        """The names of the ``EMAIL_FIELDS`` that have a value."""
         return self._email_fields
 
     @property
@@ -286,7 +286,7 @@ class Notification:
 
     @property
     def origin(self) -> BroadcastOrigin:
-        """What ``via`` says. Without it, a notification was due when it was created."""
+        """The parsed field ``via``. If that is empty, the due time is ``created_at``."""
         return (
             BroadcastOrigin.from_dict(self.via)
             if self.via
@@ -295,7 +295,10 @@ class Notification:
 
     @property
     def is_urgent(self) -> bool:
-        """Also true if only the size of its broadcast has put it on the bulk queues."""
+        """Whether the notification was requested with the priority ``urgent``.
+
+        This stays true if the size of its broadcast has put it on the bulk queues.
+        """
         return self.priority == "urgent" or "urgent" in self.via
 
     @property
@@ -332,7 +335,7 @@ class Notification:
 
     @property
     def request_hash(self) -> str:
-        """A hash of the request from which it was rendered, or empty if it has no template.
+        """A hash of the request behind the notification; empty if no template was rendered.
 
         A copy with the same id and request hash is a duplicate, even if the template has changed.
         The hash travels in a header, and is not part of the JSON form.
@@ -359,7 +362,7 @@ class Notification:
 
     @property
     def trace(self) -> str | None:
-        """The ``traceparent`` header (W3C Trace Context) of the request that caused it, if any.
+        """The ``traceparent`` header (W3C Trace Context) of the originating request, if any.
 
         It travels in a header, and is not part of the JSON form.
         """
@@ -372,14 +375,15 @@ class Notification:
 
     @property
     def lifetime(self) -> timedelta | None:
-        """Its template's ``expires_after``, if that has set ``expires_at``.
+        """The template's ``expires_after``, if that has set ``expires_at``.
 
-        Whoever plans it for another time counts it from then. It is not part of the JSON form.
+        If the notification is scheduled for another time, the lifetime counts from then. It is not
+        part of the JSON form.
         """
         return self._lifetime
 
     def lasting(self, lifetime: timedelta, due: datetime) -> Self:
-        """Returns a copy that expires so long after it is due."""
+        """Returns a copy that expires at ``due`` plus ``lifetime``."""
         changed = copy(self)
         object.__setattr__(changed, "expires_at", due.astimezone(UTC) + lifetime)
         return changed.with_lifetime(lifetime)
@@ -406,7 +410,7 @@ class Notification:
         return changed
 
     def backdated(self, at: datetime) -> Self:
-        """Returns a copy that was created, and whose audience is fixed, no later than then.
+        """Returns a copy whose creation time and audience cutoff are no later than ``at``.
 
         Its template's expiry counts from then too.
         """

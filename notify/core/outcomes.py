@@ -139,8 +139,8 @@ class DeliveryFailure(Exception):
 
     kind = "failure"
     about_recipient = False
-    """Whether it is certain that the failure is not about a copy of the email. If the email has
-    copies, ``suppress`` counts only then."""
+    """Whether the failure certainly concerns the main recipient, and no ``cc`` or ``bcc``. If the
+    email has copies, ``suppress`` counts only then."""
     gone_since_ms: int | None = None
     """Since when a device's token is invalid, in epoch milliseconds, if the provider says so."""
 
@@ -326,7 +326,7 @@ class Retry:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Dead:
-    """Give up and archive."""
+    """The decision to give up, and to archive the notification as a dead letter."""
 
     reason: Reason
     detail: str = ""

@@ -7,7 +7,7 @@ _Cursor = TypeVar("_Cursor")
 
 
 class Page(NamedTuple, Generic[_Item, _Cursor]):
-    """``next`` is the cursor of the following page, or None on the last one."""
+    """A page of items. ``next`` is the cursor of the following page, or None on the last one."""
 
     items: list[_Item]
     next: _Cursor | None

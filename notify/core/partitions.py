@@ -12,5 +12,5 @@ def partition_of(id: str) -> int:
 
 
 def partition_of_hash(id_hash: bytes) -> int:
-    """Like ``partition_of``, from the twelve bytes of the id's SHA-1 that its tombstone has."""
+    """Returns an id's partition from the id's SHA-1, of which a tombstone keeps twelve bytes."""
     return id_hash[11] % PARTITIONS

@@ -18,15 +18,16 @@ from notify.core.properties import PropertyValue
 from notify.errors import InvalidNotification
 
 PERSON_FIELDS: Final = (*ADDRESS_CHANNELS, "language", "zone", "quiet")
-"""How and when a person is reached, apart from devices and preferences."""
+"""The fields that say how and when a person is reached, apart from devices and preferences."""
 TO_FIELDS: Final = (*PERSON_FIELDS, "push")
-"""What a run's ``to`` may give in place of the stored fields."""
+"""The fields that a run's ``to`` may give in place of the stored values."""
 ALL_CHANNELS: Final = "*"
 """The channel of a preference that covers a whole category."""
 DEVICE_LIFETIME: Final = timedelta(days=270)
 """A device that is not renewed for this long is dropped."""
 MAX_DEVICES: Final = 25
-"""Registering one more drops the device that was renewed longest ago."""
+"""The most devices that a person can have. Registering one more drops the device that was renewed
+longest ago."""
 
 _LISTS: Final = {"push": MAX_DEVICES, "quiet": 14}
 _MAX_TEXT: Final = {"language": 64, "zone": 128, "quiet": 64}
@@ -65,7 +66,7 @@ class Preference:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Person:
-    """What is known about a person. With only a ``key``, nothing is stored.
+    """A person's stored data. If nothing is stored, only ``key`` is set.
 
     ``id`` is None if the person is known only by that hash. ``addresses`` are by channel.
     ``erased_at`` stays set if the person is stored again after an erasure.
@@ -88,7 +89,7 @@ class Person:
 
     @property
     def exists(self) -> bool:
-        """False if nothing is stored, or only what an erasure leaves."""
+        """Whether any data is stored for the person, apart from the remains of an erasure."""
         return self.stored or any(not self.erased_since(each.at) for each in self.all_preferences)
 
     @property
@@ -123,7 +124,7 @@ class Person:
         return recipient in self.recipients(channel)
 
     def overlaid(self, to: Mapping[str, Any] | None) -> Self:
-        """The person as one run sees them: the fields of a checked ``to`` replace stored ones."""
+        """Returns a copy in which the fields of a run's validated ``to`` replace stored values."""
         if not to:
             return self
         now = datetime.now(UTC)
@@ -141,7 +142,7 @@ class Person:
 
 
 def check_to(to: Any, prefix: str = "to.") -> dict[str, Any]:
-    """Checks the syntax of a person's fields, and returns those that are set as plain JSON.
+    """Checks the syntax of a person's fields, and returns the non-empty fields as plain JSON.
 
     Raises ``InvalidNotification`` for the field's name behind ``prefix``.
     """

@@ -6,7 +6,7 @@ They are stored, and never change. RFC 2606 reserves the name "invalid", so none
 from typing import Final
 
 AUDIENCE_RECIPIENT: Final = "broadcast.notify.invalid"
-"""Stands in a broadcast's ``recipient``."""
+"""The placeholder in a broadcast's ``recipient``."""
 ENDPOINT_HOST: Final = "endpoint.notify.invalid"
 _ROOT: Final = f"https://{ENDPOINT_HOST}/"
 
@@ -17,7 +17,7 @@ def address_of(tenant: str, endpoint: str = "") -> str:
 
 
 def read_address(address: str) -> tuple[str, str] | None:
-    """Returns the tenant and the endpoint, if it is the address of an endpoint."""
+    """Returns the tenant and the endpoint from an endpoint's placeholder URL, or else None."""
     tenant, _, endpoint = address.removeprefix(_ROOT).partition("/")
     return (tenant, endpoint) if address.startswith(_ROOT) and endpoint else None
 
@@ -45,14 +45,17 @@ def is_callback_url(url: str) -> bool:
 
 
 def url_reserved_for(url: str) -> str | None:
-    """What a canonical URL stands for, if it is a placeholder."""
+    """Returns the purpose for which a canonical URL is reserved, or None for an ordinary URL."""
     if is_callback_url(url):
         return "callbacks"
     return "tenants' endpoints" if ENDPOINT_HOST in url else None
 
 
 def url_in_words(url: str) -> str | None:
-    """What prose says for a placeholder URL, which may be masked. None for any other recipient."""
+    """Returns a readable name for a placeholder URL, which may be masked.
+
+    None for any other recipient.
+    """
     host, _, path = url.removeprefix("https://").partition("/")
     if not url.startswith("https://"):
         return None

@@ -12,9 +12,10 @@ ERASED_TEXT: Final = "the person was erased"
 
 
 def opted_out_text(category: str, at: datetime | None, tenant: str | None = None) -> str:
-    """Explains a skip. ``at`` is the time of the choice, or None if the default is off.
+    """Returns the explanation for a notification that a preference has stopped.
 
-    ``tenant`` is the one to which that choice or default belongs.
+    ``at`` is the time of the choice, or None if the default is off. ``tenant`` is the one to which
+    that choice or default belongs.
     """
     what = f"{category} for {tenant}" if tenant else category
     if at is None:

@@ -31,7 +31,10 @@ _MAY_MEAN_FALSE: Final = re.compile(
 
 
 def read_name(name: Any) -> str | None:
-    """Returns None for an empty name. Raises ``InvalidNotification``."""
+    """Validates and returns the name of a person or a tenant.
+
+    Returns None for an empty name. Raises ``InvalidNotification``.
+    """
     if name is None:
         return None
     if not isinstance(name, str):
@@ -40,7 +43,10 @@ def read_name(name: Any) -> str | None:
 
 
 def read_properties(properties: Any) -> dict[str, PropertyValue | None]:
-    """An empty value becomes None. Raises ``InvalidNotification``."""
+    """Validates and returns the properties of a person or a tenant.
+
+    An empty value becomes None. Raises ``InvalidNotification``.
+    """
     if not isinstance(properties, Mapping):
         raise InvalidNotification("properties", 'must be an object such as {"plan": "pro"}')
     # A change may remove all properties, and add as many.
@@ -60,9 +66,10 @@ def read_properties(properties: Any) -> dict[str, PropertyValue | None]:
 
 
 def property_from_text(text: str) -> PropertyValue:
-    """For CSV and the command line, which have no types: any text would be true in a condition.
+    """Converts a property's text to a boolean or to zero, if the text spells such a value.
 
-    Other numbers stay text, because they may be postcodes or ids.
+    CSV and the command line have no types, and any text would be true in a condition. Other numbers
+    stay text, because they may be postcodes or ids.
     """
     word = text.strip().translate(_FULL_WIDTH)
     if _WHOLE_ZERO.fullmatch(word):

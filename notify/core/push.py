@@ -28,7 +28,7 @@ _RESERVED_KEY: Final = re.compile(r"aps|link|from|message_type|(?:google|gcm)\..
 
 
 def link_problem(link: str) -> str | None:
-    """What is wrong with the link that opens when a person selects a notification."""
+    """Returns the validation error for the link that a notification opens, or None."""
     if len(link) > MAX_LINK or not _NOT_IN_LINK.isdisjoint(link):
         return f"must have at most {MAX_LINK} characters, without spaces and backslashes"
     if not _LINK_START.match(link):
@@ -40,7 +40,7 @@ def link_problem(link: str) -> str | None:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PushContent:
-    """What a device receives."""
+    """The content of a push notification, as a device receives it."""
 
     title: str | None
     body: str | None
@@ -85,12 +85,15 @@ class PushContent:
         return {"aps": aps, **(self.data or {}), **_present(link=self.link)}
 
     def for_browser(self) -> dict[str, Any]:
-        """What the site's service worker reads. The names follow ``showNotification``."""
+        """Returns the payload for the site's service worker.
+
+        The names follow ``showNotification``.
+        """
         return self.alert() | _present(link=self.link, data=self.data, tag=self.collapse_key)
 
 
 def check_collapse_key(key: str | None) -> None:
-    """Raises ``InvalidNotification``."""
+    """Validates a push notification's collapse key. Raises ``InvalidNotification``."""
     if key is not None and not COLLAPSE_KEY.fullmatch(key):
         problem = f"must be 1 to {MAX_COLLAPSE_KEY} printable ASCII characters"
         raise InvalidNotification("collapse_key", problem)

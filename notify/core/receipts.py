@@ -1,4 +1,4 @@
-"""Delivery receipts: what a provider says about a notification after accepting it."""
+"""Delivery receipts: a provider's reports about notifications that it has accepted."""
 
 import json
 from dataclasses import dataclass
@@ -17,7 +17,7 @@ OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts", "unsubscribe")
 
 
 class ReceiptState(StrEnum):
-    """What a receipt says, whatever the vendor calls it."""
+    """The status in a receipt, independent of the vendor's own terms."""
 
     PENDING = "pending"
     DELIVERED = "delivered"
@@ -91,7 +91,7 @@ def encode_receipt(receipt: DeliveryReceipt) -> Message:
 
 
 def decode_receipt(body: bytes) -> DeliveryReceipt:
-    """Reads what ``encode_receipt`` made, ignoring fields that a later release may add.
+    """Decodes a message from ``encode_receipt``, ignoring fields that a later release may add.
 
     Raises ``MessageError``, which quotes nothing of the message.
     """

@@ -77,7 +77,7 @@ _WITH_ZERO: Final = ("39", "378", "379")
 
 
 def phone_problem(recipient: str) -> str | None:
-    """What is wrong with a phone number."""
+    """Returns the validation error for a phone number, or None."""
     return None if _E164.fullmatch(recipient) else NUMBER_LIKE
 
 
@@ -178,7 +178,7 @@ _IDEOGRAPHIC_STOPS: Final = re.compile("[\u3002\uff0e\uff61]")
 
 
 def address_problem(recipient: str) -> str | None:
-    """What is wrong with an email address."""
+    """Returns the validation error for an email address, or None."""
     local, _, domain = recipient.rpartition("@")
     if problem := _invisible_problem(recipient, len(local)):
         return problem
@@ -232,7 +232,7 @@ _HEADER_URL: Final = re.compile(
 
 
 def url_problem(recipient: str) -> str | None:
-    """What is wrong with the URL of a webhook."""
+    """Returns the validation error for a webhook's URL, or None."""
     if problem := _invisible_problem(recipient):
         return problem
     try:
@@ -250,7 +250,7 @@ def url_problem(recipient: str) -> str | None:
 
 
 def unsubscribe_problem(url: str) -> str | None:
-    """What is wrong with the URL that unsubscribes a recipient (RFC 8058)."""
+    """Returns the validation error for an unsubscribe URL (RFC 8058), or None."""
     encoded = _HEADER_URL.fullmatch(url) and "=?" not in url
     if len(url) > _MAX_HEADER_URL or not encoded:
         return (
@@ -271,7 +271,7 @@ _MODIFIERS: Final = re.compile(r"(?<=[^\x00-\x7f])[\ufe00-\ufe0f\U000e0020-\U000
 
 
 def person_id_problem(id: str) -> str | None:
-    """Returns what is wrong with a person's id, without quoting it, or None."""
+    """Returns the validation error for a person's id, or None. The error never quotes the id."""
     if not 0 < len(id) <= MAX_PERSON_ID:
         return f"must be a person's id of 1 to {MAX_PERSON_ID} characters"
     if id in (".", ".."):
@@ -288,6 +288,6 @@ def person_id_problem(id: str) -> str | None:
 
 
 def person_id_text(id: Any) -> Any:
-    """An integer stands for its digits. Any other value is returned as it is, to be checked."""
+    """Converts an integer id to text. Any other value is returned as it is, to be checked."""
     is_integer = isinstance(id, int) and not isinstance(id, bool)
     return f"{id:d}" if is_integer and abs(id) < 10**MAX_PERSON_ID else id

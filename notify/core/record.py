@@ -1,4 +1,4 @@
-"""The record of a notification: who it was for and what became of it, without its content."""
+"""The record of a notification: the recipient and the outcome, without the content."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,36 +11,39 @@ from notify.core.kinds import Kind, kind_from_labels
 
 
 class State(StrEnum):
-    """Where a notification stands. The command line, the API and the console use these words."""
+    """The status of a notification. The command line, the API and the console use these words."""
 
     SCHEDULED = "scheduled"
-    """It is stored, and will be queued at its planned time."""
+    """The notification is stored, and will be queued at its planned time."""
     QUEUED = "queued"
-    """It is waiting for a worker."""
+    """The notification is waiting for a worker."""
     SENDING = "sending"
-    """A worker has claimed it and is sending it."""
+    """A worker has claimed the notification and is sending it."""
     WAITING = "waiting"
-    """An attempt has failed, and it will be retried. A run also waits between its steps, and a run
-    or its message for quiet hours to end. A digest waits while it collects items."""
+    """An attempt has failed, and the notification will be retried. A run also waits between its
+    steps, and a run or its message for quiet hours to end. A digest waits while it collects
+    items."""
     SENT = "sent"
-    """A provider accepted it. It keeps this status until a receipt arrives, with no timeout."""
+    """A provider accepted the notification. It keeps this status until a receipt arrives, with no
+    timeout."""
     DELIVERED = "delivered"
-    """The provider's receipt says that it arrived."""
+    """The provider's receipt says that the notification arrived."""
     UNDELIVERED = "undelivered"
-    """The provider's receipt says that it did not arrive."""
+    """The provider's receipt says that the notification did not arrive."""
     FAILED = "failed"
-    """No provider accepted it. Its reason says why. It is a dead letter, unless it was lost."""
+    """No provider accepted the notification. Its reason says why. It is a dead letter, unless it
+    was lost."""
     UNKNOWN = "unknown"
-    """It is a dead letter, but may have arrived, because an attempt got no response."""
+    """The notification is a dead letter, but may have arrived: an attempt got no response."""
     CANCELLED = "cancelled"
-    """It was cancelled before a provider accepted it."""
+    """The notification was cancelled before a provider accepted it."""
     ROUTED = "routed"
-    """It is a run, digest or event that has finished, or a run that has joined a digest. Its
-    messages, deliveries or digest each have a status of their own, and may have failed."""
+    """A run, digest or event has finished, or a run has joined a digest. Its messages, deliveries
+    or digest each have a status of their own, and may have failed."""
     SKIPPED = "skipped"
-    """It was not sent, on purpose: the person opted out or was erased, or its step had ended. A
-    digest is skipped if all its items were cancelled. With the reason `unreachable`, the address
-    was no longer the person's, which counts as a failure."""
+    """The notification was not sent, on purpose: the person opted out or was erased, or its step
+    had ended. A digest is skipped if all its items were cancelled. With the reason `unreachable`,
+    the address was no longer the person's, which counts as a failure."""
 
 
 class Result(StrEnum):
@@ -90,7 +93,8 @@ class NotificationRecord:
     copies: tuple[CopyRecord, ...] = ()
     """An email's ``cc`` and ``bcc``. The record's state is that of its recipient."""
     trace: str | None = None
-    """The ``traceparent`` header for its callbacks. A record without a callback has none."""
+    """The ``traceparent`` header for the notification's callbacks. A record without a callback has
+    none."""
     result: Result | None = field(default=None, compare=False)
     """A run's result, which the archiver adds a moment after each change; see ``results``."""
     result_cause: str | None = field(default=None, compare=False)

@@ -22,7 +22,7 @@ _TEXT_TYPE: Final = "notify.reply-text"
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
 class Reply:
-    """A reply that is one of the keywords. ``stop`` is false for a START.
+    """An SMS reply that is a stop or start keyword. ``stop`` is false for a START.
 
     ``identity`` is a hash that the vendor's repeats of this event share.
     """
@@ -45,15 +45,15 @@ class ReplyText:
     callback: str
     sender: str
     sender_key: str
-    """The hash of the number."""
+    """The hash of the sender's phone number."""
     text: str
     partial: bool
-    """Whether the text is only a part of what was sent."""
+    """Whether the text is only a part of the reply."""
     keyword: str | None
-    """"stop" or "start", if the reply was taken as that."""
+    """"stop" or "start", if the reply was recognised as such a keyword."""
     at: datetime
     received_at: datetime
-    """By the site's clock, so that it can be compared with an erasure."""
+    """When Notify received the reply, by the site's clock, for comparison with an erasure."""
     identity: str
     """A hash that the vendor's repeats of this event share."""
 
@@ -74,12 +74,15 @@ def encode_reply(reply: Reply | ReplyText) -> Message:
 
 
 def decode_reply(body: bytes) -> Reply:
-    """Reads what ``encode_reply`` made. Raises ``MessageError``, which quotes nothing of it."""
+    """Decodes a STOP or START from ``encode_reply``.
+
+    Raises ``MessageError``, which quotes nothing of the message.
+    """
     return _decode(body, Reply)
 
 
 def decode_reply_text(body: bytes) -> ReplyText:
-    """Like ``decode_reply``, for a message of ``notify.replies``."""
+    """Decodes a message from the exchange ``notify.replies``. Raises ``MessageError``."""
     return _decode(body, ReplyText)
 
 

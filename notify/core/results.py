@@ -36,11 +36,11 @@ class Outcome(NamedTuple):
     reason: str | None = None
     code: str | None = None
     until: str | None = None
-    """What a message's step waited for."""
+    """The state that a message's step waited for, such as "delivered"."""
 
     @property
     def stopped_by(self) -> str | None:
-        """The reason, if it was held back on purpose."""
+        """The reason for which the notification was stopped on purpose, or None."""
         if self.state is State.CANCELLED:
             return Reason.CANCELLED
         if self.state not in (State.SKIPPED, State.FAILED):
@@ -63,7 +63,10 @@ class Outcome(NamedTuple):
 
 
 class RunFacts(NamedTuple):
-    """A run or a digest. ``messages`` has each message that its history names, by id."""
+    """The facts from which the result of a run or a digest is derived.
+
+    ``messages`` has each message that its history names, by id.
+    """
 
     own: Outcome
     history: Sequence[HistoryEvent]
@@ -75,7 +78,10 @@ class RunFacts(NamedTuple):
 
 
 class Judgment(NamedTuple):
-    """``result`` is None if the records that would decide it are gone."""
+    """A run's result, with the cause and the failures that need attention.
+
+    ``result`` is None if the records that would decide it are gone.
+    """
 
     result: Result | None = None
     cause: str | None = None
@@ -85,7 +91,10 @@ class Judgment(NamedTuple):
 
 
 def judge_run(run: RunFacts) -> Judgment:
-    """A digest takes the steps of its items, so an item is judged by its digest's messages."""
+    """Decides whether a run has reached the person, and which failures need attention.
+
+    A digest takes the steps of its items, so an item is judged by its digest's messages.
+    """
     has_joined = run.own.state is State.ROUTED
     stepping = _while_it_had(run.own.id, run.digest) if run.digest and has_joined else run
     always, counted = _messages(run, always=True), _messages(stepping, always=False)
@@ -114,9 +123,10 @@ def judge_run(run: RunFacts) -> Judgment:
 def without_record(
     id: str, history: Iterable[Mapping[str, Any]], kept_since: datetime, stored: Result | None
 ) -> Outcome:
-    """A message or a digest that has no record is queued, unless its record may be gone.
+    """Returns the outcome to assume for a message or a digest that has no record.
 
-    ``history`` is the one that names it. An erasure deletes records that a result was based on.
+    It counts as queued, unless its record may be gone. ``history`` is the one that names it. An
+    erasure deletes records that a result was based on.
     """
     named = (read_time(each.get("at")) for each in history if each.get("code") == id)
     is_old = any(at and at < kept_since for at in named)
@@ -193,7 +203,10 @@ def _has_no_steps(
 
 
 def _while_it_had(item_id: str, digest: RunFacts) -> RunFacts:
-    """For an item that a digest has left out, the digest ends there, as if it was cancelled."""
+    """Returns a digest's facts for the time during which the digest contained this item.
+
+    For an item that a digest has left out, the digest ends there, as if it was cancelled.
+    """
     for length, event in enumerate(digest.history, 1):
         if item_id in left_out_items(event):
             digest = RunFacts(

@@ -44,7 +44,7 @@ class HistoryKind(StrEnum):
     REACHED = "reached"
     """A step reached the person. ``code`` has the ids of its messages."""
     DIGEST = "digest"
-    """``code`` is the id of a digest."""
+    """The run has joined a digest. ``code`` is the digest's id."""
     WITHDRAWN = "withdrawn"
     """A cancellation has taken the item out of the digest whose id is in ``code``."""
     BROADCAST = "broadcast"
@@ -53,7 +53,10 @@ class HistoryKind(StrEnum):
 
 
 def without_holds(history: Iterable[dict[str, Any]], channel: str | None) -> list[dict[str, Any]]:
-    """What a record or a dead letter lists as ``attempts``. A run lists its events there too."""
+    """Returns the history entries that a record or a dead letter lists as ``attempts``.
+
+    Only a run lists its events there too.
+    """
     return [each for each in history if channel == PERSON or each.get("outcome") != EVENT]
 
 

@@ -5,16 +5,17 @@ from collections.abc import Container
 from typing import Final
 
 DIVERTED: Final = "sandbox:"
-"""Begins the provider's id of a request that the key ``sandbox`` has diverted."""
+"""The prefix of the provider's id for a request that the setting ``sandbox`` has diverted."""
 _SANDBOX_ID: Final = re.compile(r"(?:sms|email)-[0-9]{6,}")
 
 
 def went_to_sandbox(
     provider: str | None, provider_id: str | None, names: Container[str] = ()
 ) -> bool:
-    """Whether the sandbox gave this id. ``names`` are the providers that point at it now.
+    """Whether the sandbox issued this provider id.
 
-    A name alone proves nothing, because the provider may have pointed at a real server then.
+    ``names`` are the providers that point at it now. A name alone proves nothing, because the
+    provider may have pointed at a real server then.
     """
     id = provider_id or ""
     is_likely = provider is not None and (provider.startswith("sandbox") or provider in names)

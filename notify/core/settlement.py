@@ -1,4 +1,4 @@
-"""What receipts mean for a notification: which generation they belong to, and its state. Pure."""
+"""Applies receipts to a notification: finds their generation, and derives the new state. Pure."""
 
 from collections import defaultdict
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""The status of a notification, derived from what each store knows of it. Pure.
+"""The status of a notification, derived from the evidence in each store. Pure.
 
 The ledger knows the present. The archive knows receipts, the past, and notifications that RabbitMQ
 dead-lettered without a worker. Neither is complete, so every front end collects ``StatusEvidence``
@@ -42,15 +42,15 @@ Attempts = Sequence[Mapping[str, Any]]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Progress:
-    """How far the ledger says that the workers have got."""
+    """A notification's progress according to the ledger."""
 
     state: State
-    """``QUEUED`` after a replay, ``SENDING``, ``WAITING``, ``SENT``, one of the
-    ``CLOSED_STATES``, or ``FAILED`` for any other end."""
+    """The state in the ledger: ``QUEUED`` after a replay, ``SENDING``, ``WAITING``, ``SENT``, one
+    of the ``CLOSED_STATES``, or ``FAILED`` for any other end."""
     generation: int
     first_queued: datetime | None = None
     reason: str = ""
-    """Why it ended without being sent."""
+    """Why the notification ended without being sent."""
     attempts: Attempts = ()
     """The failed attempts of all generations."""
 
@@ -73,27 +73,29 @@ class Ending:
     generation: int
     reason: str
     attempts: Attempts = ()
-    """Any publisher may have written these, so each field may be missing or malformed."""
+    """The failed attempts. Any publisher may have written these, so each field may be missing or
+    malformed."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StatusEvidence:
-    """What the stores know of one id. A caller leaves out what it has not read."""
+    """The data that the stores hold for a notification's id. A caller omits any unread store."""
 
     scheduled: str | None = None
-    """The state of its ``send_at`` schedule, until it is published."""
+    """The state of the notification's ``send_at`` schedule, until the notification is published."""
     accepted: bool = False
-    """Whether there is a note that it was accepted, and no worker has claimed it since."""
+    """Whether Redis has noted the notification as accepted, and no worker has claimed it since."""
     ledger: Progress | None = None
     record: Recorded | None = None
-    """Its latest generation in the archive."""
+    """The archive's record of the latest generation."""
     letter: Ending | None = None
     """The dead letter in question; for a lookup, that of the latest generation."""
     receipts: Sequence[AppliedReceipt] = ()
     cancelled: bool = False
-    """Whether a cancellation in force covers it."""
+    """Whether an active cancellation covers the notification."""
     in_digest: bool = False
-    """Whether it is an item of a digest, which can be cancelled after it was routed."""
+    """Whether the notification is a digest item, which can be cancelled even after it was
+    routed."""
 
 
 def derive_state(evidence: StatusEvidence) -> State | None:
@@ -148,7 +150,7 @@ def may_have_arrived(evidence: StatusEvidence) -> bool:
 
 
 def dead_state(letter: Ending) -> State:
-    """Returns the state of a generation of which only its dead letter is known."""
+    """Returns the state of a generation from the dead letter alone."""
     return derive_state(StatusEvidence(letter=letter)) or State.FAILED
 
 

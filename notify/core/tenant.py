@@ -19,7 +19,7 @@ TENANT_FIELDS: Final = (
     *("sender", "reply_to", "preferences"),
 )
 SENDER_FIELDS: Final = ("sender", "reply_to")
-"""What a tenant gives to the emails of runs that have none of their own."""
+"""The fields that an email takes from the tenant, unless the run has values of its own."""
 COLOR: Final = re.compile(r"#(?:[0-9a-fA-F]{3}){1,2}")
 
 _LOGO_URL: Final = re.compile(r"https://[A-Za-z0-9.-]+(?::[0-9]+)?/[!#$%&()*+,/:;=?@~\w.-]*", re.A)
@@ -28,10 +28,10 @@ _MAX_LOGO_URL: Final = 1024
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Tenant:
-    """What is known about a tenant. Unless it is ``stored``, it has no settings.
+    """A tenant's branding, sender and default preferences.
 
-    ``preferences`` are defaults by category and channel. ``deleted_at`` stays set if the tenant is
-    stored again after a deletion.
+    Unless it is ``stored``, it has no settings. ``preferences`` are defaults by category and
+    channel. ``deleted_at`` stays set if the tenant is stored again after a deletion.
     """
 
     id: str
@@ -59,7 +59,10 @@ class Tenant:
 
 
 def read_tenant_id(id: Any, field: str = "tenant") -> str:
-    """An integer stands for its digits. Raises ``InvalidNotification``."""
+    """Validates and returns a tenant's id.
+
+    An integer is converted to text. Raises ``InvalidNotification``.
+    """
     id = person_id_text(id)
     if not isinstance(id, str) or not TENANT_ID.fullmatch(id):
         problem = "must be 1 to 64 letters, digits, '_', '.' or '-', a letter or digit first"
@@ -72,7 +75,7 @@ def unknown_tenant_text(id: str) -> str:
 
 
 def tenant_failure(tenant: Tenant, created_at: datetime) -> PermanentFailure | None:
-    """Why a run or message of this tenant must not go on, if that is so."""
+    """Returns the failure for a run or message whose tenant is deleted or unknown, or None."""
     if tenant.deleted_since(created_at):
         return Skipped(Reason.TENANT_DELETED, "its tenant was deleted")
     if not tenant.stored:
@@ -81,7 +84,7 @@ def tenant_failure(tenant: Tenant, created_at: datetime) -> PermanentFailure | N
 
 
 def check_logo_url(url: Any) -> str:
-    """Raises ``ValueError``."""
+    """Validates and returns the URL of a tenant's logo. Raises ``ValueError``."""
     fits = isinstance(url, str) and len(url) <= _MAX_LOGO_URL and _LOGO_URL.fullmatch(url)
     if not fits or url_problem(url):
         raise ValueError(
@@ -92,7 +95,7 @@ def check_logo_url(url: Any) -> str:
 
 
 def check_color(color: Any) -> str:
-    """Raises ``ValueError``."""
+    """Validates and returns a hex color. Raises ``ValueError``."""
     if not isinstance(color, str) or not COLOR.fullmatch(color):
         raise ValueError("must be a hex color such as #3049bd")
     return color

@@ -18,5 +18,8 @@ def truth_of(word: str) -> bool | None:
 
 
 def may_be_name(word: str) -> bool:
-    """Whether such a word is more likely a name, like Vero. Spreadsheets write capitals."""
+    """Whether a word for TRUE or FALSE is more likely a name, like Vero.
+
+    Spreadsheets write capitals.
+    """
     return word.upper() in _ALSO_NAMES and not word.isupper()

@@ -8,7 +8,8 @@ from typing import Any, Final
 from notify.core.exact_json import parse_json, read_number
 
 MAX_JSON_DEPTH: Final = 400
-"""Deep enough for the deepest valid notification and the message around it."""
+"""The nesting limit for JSON from outside. Deep enough for the deepest valid notification and the
+message around it."""
 # Matches strings and everything else but brackets. An unclosed string reaches to the end.
 _NO_BRACKETS: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[^\[\]{}"]+', re.DOTALL)
 _DEPTH_CHANGE: Final = {"[": 1, "{": 1, "]": -1, "}": -1}

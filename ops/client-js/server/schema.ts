@@ -3148,7 +3148,7 @@ export interface components {
         };
         /**
          * ReceiptState
-         * @description What a receipt says, whatever the vendor calls it.
+         * @description The status in a receipt, independent of the vendor's own terms.
          * @enum {string}
          */
         ReceiptState: "pending" | "delivered" | "undelivered" | "opted_out" | "unlisted";
@@ -3475,7 +3475,7 @@ export interface components {
         };
         /**
          * State
-         * @description Where a notification stands. The command line, the API and the console use these words.
+         * @description The status of a notification. The command line, the API and the console use these words.
          * @enum {string}
          */
         State: "scheduled" | "queued" | "sending" | "waiting" | "sent" | "delivered" | "undelivered" | "failed" | "unknown" | "cancelled" | "routed" | "skipped";

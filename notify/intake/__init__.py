@@ -1,4 +1,4 @@
-"""The one way in: every front end describes a notification as a ``SendRequest``.
+"""The entry point for sending: every front end describes a notification as a ``SendRequest``.
 
 ``build`` turns a request into a notification, and ``prepare`` checks that against the
 configuration. Neither needs a server. Requests made with an API key also pass ``accepting``, which

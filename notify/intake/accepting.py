@@ -55,16 +55,19 @@ _TEST_RETENTION: Final = 3600.0
 
 
 class OnceScheduler(Protocol):
-    """Stores notifications for later; ``notify.Schedules`` is one."""
+    """The interface for storing notifications for later, which ``notify.Schedules`` implements."""
 
     def plan_once(self, request: SendRequest, built: Notification, now: datetime) -> Any:
-        """Returns the argument of ``put_once``, without a server. Raises ``InvalidInput``."""
+        """Builds the one-off schedule for ``put_once``, without contacting a server.
+
+        Raises ``InvalidInput``.
+        """
 
     def put_once(self, schedule: Any, now: datetime) -> None:
-        """Raises ``IdReused`` and ``LedgerUnavailable``."""
+        """Stores a one-off schedule. Raises ``IdReused`` and ``LedgerUnavailable``."""
 
     def wait_for_disk(self) -> None:
-        """Returns once all that was put is durable. Raises ``LedgerUnavailable``."""
+        """Waits until all stored schedules are durable. Raises ``LedgerUnavailable``."""
 
 
 Publish = Callable[[Sequence[Notification]], Sequence[NotifyError | None]]
@@ -87,7 +90,7 @@ class Submission:
     use: IdUse = IdUse.NEW
     error: NotifyError | None = None
     current: State | None = None
-    """The state of the notification that it repeats, once the caller has looked that up."""
+    """The state of the original notification of a duplicate, once the caller has looked that up."""
 
     @property
     def id(self) -> str:
@@ -99,17 +102,17 @@ class Submission:
 
     @property
     def was_stored(self) -> bool:
-        """Whether it repeats a request that was accepted."""
+        """Whether the submission repeats a request that was accepted."""
         return self.use not in (IdUse.NEW, IdUse.PENDING, IdUse.CONFLICT)
 
     @property
     def is_overdue(self) -> bool:
-        """Whether all that is wrong with it is that its ``send_at`` has passed."""
+        """Whether the submission's only error is a ``send_at`` in the past."""
         error = self.error
         return isinstance(error, InvalidNotification) and str(error) == f"send_at: {_IN_THE_PAST}"
 
     def state(self) -> State:
-        """Returns the state for the response, or raises its error with its id."""
+        """Returns the state for the response, or raises the submission's error with the id."""
         if self.use in _INCOMPLETE and self.error is not None:  # its descendants are still lost
             raise self.error.with_id(self.id)
         # What was accepted before stays accepted, even if its repeat could not be published.
@@ -225,7 +228,7 @@ def accept(
 def _reserve(
     submissions: Sequence[Submission], admissions: Admissions
 ) -> tuple[list[Submission], list[Submission], list[tuple[Submission, Submission]]]:
-    """Reserves the ids, and sorts out what is left to do.
+    """Reserves the ids, and groups the submissions by the work that remains.
 
     Returns the submissions that are not known to be stored; the repeats to publish or schedule
     again; and the repeats within this call, each with the first submission, whose result it shares.
@@ -265,7 +268,10 @@ def _reserve(
 
 
 def _backdate(repeats: Sequence[Submission], admissions: Admissions) -> None:
-    """The first copy may be lost. A younger one would escape its cancellations and erasures."""
+    """Gives each repeated notification the time at which the original was accepted.
+
+    The first copy may be lost. A younger one would escape its cancellations and erasures.
+    """
     notes = admissions.notes(each.id for each in repeats) if repeats else {}
     for each in repeats:
         if each.notification and each.id in notes:
@@ -273,7 +279,10 @@ def _backdate(repeats: Sequence[Submission], admissions: Admissions) -> None:
 
 
 def _with_first_instant(submission: Submission, zone: str, admissions: Admissions) -> IdUse:
-    """Judges a conflict again if only new rules of its time zone have moved its ``send_at``."""
+    """Checks an id conflict again with the original request's ``send_at``.
+
+    This happens only if both times differ merely because the time zone's rules have changed.
+    """
     admission, note = submission.admission, admissions.notes([submission.id]).get(submission.id)
     if (
         note

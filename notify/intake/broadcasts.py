@@ -1,4 +1,4 @@
-"""Checks what only a broadcast restricts. Otherwise it is accepted like a run."""
+"""The checks and fields that are specific to a broadcast. Otherwise it is accepted like a run."""
 
 from collections.abc import Iterable
 from datetime import datetime
@@ -31,7 +31,7 @@ def broadcast_fields(request: SendRequest) -> dict[str, Any]:
 
 
 def accepted_from(key: ApiKey, broadcast: Notification, now: datetime) -> Notification:
-    """Ties a broadcast to its key's rate. One whose time has just passed is due now."""
+    """Ties a broadcast to the API key's rate limit, and moves a due time in the past to now."""
     rate = {"rate": f"{key.name}:{key.rate}"} if key.rate else {}
     via = BroadcastOrigin(due=max(now, broadcast.origin.due))
     changed = broadcast.evolve(broadcast={**broadcast.broadcast, **rate}, via=via.to_dict())

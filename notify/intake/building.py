@@ -79,7 +79,11 @@ def build(
 
 
 def _with_lifetime(built: Notification, request: SendRequest, template: "Template") -> Notification:
-    """Applies ``expires_after``. Only the router knows when a ``local_time`` is due."""
+    """Sets ``expires_at`` from the template's ``expires_after``, where that applies.
+
+    A run with a ``local_time`` is left unchanged. Only the router knows when a ``local_time`` is
+    due.
+    """
     workflow = template.workflow if built.channel == PERSON else None
     if template.lifetime is None or built.expires_at or built.local_time:
         return built
@@ -123,7 +127,7 @@ def _render(
 
 
 def occurrence_variables(template: "Template", planned: datetime, tz: tzinfo) -> dict[str, str]:
-    """Returns the planned time, in local time, as those variables that the template declares."""
+    """Returns the ``occurrence_*`` variables that the template declares, in local time."""
     local = planned.astimezone(tz)
     offered = {
         "occurrence_planned": local.isoformat(),

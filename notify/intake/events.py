@@ -1,4 +1,7 @@
-"""Checks what only a tenant's event restricts. Otherwise it is accepted like a webhook."""
+"""The checks and fields that are specific to a tenant's event.
+
+Otherwise it is accepted like a webhook.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -31,7 +34,10 @@ def is_event_request(request: SendRequest) -> bool:
 
 
 def build_event(request: SendRequest, values: Mapping[str, Any]) -> Notification:
-    """``values`` are the request's fields for the notification. Raises ``InvalidNotification``."""
+    """Validates a request for a tenant's event, and builds the notification.
+
+    ``values`` are the request's fields for the notification. Raises ``InvalidNotification``.
+    """
     for name in ("template", "subject", "body", "send_at", "local_time"):
         if getattr(request, name) is not None:
             raise InvalidNotification(name, "cannot be used in an event")

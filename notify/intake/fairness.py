@@ -22,7 +22,7 @@ from notify.stores import Stores
 from notify.templates import Templates
 
 ALLOWANCE: Final = 40
-"""So many notifications of one sender can wait in a normal queue before the next ones move."""
+"""How many notifications of a sender can wait in a normal queue before the rest move to bulk."""
 _DEFAULT_SPEED: Final = 0.5
 _REMEMBERED: Final = 10_000
 # For so many seconds, a backlog that was measured is taken to be there still.
@@ -39,7 +39,10 @@ def route_of(
     templates: Templates,
     settings: Settings,
 ) -> Route:
-    """The route of a notification. ``only`` are the ``channels`` of a run."""
+    """Returns the channels whose queues a notification and its children will use.
+
+    ``only`` are the ``channels`` of a run.
+    """
     route: Route = (channel,)
     if channel == PERSON:
         with suppress(ConfigError, InvalidNotification):  # it has just been removed
@@ -55,7 +58,7 @@ def sender_name(application: str, tenant: str | None) -> str:
 
 @dataclass(slots=True)
 class _Backlog:
-    """What is thought to wait on one route: the senders, oldest first, and the queues' depths."""
+    """The estimated backlog of a route: the senders, oldest first, and the queues' depths."""
 
     senders: deque[str] = field(default_factory=deque)
     counts: Counter[str] = field(default_factory=Counter)
@@ -80,16 +83,21 @@ class _Backlog:
 
 
 class Fairness:
-    """One for each process. Thread-safe. If RabbitMQ does not answer, it sees no backlog."""
+    """Decides which notifications of a burst move to the bulk queues.
+
+    Each process has one instance, which is thread-safe. If RabbitMQ does not answer, the queues
+    count as empty.
+    """
 
     def __init__(self, stores: Stores) -> None:
         self._stores = stores
         self._backlogs: dict[Route, _Backlog] = {}
 
     def to_move(self, wanted: Sequence[tuple[str, Route] | None]) -> set[int]:
-        """Takes the sender and the route of each notification that is about to be published.
+        """Returns the positions of the notifications that should move to the bulk queues.
 
-        Returns the positions of those that move. One that is None never does. It blocks.
+        ``wanted`` has the sender and the route of each notification that is about to be published.
+        An entry of None never moves. This call blocks.
         """
         positions = defaultdict[Route, dict[str, list[int]]](dict)
         for position, each in enumerate(wanted):
@@ -139,7 +147,7 @@ class Fairness:
 
 
 def _bulk_speed(route: Route, settings: Settings) -> float:
-    """The concurrency of the bulk queues as a share of the normal ones', where it is lowest.
+    """Returns the lowest ratio of bulk to normal concurrency among a route's channels.
 
     An odd concurrency is rounded down, as it is for the default.
     """

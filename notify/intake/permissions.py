@@ -1,4 +1,7 @@
-"""What an API key may ask for. Operators and Python programs are not restricted."""
+"""Checks a request against the permissions of an API key.
+
+Operators and Python programs are not restricted.
+"""
 
 import hashlib
 from dataclasses import replace
@@ -76,7 +79,10 @@ def _authorize_email_fields(request: SendRequest, key: ApiKey) -> None:
 
 
 def authorize_sender(sender: str | None, key: ApiKey, what: str = "sender") -> None:
-    """Raises ``NotAllowed`` unless the key's list has the sender, and ``InvalidNotification``."""
+    """Checks that an API key may use this sender address.
+
+    Raises ``NotAllowed``, or ``InvalidNotification`` for a malformed address.
+    """
     sender = read_mailbox("sender", sender)
     if sender is not None and not allows_sender(key.senders, sender):
         names = f"only {', '.join(key.senders)}" if key.senders else "none"
@@ -84,7 +90,10 @@ def authorize_sender(sender: str | None, key: ApiKey, what: str = "sender") -> N
 
 
 def authorize_tenant(run: Notification, tenant: Tenant, key: ApiKey) -> None:
-    """Raises ``InvalidNotification`` for an unknown tenant, and ``NotAllowed`` for its sender."""
+    """Checks that a run's tenant exists, and that the API key may use the tenant's sender.
+
+    Raises ``InvalidNotification`` for an unknown tenant, and ``NotAllowed`` for its sender.
+    """
     if not tenant.stored:
         raise InvalidNotification("tenant", unknown_tenant_text(tenant.id))
     if run.channel == PERSON and run.sender is None:
@@ -92,7 +101,10 @@ def authorize_tenant(run: Notification, tenant: Tenant, key: ApiKey) -> None:
 
 
 def _with_harmless_name(request: SendRequest) -> SendRequest:
-    """A display name is usually typed at sign-up, so it is as untrusted as a template's value."""
+    """Returns the request with any links in the recipient's display name broken up.
+
+    A display name is usually typed at sign-up, so it is as untrusted as a template's value.
+    """
     if request.recipient_name:
         check_encodable("recipient_name", request.recipient_name)
         return replace(request, recipient_name=break_links(mark(request.recipient_name)))
@@ -107,7 +119,7 @@ def require_listed(field: str, value: str | None, allowed: tuple[str, ...] | Non
 
 
 def full_id(key: ApiKey, id: str) -> str:
-    """Puts the application's name before an id, unless it is there.
+    """Prefixes an id with the application's name, unless the id has that prefix already.
 
     So the id in a response can be sent again as it is, and no key can name another's notification.
     """
@@ -115,7 +127,7 @@ def full_id(key: ApiKey, id: str) -> str:
 
 
 def id_from_text(key: ApiKey, text: str) -> str:
-    """Returns the full id for any text, such as an Idempotency-Key: if need be, by its hash."""
+    """Returns the full id for any text, such as an Idempotency-Key, hashing the text if needed."""
     id = full_id(key, text)
     if ID_PATTERN.fullmatch(id):
         return id
@@ -123,7 +135,10 @@ def id_from_text(key: ApiKey, text: str) -> str:
 
 
 def _longest_id(request: SendRequest) -> int:
-    """The id of a parent leaves room for those of its children."""
+    """Returns the maximum length of a request's id.
+
+    The id of a parent leaves room for those of its children.
+    """
     if request.broadcast or (request.tenant and is_event_request(request)):
         return MAX_BROADCAST_ID
     return MAX_RUN_ID if request.channel == PERSON else MAX_ID

@@ -44,7 +44,10 @@ def read_own_properties(properties: Any) -> dict[str, PropertyValue | None]:
 
 
 def _unmasked(field: str, value: _T) -> _T:
-    """A program that stores what it has read must not replace a value by its mask."""
+    """Returns a value, or raises ``InvalidNotification`` if the value looks masked.
+
+    A program that stores what it has read must not replace a value by its mask.
+    """
     if isinstance(value, str) and "***" in (value, value[1:]):
         raise InvalidNotification(field, "is masked; give it in full")
     return value

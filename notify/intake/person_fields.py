@@ -1,4 +1,4 @@
-"""Reads a person's fields as somebody wrote them, to store them or for one run's ``to``."""
+"""Normalises a person's fields from user input, for storage or for a run's ``to``."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -15,7 +15,7 @@ from notify.templates.languages import read_language
 
 
 def read_to(to: Any, region: str | None, prefix: str = "to.") -> dict[str, Any]:
-    """Normalises and checks the fields, and returns those that are set as plain JSON.
+    """Normalises and checks a person's fields, and returns the non-empty fields as plain JSON.
 
     ``region`` is assumed for a phone number without a country code. Raises ``InvalidNotification``
     for the field's name behind ``prefix``.
@@ -34,7 +34,10 @@ def read_to(to: Any, region: str | None, prefix: str = "to.") -> dict[str, Any]:
 
 
 def _read_value(name: str, value: Any, region: str | None) -> Any:
-    """A value of the wrong type, or of an unknown field, is left for ``check_to`` to refuse."""
+    """Normalises the value of a person's field.
+
+    A value of the wrong type, or of an unknown field, is left for ``check_to`` to refuse.
+    """
     if name == "quiet" and value:
         return parse_quiet_hours(value)
     if name == "push" and isinstance(value, list | tuple):

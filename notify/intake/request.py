@@ -1,4 +1,4 @@
-"""``SendRequest``: what a caller asks to have sent, before any template is rendered."""
+"""``SendRequest``: a caller's request to send a notification, before any template is rendered."""
 
 import hashlib
 import json
@@ -21,7 +21,7 @@ from notify.core.notification import (
 from notify.errors import InvalidNotification
 
 RENDERED: Final = ("subject", "body", "html", "link", "data")
-"""The fields that a request with a template must leave to it."""
+"""The fields that a template renders, and that a request with a template must not set."""
 JUST_PASSED: Final = timedelta(minutes=5)
 """A ``send_at`` up to this far in the past means now: clocks differ, and requests are retried. An
 earlier one is more likely a wrong date or time zone, and is refused."""
@@ -39,7 +39,7 @@ class SendRequest:
     channel: str
     recipient: str
     priority: str | None = None
-    """By default ``normal``, or what an API key allows."""
+    """By default the priority is ``normal``, or the API key's first if the key may not use that."""
     subject: str | None = None
     body: str | None = None
     html: str | None = None
@@ -52,7 +52,7 @@ class SendRequest:
     sender: str | None = None
     reply_to: str | None = None
     cc: Sequence[str] = ()
-    """A list, or one text in which commas or semicolons separate the addresses."""
+    """The addresses that get a copy: a list, or a text with commas or semicolons between them."""
     bcc: Sequence[str] = ()
     headers: Mapping[str, str] = field(default_factory=dict)
     provider_template: str | None = None
@@ -80,12 +80,13 @@ class SendRequest:
     zone: str | None = None
     """The time zone in which a template shows ``send_at``; by default UTC."""
     local_time: str | None = None
-    """The planned time on the person's own clock. ``send_at`` is then its earliest instant."""
+    """The planned time in the person's time zone. ``send_at`` is then that time in the first
+    zone."""
 
     variables_as_text: bool = False
-    """The source has only text, so variables are parsed as the template declares them."""
+    """Whether the source has only text, so that variables are parsed into their declared types."""
     prerendered: bool = False
-    """The content was rendered earlier, and ``template`` only records where it came from."""
+    """Whether the content was rendered earlier, so that ``template`` only records the source."""
 
     @classmethod
     def from_dict(cls, values: Mapping[str, Any], **options: bool) -> Self:
@@ -109,16 +110,16 @@ class SendRequest:
         return self.template is not None and not self.prerendered
 
     def has_passed(self, now: datetime) -> bool:
-        """Whether ``send_at`` is too long ago; a time on the person's clock, in every zone."""
+        """Whether ``send_at`` is too far in the past; for a ``local_time``, in every time zone."""
         grace = JUST_PASSED + ALL_ZONES if self.local_time else JUST_PASSED
         return self.send_at is not None and self.send_at < now - grace
 
     def hash(self, recipient: str) -> str:
-        """Identifies a templated request to the normalised ``recipient``, whatever the template
-        renders today. Empty for other requests, which the notification's hash identifies.
+        """Returns the hash that identifies a templated request to the normalised ``recipient``.
 
-        The hash is a stored format. A field counts only if it is set, so a new field does not
-        change the hashes of requests that do not use it.
+        The hash does not depend on how the template renders today. Empty for other requests, which
+        the notification's hash identifies. The hash is a stored format. A field counts only if it
+        is set, so a new field does not change the hashes of requests that do not use it.
         """
         if not self.needs_rendering:
             return ""
@@ -135,9 +136,9 @@ class SendRequest:
 
 _OPTIONS: Final = ("variables_as_text", "prerendered")
 FIELDS: Final = tuple(each.name for each in fields(SendRequest) if each.name not in _OPTIONS)
-"""What a caller can ask for."""
+"""The fields of a request that a caller can set."""
 TIMING: Final = ("send_at", "zone", "local_time")
-"""These need a scheduler, so front ends that only publish do not offer them."""
+"""The fields that need a scheduler. Front ends that only publish do not offer them."""
 _JSON_KEYS: Final = frozenset(FIELDS) - frozenset(TIMING)
 # Like the content's hash, it covers what the recipient gets, and not how or when it is delivered.
 _HASHED: Final = tuple(_JSON_KEYS - DELIVERY_FIELDS)

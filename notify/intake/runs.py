@@ -41,7 +41,7 @@ def is_digested(workflow: "Workflow", priority: str | None) -> bool:
 
 
 def digest_obstacle(run: SendRequest | Notification) -> str | None:
-    """The field that a digest could not honour, if the run has one."""
+    """Returns the name of a field that keeps a run from joining a digest, or None."""
     return "expires_at" if run.expires_at else "attachments" if run.attachments else None
 
 
@@ -92,7 +92,7 @@ def run_content(
 def run_fields(
     request: SendRequest, language: str | None, settings: Settings | None
 ) -> dict[str, Any]:
-    """Checks what only a run restricts, and returns its labels, and ``to`` with the language."""
+    """Makes the checks specific to a run, and returns ``labels``, and ``to`` with the language."""
     if request.template is None:
         raise InvalidNotification("template", "is required for person: it names the workflow")
     fields: dict[str, Any] = {}
@@ -109,7 +109,10 @@ def run_fields(
 
 
 def mark_application(run: Notification, templates: "Templates", name: str) -> Notification:
-    """Labels an application's run if it will be digested, so that its digests stay its own."""
+    """Labels a run with the application's name if the run's workflow has a digest for it.
+
+    This keeps the digests of different applications apart.
+    """
     if not is_digested(require_workflow(templates.get(run.template or "")), run.priority):
         return run
     return run.evolve(labels={**run.labels, APPLICATION_LABEL: name})

@@ -1,4 +1,4 @@
-"""The pipeline: what happens to one notification between its queue and its provider.
+"""The pipeline, which takes each notification from a queue to a provider.
 
 Read ``pipeline`` (send, decide, record) first, and then ``claiming`` (reserve, claim).
 ``providers`` chooses the provider. The package ``worker`` runs the pipelines.

@@ -1,4 +1,4 @@
-"""Which address of each kind of notification the allowlist judges."""
+"""Checks a notification against the allowlist, using the right address for each kind."""
 
 from typing import assert_never
 

@@ -41,12 +41,12 @@ _MAX_RECEIVERS: Final = 4096
 
 
 class Responsiveness(IntEnum):
-    """How a URL has responded lately, worst first. It is the index of its limits."""
+    """How a URL has responded lately, worst first. The value indexes the bulkhead's limits."""
 
     SILENT = 0
-    """It gave no response, here or to another worker."""
+    """The URL gave no response, to this worker or to another."""
     SLOW = 1
-    """It responded slowly more than once, or a send to it is overdue."""
+    """The URL responded slowly more than once, or a send to the URL is overdue."""
     UNKNOWN = 2
     QUICK = 3
 
@@ -83,28 +83,31 @@ class _Host:
     limits: Sequence[_Limit]
     freed: Condition
     latency: float = 0.0
-    """How long its last quick response took."""
+    """The duration of the host's last quick response, in seconds."""
 
 
 @dataclass(slots=True)
 class ReceiverStats:
-    """What a worker knows of one URL. Times are seconds, instants by the bulkhead's clock."""
+    """A worker's statistics for a webhook URL.
+
+    Times are seconds, instants by the bulkhead's clock.
+    """
 
     url: str
     host: _Host
     share: int
-    """The most sends at once."""
+    """The URL's current limit of concurrent sends."""
     sending: int = 0
     waiting: int = 0
     latency: float | None = None
-    """How long its last response took, or its last silence lasted."""
+    """The duration of the last send to the URL, with or without a response."""
     slow: int = 0
     """How many responses in a row were not quick."""
     responded_at: float = 0.0
     last_heard: float = 0.0
-    """When it last responded, or was first sent to after being idle, whichever is later."""
+    """When the URL last responded, or got the first send after being idle, whichever is later."""
     held_until: float = 0.0
-    """Nothing is sent before that."""
+    """The time before which nothing is sent to the URL."""
     back_at: float = 0.0
     """When the last postponed notification returns."""
 
@@ -119,7 +122,10 @@ class SendSlot:
 
 
 class Bulkhead:
-    """Hands out ``concurrency`` slots. Thread-safe."""
+    """Shares a queue's ``concurrency`` among webhook URLs, by handing out send slots.
+
+    Thread-safe.
+    """
 
     def __init__(self, concurrency: int, clock: Callable[[], float] = time.monotonic) -> None:
         self._spare = max(1, concurrency // 8)

@@ -14,7 +14,10 @@ from notify.recipients import canonical, country_of, load_numbering_plans
 
 
 class Capped(PermanentFailure):
-    """A cap is reached. The detail names no block of numbers, which may be most of a number."""
+    """The failure of an SMS whose destination has reached a cap.
+
+    The detail names no block of numbers, which may be most of a number.
+    """
 
     def __init__(self, cap: DestinationCap, group: str, country: str) -> None:
         where = f"a block of numbers in {country}" if cap.digits else group

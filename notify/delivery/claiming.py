@@ -1,4 +1,4 @@
-"""What every pipeline does before an attempt: check the message, reserve a provider, and claim it.
+"""The steps of every pipeline before an attempt: check the message, reserve a provider, claim.
 
 ``pipeline`` then sends the notification, and ``runs`` evaluates it.
 """
@@ -110,7 +110,7 @@ class Postponed(NamedTuple):
     seconds: float
     reason: str
     is_known: bool = False
-    """Whether Redis knows by its id that it waits."""
+    """Whether Redis already has a record or a note under the waiting notification's id."""
 
 
 class ClaimedMessage(NamedTuple):
@@ -185,9 +185,10 @@ class BasePipeline(ABC):
         redelivered: bool,
         on_trial: bool,
     ) -> ClaimedMessage | str:
-        """Reserves and claims. ``reads`` share the claim's round trip.
+        """Reserves a provider, and claims the notification in the ledger.
 
-        If there is nothing to attempt, this deals with the message and returns the kind of outcome.
+        ``reads`` share the claim's round trip. If there is nothing to attempt, this deals with the
+        message and returns the kind of outcome.
         """
         redelivered |= envelope.redelivered
         try:
@@ -219,7 +220,10 @@ class BasePipeline(ABC):
         return self._without_sending(envelope, claimed)
 
     def settle_throttle(self, envelope: Envelope, *, attempted: bool) -> None:
-        """Makes the recipient's provisional count final, or takes it back. Never raises."""
+        """Confirms or undoes the message's provisional count in the recipient's throttle.
+
+        Never raises.
+        """
         if commands := self.providers.settle_commands(envelope.notification, attempted=attempted):
             with suppress(LedgerUnavailable):
                 self.stores.redis.execute(*commands)
@@ -229,7 +233,7 @@ class BasePipeline(ABC):
         return not self.allowlist or may_reach(notification, self.allowlist, self.settings)
 
     def verdict_on(self, claimed: ClaimedMessage) -> Verdict:
-        """Judges the message, and gives its reservation back unless it may be sent."""
+        """Decides whether a claimed message may be sent, and releases the reservation if not."""
         verdict = judge(claimed.facts)
         if verdict is not PROCEED:
             self.release(claimed.reservation)
@@ -244,8 +248,11 @@ class BasePipeline(ABC):
             self.metrics.flood_capped.labels(self.name).inc()
 
     def _with_current_sender(self, envelope: Envelope) -> Envelope:
-        """For an email that does not reach its claim, perhaps because of its tenant's former
-        sender. Raises ``LedgerUnavailable``."""
+        """Returns the envelope with the tenant's current sender, if the email uses that sender.
+
+        This is for an email that does not reach its claim, perhaps because of the former sender.
+        Raises ``LedgerUnavailable``.
+        """
         message = envelope.notification
         if message.tenant and Conditions.of(message.labels).of_tenant:
             return with_tenants_sender(envelope, self.stores.tenants.get(message.tenant))
@@ -363,7 +370,7 @@ class BasePipeline(ABC):
                 assert_never(kind)
 
     def receiver_of(self, notification: Notification) -> str | None:
-        """Returns the URL by which the limits know the receiver, if that is not the recipient."""
+        """Returns the URL that limits apply to, or None if that is simply the recipient."""
         return None
 
     def release(self, reservation: Reservation | None) -> None:
@@ -390,7 +397,7 @@ class BasePipeline(ABC):
     ) -> ClaimedMessage | Claim:
         """Claims the right to send, or returns the ledger's refusal.
 
-        What could reserve no provider is claimed too, so that its failure can be recorded.
+        A message without a provider is claimed too, so that its failure can be recorded.
         """
         reservation = reserved if isinstance(reserved, Reservation) else None
         notification, claimed_at = envelope.notification, time.monotonic()
@@ -568,7 +575,10 @@ class BasePipeline(ABC):
 
 
 def _was_attempted(envelope: Envelope) -> bool:
-    """False for a new message, and for one that has only been held, as for quiet hours."""
+    """Whether an earlier attempt was made to send the message.
+
+    A mere hold, as for quiet hours, is no attempt.
+    """
     if envelope.held and not (envelope.refusals or envelope.provider):
         return envelope.attempt - envelope.uncounted_attempts > 1
     return envelope.attempt > 1

@@ -36,7 +36,7 @@ class Copies:
         ]
 
     def remaining(self) -> Notification:
-        """Returns the email that a provider gets: without repeated copies, or those left out."""
+        """Returns the email for the provider, without duplicate or excluded ``cc`` and ``bcc``."""
         fields: dict[str, list[str]] = {kind: [] for kind in COPY_FIELDS}
         for (kind, mailbox), lookup in zip(self._copies, self.lookups, strict=True):
             if not self._why_left_out(mailbox.address, lookup.reply):
@@ -44,7 +44,7 @@ class Copies:
         return self._notification.evolve(**fields)
 
     def conclude(self, outcome: Outcome) -> tuple[Outcome, Sequence[Command[Any]]]:
-        """Returns the outcome with all that was left out, and commands that suppress dead copies.
+        """Returns the outcome with the omitted copies, and commands that suppress bad addresses.
 
         A failure suppresses the recipient only if it cannot be about a copy.
         """

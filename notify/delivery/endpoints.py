@@ -40,7 +40,7 @@ _REMEMBERED: Final = 2000
 
 
 class DeliveryPipeline(Pipeline):
-    """Thread-safe."""
+    """Sends deliveries of tenants' events to their webhook endpoints. Thread-safe."""
 
     def __init__(self, name: str, settings: ChannelSettings, **parts: Any) -> None:
         super().__init__(name, settings, **parts)
@@ -82,7 +82,10 @@ class DeliveryPipeline(Pipeline):
     def _reserve(
         self, envelope: Envelope, on_trial: bool
     ) -> Reservation | PermanentFailure | Postponed:
-        """A hold of an endpoint's former URL must neither delay nor end a delivery."""
+        """Reserves a provider, and tries again if that fails and the endpoint's URL has changed.
+
+        A hold of an endpoint's former URL must neither delay nor end a delivery.
+        """
         delivery = envelope.notification
         known = self._receivers.get(delivery.recipient)
         reserved = super()._reserve(envelope, on_trial)
@@ -104,14 +107,20 @@ class DeliveryPipeline(Pipeline):
     def _record(
         self, envelope: Envelope, claim: Claimed, attempt: Attempt, step: NextStep | None
     ) -> Sequence[dict[str, Any]]:
-        """Copies a retry first, so that whoever sees it waiting can hasten it."""
+        """Records the outcome, after storing a copy of any retry in Redis.
+
+        The copy comes first, so that anyone who sees the delivery waiting can send it early.
+        """
         if step and step.do == "delay":
             with suppress(LedgerUnavailable):
                 self.stores.retry_copies.add(next_attempt(envelope, step), step.seconds)
         return super()._record(envelope, claim, attempt, step)
 
     def receiver_of(self, notification: Notification) -> str | None:
-        """An endpoint shares the limits of its host, and has holds of its own. So do its probes."""
+        """Returns the name under which limits and holds apply to the delivery's endpoint.
+
+        An endpoint shares the limits of its host, and has holds of its own. So do its probes.
+        """
         receiver = self._receiver(notification)
         return f"{receiver}/probe" if receiver and is_probe(notification) else receiver
 
@@ -126,7 +135,10 @@ class DeliveryPipeline(Pipeline):
             return None
 
     def _remember(self, address: str, credentials: Credentials) -> str:
-        """Notes the name by which the limits know an endpoint. Logs show it, so it has no host."""
+        """Builds and caches an endpoint's name for limits and holds.
+
+        Logs show the name, so it has only a hash of the host.
+        """
         server, url = (_short_hash(each) for each in (server_of(credentials.url), credentials.url))
         receiver = f"{address.replace(ENDPOINT_HOST, f'{server}.{ENDPOINT_HOST}')}/{url}"
         self._receivers[address] = receiver
@@ -147,7 +159,10 @@ class DeliveryPipeline(Pipeline):
             self.suppressions.mark_reported(notification.channel, notification.recipient)
 
     def _publish(self, callback: Notification) -> None:
-        """No later notification goes to a disabled endpoint, so none would try this again."""
+        """Publishes the callback about a disabled endpoint, or raises ``Unavailable`` for a retry.
+
+        No later notification goes to a disabled endpoint, so none would try this again.
+        """
         if not self.outbox.try_report(callback):
             raise Unavailable("the callback about a disabled endpoint was not published")
 
@@ -161,7 +176,7 @@ class DeliveryPipeline(Pipeline):
 
 
 def _ids(delivery: Notification) -> tuple[str, str]:
-    """Those of its tenant and its endpoint."""
+    """Returns the ids of a delivery's tenant and endpoint."""
     return delivery.tenant or "", endpoint_of(delivery) or ""
 
 

@@ -1,4 +1,4 @@
-"""What the pipelines of runs and of events share: they publish notifications, and send none."""
+"""The base of the pipelines for runs and events, which publish notifications and send none."""
 
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence
@@ -19,7 +19,7 @@ from notify.workflows.fan_out import Continuing, Copy, publish_all
 
 
 class EvaluatingPipeline(BasePipeline):
-    """Thread-safe."""
+    """A pipeline that publishes child notifications instead of calling a provider. Thread-safe."""
 
     def adopt(self, settings: ChannelSettings) -> None:
         super().adopt(settings)
@@ -27,7 +27,7 @@ class EvaluatingPipeline(BasePipeline):
 
     @abstractmethod
     def lost_children(self, repeat: Envelope) -> list[Copy]:
-        """Rebuilds what a parent has lost from its repeat. Raises ``Unavailable``."""
+        """Rebuilds a parent's lost children from a repeated request. Raises ``Unavailable``."""
 
     def _without_sending(self, envelope: Envelope, claim: Claim) -> str:
         if isinstance(claim, Duplicate | Stale | Unpublished):
@@ -46,7 +46,10 @@ class EvaluatingPipeline(BasePipeline):
             self.postpone(repeat, Postponed(self.outage_delay, "shard unavailable", is_known=True))
 
     def _publish_lost(self, repeat: Envelope) -> bool:
-        """Returns False if a shard is down, for which the worker must not wait."""
+        """Publishes a parent's lost children again.
+
+        Returns False if a shard is down, for which the worker must not wait.
+        """
         try:
             copies, now = self.lost_children(repeat), self.now()
             self.ledger.note_repeated(each.record.id for each in copies if each.record.is_lost)

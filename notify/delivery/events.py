@@ -40,7 +40,7 @@ _NO_ENDPOINT: Final = Skipped(Reason.NO_ENDPOINT, "no enabled endpoint wants its
 
 
 class EventPipeline(EvaluatingPipeline):
-    """Thread-safe."""
+    """Turns each event into deliveries to the tenant's endpoints. Thread-safe."""
 
     def __init__(self, name: str, settings: ChannelSettings, **parts: Any) -> None:
         super().__init__(name, settings, **parts)
@@ -54,7 +54,7 @@ class EventPipeline(EvaluatingPipeline):
         return None
 
     def _reserve(self, envelope: Envelope, on_trial: bool) -> Reservation:
-        """An event takes nothing of a provider's limits."""
+        """Returns an empty reservation, because an event uses none of a provider's limits."""
         return Reservation(name=ROUTER)
 
     def deliver(
@@ -95,7 +95,7 @@ class EventPipeline(EvaluatingPipeline):
     def _fan_out(
         self, envelope: Envelope, claim: Claimed, endpoints: Sequence[StoredEndpoint], now: datetime
     ) -> str:
-        """Publishes a delivery or a dead letter for each endpoint that wants it, and ends it."""
+        """Publishes a delivery or dead letter for each subscribed endpoint, and ends the event."""
         event = envelope.notification
         wanted = self.until_durable(partial(self._wanted, event, endpoints))
         children = [delivery_id(event.id, id) for id in wanted]
@@ -116,7 +116,10 @@ class EventPipeline(EvaluatingPipeline):
     def _archive_missed(
         self, envelope: Envelope, disabled: Mapping[str, Suppression], now: datetime
     ) -> None:
-        """Safe to repeat. The ledger gets each id, so that nothing takes it before a resend."""
+        """Publishes a dead letter in place of the delivery to each disabled endpoint.
+
+        Safe to repeat. The ledger gets each id, so that nothing takes it before a resend.
+        """
         event, letters, recorded = envelope.notification, [], []
         for id, suppression in disabled.items():
             delivery, failure = delivery_of(event, id).evolve(callback=None), suppression.failure
@@ -135,7 +138,7 @@ class EventPipeline(EvaluatingPipeline):
     def _wanted(
         self, event: Notification, endpoints: Sequence[StoredEndpoint]
     ) -> dict[str, Suppression | None]:
-        """The ids of the endpoints that want it, each with what has disabled it."""
+        """Maps the id of each subscribed endpoint to the suppression that disables it, or None."""
         matching = [
             each
             for each in endpoints

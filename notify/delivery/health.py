@@ -35,9 +35,9 @@ class Availability(StrEnum):
 
     USABLE = "usable"
     ON_TRIAL = "on trial"
-    """Its breaker is half open: one notification at a time, by whichever worker has the permit."""
+    """The breaker is half open: only the worker with the permit sends, one message at a time."""
     DRAINING = "draining"
-    """It gets only the notifications that it may have received already."""
+    """The provider gets only the notifications that it may have received already."""
     BREAKER_OPEN = "breaker open"
     DISABLED = "disabled"
     EXHAUSTED = "daily cap reached"
@@ -45,7 +45,10 @@ class Availability(StrEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ProviderStatus:
-    """What a provider is chosen by. Without weights, the order of the configuration decides."""
+    """A provider's weight and availability, which routing uses to choose a provider.
+
+    Without weights, the order of the configuration decides.
+    """
 
     name: str
     weight: float | None = None
@@ -53,11 +56,11 @@ class ProviderStatus:
 
 
 class Consuming(Enum):
-    """What a worker may take from a queue."""
+    """How many messages a worker may take from a queue, given the providers' health."""
 
     NOTHING = auto()
     ONE_ON_TRIAL = auto()
-    """A provider's breaker is half open."""
+    """A single trial message, because a provider's breaker is half open."""
     EVERYTHING = auto()
 
 
@@ -182,23 +185,23 @@ class ProviderHealth:
         return self._states[name].breaker != "closed"
 
     def breaker_epoch(self, name: str) -> int:
-        """Changes whenever the breaker does."""
+        """Returns a number that changes whenever the state of the provider's breaker does."""
         return self._states[name].epoch
 
     def slowed(self, name: str) -> bool:
-        """Whether the provider has lately asked for less."""
+        """Whether the provider has recently asked for a lower sending rate."""
         return name in self._slowed
 
     def held(self, name: str) -> bool:
-        """Whether the provider wants nothing for more than a second."""
+        """Whether the provider has asked for a pause of which more than a second remains."""
         return self._states[name].held > 1
 
     def exhaust(self, name: str, *, urgent: bool, seconds: float) -> None:
-        """Takes a provider out for so long, because its daily cap for this priority is reached."""
+        """Marks a provider as unavailable for ``seconds``, after a priority's daily cap is hit."""
         self._exhausted[name, urgent] = self._clock() + seconds
 
     def statuses(self, *, urgent: bool) -> Sequence[ProviderStatus]:
-        """Every provider, in the order of the configuration."""
+        """Returns the status of every provider, in the order of the configuration."""
         return [
             ProviderStatus(
                 name=name, weight=each.weight, availability=self._availability(name, urgent)
@@ -240,7 +243,10 @@ class ProviderHealth:
             self._next_permit.pop(name, None)
 
     def consuming(self, *, urgent: bool) -> tuple[Consuming, str]:
-        """What may be taken from the queue, and why not more. Raises ``LedgerUnavailable``."""
+        """Returns how many messages a worker may consume, and the providers' states as the reason.
+
+        Raises ``LedgerUnavailable``.
+        """
         self.report()
         statuses = self.statuses(urgent=urgent)
         available = {each.availability for each in statuses}

@@ -13,7 +13,10 @@ _EVERY: Final = 1.0
 
 
 class HealthReports:
-    """Reports for several channels at once. It leaves logging an outage to the claims."""
+    """Exchanges the provider health of several channels with Redis at once.
+
+    An outage of Redis is not logged here, because the claims log it.
+    """
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits

@@ -1,4 +1,4 @@
-"""What a worker does with a heartbeat: every step of a delivery except the call to a provider."""
+"""Processes a heartbeat: every step of a delivery except the call to a provider."""
 
 import secrets
 from dataclasses import replace
@@ -15,9 +15,10 @@ from notify.ledger import Claimed
 def deliver_heartbeat(
     pipeline: BasePipeline, envelope: Envelope, *, redelivered: bool, on_trial: bool
 ) -> str:
-    """Returns what was done with the heartbeat. Raises ``PauseQueue``, as a notification would.
+    """Claims and records a heartbeat, and returns the kind of outcome.
 
     A heartbeat that cannot be delivered is dropped: the next comes soon, and silence is the signal.
+    Raises ``PauseQueue``, as a notification would.
     """
     notification, providers = envelope.notification, pipeline.providers
     if notification.expired(pipeline.now()):

@@ -19,7 +19,7 @@ from notify.errors import PublishError, Unavailable, Unconfirmed
 
 
 class InboxProvider:
-    """Thread-safe."""
+    """Publishes inbox items to RabbitMQ, for the archiver to store. Thread-safe."""
 
     parks_on_loop = True
 

@@ -1,4 +1,4 @@
-"""The outbox: publishes what follows an attempt, which is a retry or a dead letter.
+"""The outbox: publishes the retry or the dead letter that follows an attempt.
 
 The ledger has the next step before it is published, and is told afterwards. If a worker dies in
 between, the worker that gets the message next finds the step in the ledger and publishes it again.
@@ -28,7 +28,7 @@ _NOTE_EVERY: Final = 5.0
 
 
 def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
-    """The message that a step puts into a delay queue."""
+    """Returns the envelope of the next attempt, which ``step`` puts into a delay queue."""
     return envelope.evolve(
         attempt=envelope.attempt + 1,
         alone=False,
@@ -42,7 +42,10 @@ def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
 
 
 class Outbox:
-    """Thread-safe. ``until_durable`` repeats a write until it succeeds, or raises ``Requeue``."""
+    """Publishes retries, dead letters and reports to RabbitMQ.
+
+    Thread-safe. ``until_durable`` repeats a write until it succeeds, or raises ``Requeue``.
+    """
 
     def __init__(
         self,
@@ -84,8 +87,10 @@ class Outbox:
         )
 
     def delay(self, envelope: Envelope, seconds: int) -> None:
-        """Publishes the envelope to that delay queue, or for 0 to the end of its own queue, and
-        waits for the confirm."""
+        """Publishes the envelope to the delay queue for ``seconds``, and waits for the confirm.
+
+        For 0, the envelope goes to the end of its own work queue.
+        """
         message = encode(envelope, now=self._now())
         if seconds:
             exchange = delay_queue(envelope.notification.priority, seconds)

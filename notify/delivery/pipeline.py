@@ -120,7 +120,7 @@ class Pipeline(BasePipeline):
         return message_reads(notification, self.stores)
 
     def _bind(self, claimed: ClaimedMessage) -> Reservation | PermanentFailure:
-        """Returns the reservation with which a message that may be sent goes out."""
+        """Returns the reservation to send with. A subclass can add credentials, or fail."""
         assert claimed.reservation is not None
         return claimed.reservation
 
@@ -130,7 +130,10 @@ class Pipeline(BasePipeline):
         reserved: Reservation | PermanentFailure,
         copies: Copies | None,
     ) -> str:
-        """Returns the kind of outcome. A failure in place of the reservation is only recorded."""
+        """Sends a claimed message with failover, records the outcome, and returns its kind.
+
+        A failure in place of the reservation is only recorded.
+        """
         envelope, claim = claimed.envelope, claimed.claim
         attempts = [self._send(envelope, reserved, copies)]
         while another := self._another_provider(envelope, attempts):
@@ -361,9 +364,10 @@ class Pipeline(BasePipeline):
 
 
 def _failure_after_leaving(message: Notification, ledger: Ledger) -> PermanentFailure:
-    """The outcome of a message that ``has_left``. Raises ``LedgerUnavailable``.
+    """Returns the failure of a message whose address no longer belongs to the person.
 
-    It needs no dead letter if its run goes on, or if another message of its step was sent.
+    It needs no dead letter if its run goes on, or if another message of its step was sent. Raises
+    ``LedgerUnavailable``.
     """
     run, channels = (
         parent_id(message.id, message.labels) or "",

@@ -1,7 +1,8 @@
-"""Whether a run's message is still right for its person. Pure; ``verdict`` orders these checks.
+"""Checks a run's message against the person's current data, just before the send.
 
-The router has read the person before it published the message. While the message was queued or
-waiting for a retry, they may have opted out, been erased, lost the address, or gone to bed.
+Pure; ``verdict`` orders these checks. The router has read the person before it published the
+message. While the message was queued or waiting for a retry, they may have opted out, been erased,
+lost the address, or gone to bed.
 """
 
 from contextlib import suppress

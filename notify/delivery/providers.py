@@ -91,7 +91,10 @@ class _QuotaReached(Exception):
 
 
 class _Slots:
-    """While a provider's slots are ``scarce``, a delivery holds ``lock`` to ask Redis for one."""
+    """Serialises a queue's requests for slots in a provider's limits.
+
+    While a provider's slots are ``scarce``, a delivery holds ``lock`` to ask Redis for one.
+    """
 
     def __init__(self) -> None:
         self.lock = Lock()
@@ -142,7 +145,10 @@ class Providers:
         self.adopt(settings)
 
     def adopt(self, settings: ChannelSettings) -> None:
-        """Works out what follows from the settings. A reload adds no provider but a callback's."""
+        """Applies the channel's settings, at start-up and after a reload.
+
+        A reload adds no provider but a callback's.
+        """
         for each in settings.providers:
             if isinstance(each, CallbackProvider) and each != self._settings.get(each.name):
                 self._providers = {**self._providers, each.name: rotating_provider(each)}
@@ -181,7 +187,7 @@ class Providers:
         return name not in self._to_recipient
 
     def throttled(self, notification: Notification) -> float | None:
-        """Counts the notification provisionally and returns 0, or the seconds to wait.
+        """Counts a notification provisionally in the throttle. Returns 0, or the seconds to wait.
 
         None means that its recipient has room only if another notification is not attempted.
         A broadcast, or a suppressed recipient, is not throttled. Raises ``LedgerUnavailable``.
@@ -220,7 +226,7 @@ class Providers:
         on_trial: bool = False,
         receiver: str | None = None,
     ) -> Reservation:
-        """Waits until the best provider may have the notification.
+        """Reserves the best provider for the notification, and waits until the send may begin.
 
         ``pinned`` is the provider that may have received it already. Raises ``NoProvider`` if none
         can be used or the worker is stopping; a message ``on_trial`` waits twenty minutes for one
@@ -388,12 +394,12 @@ class Providers:
                 )
 
     def close(self) -> None:
-        """Reports what has not been reported yet."""
+        """Writes the remaining health samples to Redis, unless Redis is unavailable."""
         with suppress(LedgerUnavailable):
             self.health.report()
 
     def _candidates(self, notification: Notification, pinned: str = "") -> Collection[str]:
-        """Returns the names of the providers that can send it. Raises ``CannotSend``.
+        """Returns the names of the providers that can send the notification. Raises ``CannotSend``.
 
         An email that may have arrived moves neither to nor from a vendor's API: the Message-ID
         would change, and an idempotency key is known only to the provider that received it.
@@ -412,7 +418,10 @@ class Providers:
     def _wait_for_provider(
         self, notification: Notification, eligible: Collection[str], pinned: str, on_trial: bool
     ) -> Reservation:
-        """Chooses again and again, because a provider's state may change during the wait."""
+        """Waits until an eligible provider can be reserved, and returns the reservation.
+
+        The choice is repeated, because a provider's state may change during the wait.
+        """
         give_up = self._clock() + _LONGEST_WAIT
         while self._clock() < give_up:
             quota_wait = math.inf
@@ -476,9 +485,10 @@ class Providers:
     def _reserve_with(
         self, status: ProviderStatus, notification: Notification, timeout: float
     ) -> Reservation | None:
-        """Returns None if another send has the provider's trial, or its daily cap is reached.
+        """Reserves a given provider, taking a trial permit and a slot where needed.
 
-        Raises what ``_take_slot`` raises.
+        Returns None if another send has the provider's trial, or its daily cap is reached. Raises
+        what ``_take_slot`` raises.
         """
         name, trial = status.name, status.availability is Availability.ON_TRIAL
         if trial and not self.health.take_permit(name):
@@ -578,7 +588,7 @@ def in_order(
 
 
 def cost(notification: Notification, unit: str) -> int:
-    """Returns what a notification counts for in a limit's unit: messages, segments or bytes."""
+    """Returns a notification's cost in a limit's unit: messages, segments or bytes."""
     if unit == "segments":
         return count(notification.body or "").segments
     if unit == "bytes":

@@ -1,4 +1,4 @@
-"""``ClaimReads``: what a claim reads in its round trip, so that ``verdict`` can judge it."""
+"""``ClaimReads``: the Redis reads that share a claim's round trip, as input for ``verdict``."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -18,7 +18,10 @@ from notify.stores import Stores
 
 @dataclass(kw_only=True, slots=True)
 class ClaimReads:
-    """Each field gives the one of the same name in ``ClaimFacts``."""
+    """The Redis reads that accompany a claim.
+
+    Each reply fills the field of the same name in ``ClaimFacts``.
+    """
 
     person: Command[Person] | None = None
     tenant: Command[Tenant] | None = None
@@ -26,11 +29,11 @@ class ClaimReads:
     endpoint: Command[EndpointTarget | None] | None = None
     history: Command[tuple[dict[str, Any], ...]] | None = None
     category: str | None = None
-    """Its name."""
+    """The name of the message's category."""
     digest: str | None = None
     """The id of a message's digest, whose items are read in further round trips."""
     others: Sequence[Command[Any]] = ()
-    """What only the attempt needs."""
+    """Further reads that the attempt needs, but the verdict does not."""
 
     @property
     def commands(self) -> list[Command[Any]]:
@@ -39,7 +42,10 @@ class ClaimReads:
 
 
 def message_reads(message: Notification, stores: Stores) -> ClaimReads:
-    """Reads nothing unless a run has made the notification, or it has a tenant."""
+    """Returns the reads for a message's claim.
+
+    There are none unless a run has made the notification, or it has a tenant.
+    """
     labels = InternalLabels(message.labels)
     tenant = stores.tenants.get_command(message.tenant) if message.tenant else None
     if not (key := labels.person):
@@ -57,7 +63,10 @@ def message_reads(message: Notification, stores: Stores) -> ClaimReads:
 def subscriptions_read(
     notification: Notification, person: str, stores: Stores
 ) -> Command[dict[str, datetime]] | None:
-    """For what a broadcast has sent through topics. ``person`` is the hash of the id."""
+    """Returns the command that reads when a person subscribed to a broadcast's topics.
+
+    Returns None unless the notification came through topics. ``person`` is the hash of the id.
+    """
     if "topics" not in notification.via:
         return None
     return stores.topics.times_command(person, notification.origin.topics)

@@ -1,4 +1,6 @@
-"""Receivers: recipients that are servers of their own. One that fails must hold up no other.
+"""Limits the sends to receivers: recipients that are servers, such as webhook endpoints.
+
+A failing receiver must not delay the others.
 
 Holds are kept in Redis, for all workers: a receiver that asked for a pause, or gave no answer
 several times, gets nothing for a while and is then tried with one notification at a time.
@@ -73,7 +75,10 @@ class Receivers:
         return permit
 
     def reserve(self, url: str, permit: ReceiverPermit) -> ReceiverReservation:
-        """Takes a slot in the bulkhead, or returns the permit and raises ``ReceiverBusy``."""
+        """Reserves a slot in the bulkhead for a request to the URL.
+
+        If no slot is free, this releases the permit and raises ``ReceiverBusy``.
+        """
         slot = self._bulkhead.enter(url, silent=permit.silent)
         if slot is None:
             self.return_permit(url, permit)

@@ -1,4 +1,4 @@
-"""What a delivery holds between choosing a provider and finishing its send."""
+"""The permits and slots that a delivery holds from choosing a provider until the send ends."""
 
 from dataclasses import dataclass
 
@@ -14,17 +14,17 @@ class Reservation:
 
     name: str
     provider: Provider | None = None
-    """None for the router, which has limits and can be paused like a provider, but sends
-    nothing."""
+    """The provider to call. None for the router, which has limits and can be paused like a
+    provider, but sends nothing."""
     granted: Granted | None = None
-    """What was taken of the provider's limits."""
+    """The slot that was taken from the provider's limits."""
     breaker_epoch: int = 0
     trial: bool = False
     """Whether this is the one send that a half-open breaker lets through."""
     receiver: ReceiverReservation | None = None
-    """Set if the request goes to the recipient's own server."""
+    """The receiver's permit and slot, if the request goes to the recipient's own server."""
     counted: Counted | None = None
-    """Set if the SMS was counted in the caps for its country or prefix."""
+    """The SMS's count in the caps for the destination's country or prefix, if any apply."""
 
     @property
     def wait(self) -> float:

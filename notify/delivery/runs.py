@@ -143,7 +143,10 @@ class RunPipeline(EvaluatingPipeline):
         return super()._may_be_capped(envelope) and not self.router.may_be_digested(run)
 
     def _judge(self, facts: ClaimFacts) -> Verdict:
-        """A cancellation comes too late for an item that cannot leave its digest."""
+        """Returns the verdict on a run, after any further checks that a digest needs.
+
+        A cancellation comes too late for an item that cannot leave its digest.
+        """
         verdict = judge(facts)
         self.count_flood(verdict)
         if isinstance(verdict, PermanentFailure) and verdict.code == Memory.DIGEST_ITEMS:
@@ -181,7 +184,10 @@ class RunPipeline(EvaluatingPipeline):
 
 
 def _from_the_start(reopened: Envelope) -> Envelope:
-    """A repeat of a reopened broadcast, which completes the pages before its cursor."""
+    """Returns a copy of a reopened broadcast without the cursor.
+
+    The copy restores the lost runs of the pages before that cursor.
+    """
     broadcast = reopened.notification
     first = broadcast.evolve(via=replace(broadcast.origin, progress=None).to_dict())
     return reopened.evolve(notification=first.for_request(broadcast.request_hash), generation=1)

@@ -51,7 +51,10 @@ _INTERRUPTED: Final = "a worker has had it before, and its outcome is older than
 
 @dataclass(kw_only=True, slots=True)
 class ClaimFacts:
-    """What is known once a claim is granted. What does not apply to its kind is None or empty."""
+    """The facts that ``judge`` needs about a claimed notification.
+
+    Fields that do not apply to the notification's kind are None or empty.
+    """
 
     envelope: Envelope
     now: datetime
@@ -60,11 +63,12 @@ class ClaimFacts:
     unreserved: PermanentFailure | None = None
     """Why no provider was reserved."""
     allowed: bool = True
-    """False if the site has an allowlist, and the address is not on it."""
+    """Whether the address is on the site's allowlist; True if the site has none."""
     cancelled: str = ""
-    """The text of a cancellation that covers it."""
+    """The text of a cancellation that covers the notification."""
     restoring: bool = False
-    """Whether Redis has lost a part of the directory, so that what is missing may come back."""
+    """Whether Redis has lost a part of the directory, so that missing data may still be
+    restored."""
     person: Person | None = None
     tenant: Tenant | None = None
     category: Category | None = None
@@ -83,21 +87,24 @@ class ClaimFacts:
 
 
 class Proceed:
-    """Send it, or publish its children."""
+    """The verdict to send the notification, or to publish a parent's children."""
 
 
 class AwaitRestore:
-    """Wait until the directory is restored."""
+    """The verdict to wait until the directory is restored."""
 
 
 class NewSender(NamedTuple):
-    """Queue it again as ``envelope``, because the choice of a provider depends on the sender."""
+    """The verdict to queue an email again as ``envelope``, with the tenant's current sender.
+
+    The choice of a provider depends on the sender.
+    """
 
     envelope: Envelope
 
 
 Verdict = Proceed | AwaitRestore | NewSender | QuietHold | PermanentFailure
-"""Send, one of three ways to wait, or end."""
+"""The decision on a claimed notification: send now, wait for one of three reasons, or end."""
 PROCEED: Final = Proceed()
 AWAIT_RESTORE: Final = AwaitRestore()
 
@@ -110,7 +117,10 @@ def judge(facts: ClaimFacts) -> Verdict:
 
 
 def ruled_out(notification: Notification, now: datetime, allowed: bool) -> PermanentFailure | None:
-    """The checks that need no claim. A notification that fails them waits for no provider."""
+    """Checks expiry and the allowlist, and returns the failure or None.
+
+    These checks need no claim. A notification that fails them waits for no provider.
+    """
     if notification.expired(now):
         return EXPIRED
     return None if allowed else NOT_ON_ALLOWLIST
@@ -153,7 +163,7 @@ def _judge_kind(facts: ClaimFacts) -> Verdict:
 
 
 def _judge_plain(facts: ClaimFacts) -> Verdict:
-    """An inbox item can have a tenant."""
+    """Checks the tenant of a plain notification, because an inbox item can have a tenant."""
     if missing := _lost_tenant(facts):
         return AWAIT_RESTORE if facts.restoring else missing
     return PROCEED
@@ -223,7 +233,10 @@ def _erased(facts: ClaimFacts) -> Skipped | None:
 
 
 def _stopped(facts: ClaimFacts) -> PermanentFailure | None:
-    """A cancellation, expiry, the allowlist, the lack of a provider, or a suppression."""
+    """Returns the failure from the checks that all kinds share, or None.
+
+    These are a cancellation, expiry, the allowlist, the lack of a provider, and a suppression.
+    """
     if facts.cancelled:
         return PermanentFailure(Reason.CANCELLED, facts.cancelled)
     if failure := ruled_out(facts.envelope.notification, facts.now, facts.allowed):

@@ -1,4 +1,4 @@
-"""What Redis knows of notifications: claims, outcomes, next steps and cancellations.
+"""The state of notifications in Redis: claims, outcomes, next steps and cancellations.
 
 Start with ``ledger``. ``scripts`` has the Lua that makes each step atomic, and ``stream`` the
 records that wait for the archiver. ``partitions`` says where an id's keys are: on the one Redis, or

@@ -1,4 +1,4 @@
-"""What the HTTP API keeps in Redis: a note of each notification that it accepts, and its rates.
+"""The HTTP API's data in Redis: a note of each accepted notification, and the keys' rate limits.
 
     (no note) ─reserve─► pending ─settle─► accepted ─a worker's claim─► (no note, but a record)
                             └─────settle, if publishing failed────────► (no note)
@@ -49,7 +49,7 @@ _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class IdUse(StrEnum):
-    """What is known of an id when a notification comes with it."""
+    """The earlier use, if any, of the id in an incoming request."""
 
     NEW = "new"
     PENDING = "pending"
@@ -64,11 +64,12 @@ class IdUse(StrEnum):
     """The same request was accepted, and its message was lost. A new copy reopens it."""
     FAILED = "failed"
     UNKNOWN = "unknown"
-    """A recovery has found it in one of these states. A new copy replaces a lost dead letter."""
+    """``notify recover`` has ended the same request as failed or unknown. A new copy replaces a
+    lost dead letter."""
     ROUTED = "routed"
     """The same request was routed, and a descendant was lost. A new copy publishes that again."""
     INCOMPLETE = "incomplete"
-    """Like ``ROUTED``, for a run or a broadcast that still waits, or has ended otherwise."""
+    """The same run or broadcast has lost a descendant, and still waits or did not end as routed."""
     CONFLICT = "conflict"
     """The id belongs to another request, or to another time."""
 
@@ -78,8 +79,9 @@ _CANCELLABLE: Final = (IdUse.ACCEPTED, IdUse.CLAIMED, IdUse.LOST, IdUse.FAILED, 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Admission:
-    """A note. It holds no content, and ``recipient`` is masked. It is ``kept`` for so many seconds.
+    """The HTTP API's note of a notification that no worker has claimed yet.
 
+    It holds no content, and ``recipient`` is masked. It is ``kept`` for so many seconds.
     ``recipient`` and ``labels`` are None in the notes of earlier releases.
     """
 
@@ -96,12 +98,15 @@ class Admission:
     at: datetime
     send_at: datetime | None = None
     offset: int | None = None
-    """The seconds by which the zone of ``send_at`` was ahead of UTC, by the rules of then."""
+    """The UTC offset of ``send_at`` in seconds, by the zone's rules at the time of the request."""
     kept: float = 0.0
 
     @property
     def identity(self) -> tuple[str, str, str]:
-        """A repeat has the same time, and the same hash or request hash."""
+        """The content hash, request hash and ``send_at``, which identify a repeated request.
+
+        A repeat has the same time, and the same content hash or request hash.
+        """
         return (
             self.content_hash,
             self.request_hash,
@@ -130,9 +135,9 @@ class Allowance:
     granted: int
     remaining: int
     wait: float
-    """Until there is a token; 0 while some remain."""
+    """The time until a token is available; 0 while some remain."""
     reset: float
-    """Until the bucket is full."""
+    """The time until the bucket is full."""
 
 
 def admission_keys(prefix: str, id: str) -> tuple[str, str]:
@@ -150,7 +155,7 @@ def any_moved_key(prefix: str) -> str:
 
 
 def incomplete_key(prefix: str, id: str) -> str:
-    """Returns the key, at home, which says that a parent has lost a descendant."""
+    """Returns the key, on the main Redis, which says that a parent has lost a descendant."""
     return f"{prefix}:incomplete:{id}"
 
 
@@ -190,7 +195,7 @@ def record_and_note_keys(partition: Partition, id: str) -> tuple[str, ...]:
 
 
 class Admissions:
-    """Writes the notes, and counts the rates. Thread-safe.
+    """Stores the notes of accepted notifications, and counts the API keys' rates. Thread-safe.
 
     No method raises: without Redis every id is new and no rate is limited. After a failure, calls
     leave Redis alone until a thread in the background has reached it, so that they do not all wait
@@ -216,7 +221,7 @@ class Admissions:
 
     @cached_property
     def for_test_keys(self) -> "Admissions":
-        """Notes that are kept apart from the live ones."""
+        """A separate store for test keys, whose notes must not mix with live notes."""
         return Admissions(self._redis, prefix=f"{self._prefix}:test", at_home=True)
 
     def take_tokens(self, name: str, count: int, *, rate: float, burst: int) -> Allowance | None:
@@ -237,13 +242,13 @@ class Admissions:
         )
 
     def take_from_key(self, bucket: str, count: int) -> Allowance | None:
-        """Like ``take_tokens``, for an application's name and rate, such as "shop:100/m"."""
+        """Takes tokens from the bucket for an application's name and rate, such as "shop:100/m"."""
         rate = bucket.partition(":")[2]
         burst = max(1, int(float(rate.partition("/")[0])))
         return self.take_tokens(bucket, count, rate=parse_rate(rate), burst=burst)
 
     def reserve(self, admissions: Sequence[tuple[Admission, bool]]) -> list[IdUse]:
-        """Returns what is known of each id. A new one is reserved if its flag says so."""
+        """Returns the earlier use of each id, and reserves the new ids whose flag is true."""
         cancelled, commands = cancelled_key(self._prefix), []
         beside = () if self._partitions.cluster else (cancelled,)
         for each, wanted in admissions:
@@ -282,7 +287,7 @@ class Admissions:
         return {id: each.reply for id, each in reads.items() if answered and each.reply}
 
     def settle(self, results: Iterable[tuple[Admission, bool]]) -> None:
-        """Notes for each whether it is safely stored. The id of one that is not is free again."""
+        """Marks each reserved id as accepted if the notification was stored; frees it otherwise."""
         commands: list[Command[Any]] = []
         for each, stored in results:
             note = each.note(IdUse.ACCEPTED) if stored else ""
@@ -300,7 +305,10 @@ class Admissions:
         return int(read.reply or 0) if self._execute([read]) else 0
 
     def note_moved(self, sender: str, count: int, *, waiting: int) -> None:
-        """Adds to that number, which stays near to how many of all senders are ``waiting``."""
+        """Adds to the count of a sender's notifications in the bulk queues.
+
+        The count is capped near ``waiting``, the number that all senders have there.
+        """
         keys = self._moved(sender), any_moved_key(self._prefix)
         arguments = count, waiting + _UNCONFIRMED_AT_MOST, _MOVED_KEPT, _ANY_MOVED_KEPT
         self._execute([scripts.NOTE_MOVED.command(keys, arguments)])
@@ -309,7 +317,7 @@ class Admissions:
         return f"{self._prefix}:moved:{sender}"
 
     def keep_first(self, name: str, value: str, seconds: float, *, prolong: bool = False) -> str:
-        """Keeps a value for some seconds unless the name has one, and returns the one that it has.
+        """Stores a value for ``seconds`` unless the name is taken, and returns the stored value.
 
         With ``prolong``, the seconds of an earlier value begin anew.
         """
@@ -338,7 +346,7 @@ class Admissions:
         return read.reply[: read.reply.index(value)]
 
     def _execute(self, commands: Sequence[Command[Any]]) -> bool:
-        """Returns whether all commands have their replies."""
+        """Executes commands without raising, and returns whether all got a reply."""
         if not commands or not self.available:
             return False
         try:

@@ -1,4 +1,4 @@
-"""What all parts of the ``Ledger`` share."""
+"""The base class that all parts of the ``Ledger`` share."""
 
 from typing import Any
 

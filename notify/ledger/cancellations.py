@@ -58,7 +58,7 @@ SCHEDULE: Final = "schedule"
 APPLICATION: Final = "application"
 RECIPIENT: Final = "recipient"
 OPEN_ENDED: Final = (LABEL, TEMPLATE, APPLICATION, RECIPIENT)
-"""The kinds that any later notification may have too."""
+"""The kinds of selector that notifications accepted in the future may match too."""
 _NOT_YET: Final = datetime.max.replace(tzinfo=UTC)
 _TIMES: Final = ("before", "made_at", "scheduled_before", "revoked_before")
 
@@ -76,7 +76,7 @@ class AcceptedAs(NamedTuple):
     def queued(
         cls, id: str, labels: Mapping[str, str] | None, at: datetime, generation: int = 1
     ) -> "AcceptedAs":
-        """For a notification of which only one time is known."""
+        """Builds the value for a notification with a single known time, used for both fields."""
         return cls(id, labels or {}, at, at, generation)
 
     @classmethod
@@ -103,25 +103,29 @@ class Cancellation:
     before: datetime
     by: str = ""
     keep_scheduled: bool = False
-    """Spares what ``send_at`` has stored for a later time."""
+    """Whether the cancellation spares notifications that ``send_at`` has scheduled for later."""
     kept_until: int = 0
     """When Redis may forget the cancellation, in epoch seconds."""
     # Earlier releases ignore the remaining fields, and so cancel at least as much.
     made_at: datetime | None = None
-    """When it was made, if ``before`` was still ahead then."""
+    """When the cancellation was made, if ``before`` was in the future then."""
     scheduled_before: datetime | None = None
-    """Replaces ``before`` for what ``send_at`` has stored, if a later cancellation spared that."""
+    """The cutoff that replaces ``before`` for notifications with a ``send_at``, if a later
+    cancellation has spared them."""
     revoked_before: datetime | None = None
-    """What was accepted before this time was cancelled because an API key was revoked."""
+    """The cutoff for the notifications that were cancelled because an API key was revoked."""
     revoked_by: str = ""
 
     @property
     def selector(self) -> str:
-        """Such as "template welcome". There is at most one cancellation for each selector."""
+        """The kind and the value as text, such as "template welcome".
+
+        There is at most one cancellation for each selector.
+        """
         return f"{self.kind} {self.value}"
 
     def covers(self, envelope: Envelope) -> bool:
-        """Like ``covers_accepted``, for a message."""
+        """Returns whether a queued message that has the selector is old enough to be cancelled."""
         own = envelope.notification
         return self.covers_accepted(
             AcceptedAs(
@@ -155,7 +159,10 @@ class Cancellation:
         return None if self.keep_scheduled else self.scheduled_before or self.before
 
     def added_to(self, earlier: "Cancellation", now: datetime) -> Self:
-        """Returns one entry for both. Of the earlier one, only the part after ``now`` ends."""
+        """Merges this cancellation with an earlier cancellation of the same selector.
+
+        Of the earlier one, only the part after ``now`` ends.
+        """
 
         def later(own: datetime | None, other: datetime | None) -> datetime | None:
             return max(filter(None, (own, other and min(other, now))), default=None)
@@ -188,7 +195,7 @@ class Cancellation:
         return RECIPIENT if self.kind == RECIPIENT else self.selector.partition("=")[0]
 
     def __str__(self) -> str:
-        """The detail of the dead letters."""
+        """Returns the text that the dead letters of cancelled notifications have as ``detail``."""
         by = f" by {self.by}" if self.by else ""
         return f"{self.scope} was cancelled{by}"
 
@@ -198,7 +205,10 @@ class Cancellation:
 
     @classmethod
     def from_json(cls, text: str, selector: str = "") -> Self:
-        """``selector`` is the one by which it was found. The JSON may have only its hash."""
+        """Reads a stored cancellation.
+
+        ``selector`` is the one by which it was found. The JSON may have only its hash.
+        """
         values = json.loads(text)
         if selector:
             values["value"] = selector.partition(" ")[2]
@@ -250,7 +260,7 @@ class CancellationSteps(LedgerBase):
     def lift(
         self, cancellation: Cancellation, by: str = "", *, leaving: Cancellation | None = None
     ) -> None:
-        """Removes a cancellation, so that what has not been archived yet is sent.
+        """Removes a cancellation, so that the notifications that are not archived yet are sent.
 
         ``leaving`` is a part of it that stays in force.
         """
@@ -331,10 +341,10 @@ def stored_forms(own: Sequence[str]) -> list[str]:
 
 
 def read_entries(own: Sequence[str], entries: Iterable[str | None]) -> list[Cancellation]:
-    """Reads what Redis has in the ``stored_forms`` of these selectors."""
+    """Parses the cancellations that were read from the ``stored_forms`` of these selectors."""
     return [Cancellation.from_json(text, each) for each, text in zip(cycle(own), entries) if text]
 
 
 def covering(found: Iterable[Cancellation | None], envelope: Envelope) -> Cancellation | None:
-    """Returns the first of the cancellations of a message's selectors that covers it."""
+    """Returns the first of the ``found`` cancellations that covers the message, or None."""
     return next((each for each in found if each and each.covers(envelope)), None)

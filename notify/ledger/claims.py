@@ -53,7 +53,7 @@ class ClaimTerms:
     resend_unknown: bool = False
     """Whether an attempt whose worker died is repeated, rather than archived."""
     first_delay: int = 5
-    """How long to wait before that repeat."""
+    """The delay before an attempt whose worker died is repeated."""
     resend_only: tuple[str, ...] | None = None
     """If set, an attempt is repeated only if it is known to have used one of these providers."""
 
@@ -67,7 +67,7 @@ class ClaimTerms:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Claimed:
-    """The caller may send, as this attempt of this generation, until the lease ends.
+    """A granted claim: the caller may make this attempt of this generation until the lease ends.
 
     If the notification was cancelled, ``cancelled`` says why, and the caller archives it instead.
     """
@@ -92,7 +92,7 @@ class Stale:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Conflict:
-    """The id is known with other content."""
+    """The id is already in use for a notification with other content."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -118,7 +118,7 @@ class AwaitingConsent:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AcceptedEarlier:
-    """The message repeats one that was lost. It can be claimed once it has that one's time."""
+    """The message repeats a lost original, and must be backdated to ``first_queued`` first."""
 
     first_queued: datetime
 
@@ -232,12 +232,15 @@ class ClaimSteps(LedgerBase):
         return claim
 
     def check_partition(self, id: str) -> None:
-        """Raises what ``claim`` would, if it is known to fail for an id. This asks no server."""
+        """Raises the error that ``claim`` would raise if the id's partition is suspended.
+
+        This asks no server.
+        """
         if self._suspensions.causes:
             self._suspensions.check(self.partitions.of(id))
 
     def known_cancellation(self, envelope: Envelope) -> Cancellation | None:
-        """Returns a cancellation that covers the message, if an earlier claim has met it.
+        """Returns a cancellation that covers the message, if an earlier claim has cached it.
 
         Only then is Redis asked, to see that it has not been lifted. This lets a worker archive a
         cancelled backlog without waiting for a provider's rate limit.
@@ -283,7 +286,10 @@ class ClaimSteps(LedgerBase):
                 self._unanswered.pop((id, owner), None)
 
     def _recover(self, partition: Partition) -> None:
-        """Raises unless a partition takes claims again."""
+        """Checks that a suspended partition takes writes again, and releases unanswered claims.
+
+        Raises ``LedgerUnavailable`` otherwise.
+        """
         self._probe(partition)
         self._release_unanswered(partition)
 
@@ -305,7 +311,7 @@ class ClaimSteps(LedgerBase):
             raise lack
 
     def _check_home(self) -> Command[list[int]]:
-        """Returns the command with which a claim on a cluster begins its reads at home."""
+        """Returns the command with which a claim on a cluster first checks the main Redis."""
         home = self.partitions.home
         keys = home.marker, home.probe, self.consent.key
         command: Command[list[int]] = scripts.CHECK_HOME.command(keys, [self.consent.known])
@@ -314,7 +320,10 @@ class ClaimSteps(LedgerBase):
 
 
 def lookup_details(envelope: Envelope) -> str:
-    """Returns what a lookup shows of a notification before the archive has its record."""
+    """Returns the masked recipient, the template and the labels as JSON.
+
+    A lookup shows these until the archive has the notification's record.
+    """
     notification = envelope.notification
     recipient, labels = mask(notification.recipient), dict(without_conditions(notification.labels))
     return _encode({"recipient": recipient, "template": notification.template, "labels": labels})

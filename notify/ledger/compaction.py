@@ -143,9 +143,10 @@ class Archived:
 
 
 class Compaction:
-    """Thread-safe. Every method raises ``LedgerUnavailable``.
+    """Replaces finished records with tombstones, and deletes expired tombstones.
 
-    No write waits for replicas: a failover that undoes one brings the full record back.
+    Thread-safe. Every method raises ``LedgerUnavailable``. No write waits for replicas: a failover
+    that undoes one brings the full record back.
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
@@ -153,7 +154,7 @@ class Compaction:
         self._prefix = prefix
 
     def compact(self, records: Sequence[Archived]) -> int:
-        """Replaces those that nothing needs any more, and returns their number.
+        """Replaces the records that are no longer needed with tombstones, and returns how many.
 
         A record stays if it would outlast the archive's, from which its status then comes.
         """
@@ -175,17 +176,20 @@ class Compaction:
         return datetime.fromtimestamp(until, UTC) if until else None
 
     def cursor(self) -> str | None:
-        """Returns what ``note_cursor`` has stored."""
+        """Returns the position in the archive's changes that compaction has reached, or None."""
         return next(iter(self._get("cursor", [self._partitions.home])), None)
 
     def note_cursor(self, cursor: str) -> None:
-        """Notes how far the archive's changes have been dealt with."""
+        """Stores the position in the archive's changes that compaction has reached."""
         self._partitions.execute(Command("HSET", f"{self._prefix}:{COMPACTED}", "cursor", cursor))
 
     def _compact(
         self, records: Iterable[Archived], *, runs_are_over: bool
     ) -> tuple[int, dict[str, list[str]]]:
-        """Returns how many were replaced, and the messages of each run that was left for now."""
+        """Runs the compaction script on the records, a page at a time.
+
+        Returns how many were replaced, and the messages of each run that was left for now.
+        """
         count = 0
         runs: dict[str, list[str]] = {}
         for partition, own in self._partitions.group(records, lambda each: each.id).items():
@@ -198,8 +202,11 @@ class Compaction:
         return count, runs
 
     def _runs_that_are_over(self, runs: Mapping[str, Sequence[str]]) -> set[str]:
-        """A run's record names its messages, which cancelling and their own checks need until they
-        end. An item of a digest can still be withdrawn. A run that is over stays so."""
+        """Returns the ids of the runs whose records are no longer needed.
+
+        A run's record names its messages, which cancelling and their own checks need until they
+        end. An item of a digest can still be withdrawn. A run that is over stays so.
+        """
         messages = SummaryReads(self._partitions, (id for ids in runs.values() for id in ids))
         items = {id: Command[int]("EXISTS", f"{self._prefix}:digest-of:{id}") for id in runs}
         self._partitions.execute(*messages.commands, *items.values())

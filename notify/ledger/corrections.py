@@ -31,7 +31,7 @@ from notify.redis_client.connection import (
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NewGeneration:
-    """Asks to open the generation of ``envelope``.
+    """A request to replay a dead letter as the generation of ``envelope``.
 
     ``archived`` and ``content_hash`` are the attempt and the content's hash of the dead letter.
     """
@@ -59,7 +59,7 @@ class ReplayResult:
 
 
 class CorrectionSteps(LedgerBase):
-    """What operators, the beat and the archiver do to records."""
+    """The changes that operators, the beat and the archiver make to records without a claim."""
 
     def replay(self, replays: Sequence[NewGeneration]) -> list[ReplayResult]:
         """Opens a new generation for each notification, each in one atomic step."""
@@ -186,8 +186,10 @@ class CorrectionSteps(LedgerBase):
         self.partitions.run(partition, scripts.DELETE_NOTE, admission_keys(partition.prefix, id))
 
     def cancel_erased(self, id: str) -> None:
-        """Like ``forget_admission``, for an erased person's ``send_at``. Its id stays used, so
-        that a repeated request does not store it anew."""
+        """Replaces the note of an erased person's scheduled notification with a cancelled record.
+
+        The id stays used, so that a repeated request does not store the notification anew.
+        """
         partition = self.partitions.of(id)
         step = NextStep(do="dead", reason=Reason.CANCELLED, detail=ERASED_TEXT)
         keys = record_and_note_keys(partition, id)

@@ -45,8 +45,9 @@ end
 
 
 class DurableCounters:
-    """Thread-safe. Methods raise ``LedgerUnavailable``, and pass over a shard that is down.
+    """Maintains the counters that show whether Redis has lost data that the archive has.
 
+    Thread-safe. Methods raise ``LedgerUnavailable``, and pass over a shard that is down.
     ``archived`` are the rows of the archive's ``meta``, which must be read before the call.
     """
 
@@ -55,13 +56,16 @@ class DurableCounters:
         self._state = state_key(partitions.home.prefix)
 
     def behind(self, archived: Mapping[str, int]) -> list[Partition]:
-        """Returns home and the partitions, as far as they have lost data. It changes nothing."""
+        """Returns the partitions, including the main Redis, that have lost data.
+
+        Changes nothing.
+        """
         places = {self._partitions.home, *self._partitions.all}
         found = self._read(each for each in places if _row(each) in archived)
         return [each for each, value in found.items() if value < archived[_row(each)]]
 
     def advance(self, archived: Mapping[str, int], settings: RedisSettings) -> dict[str, int]:
-        """Raises the counters, and returns the archive's new rows once they are durable."""
+        """Increases the counters, and returns the archive's new rows once they are durable."""
         partitions, home = self._partitions, self._partitions.home
         value = int(partitions.run(home, _NEXT, [self._state], [archived.get(COUNTER, 0)]))
         shards, durable = [], [home]

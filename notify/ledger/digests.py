@@ -34,7 +34,7 @@ class Digest:
     """The hash of the person's id."""
     workflow: str
     priority: str
-    """That of the item that opened it."""
+    """The priority of the item that opened the digest."""
     count: int
     """How many items have joined, including those beyond ``max_items``."""
     opened_at: datetime
@@ -43,13 +43,13 @@ class Digest:
     published: bool
     """Whether RabbitMQ is known to have the digest's run."""
     published_at: datetime | None = None
-    """Earlier releases do not note it."""
+    """When RabbitMQ confirmed the digest's run. Earlier releases do not note it."""
     resumed_at: datetime | None = None
-    """When a recovery last published it again."""
+    """When a recovery last published the digest's run again."""
     read_at: datetime
     splits: int = 0
     route: Mapping[str, Any] | None = field(default=None, repr=False)
-    """Until it closes: the fields of its run, from which a recovery publishes that again."""
+    """The fields from which a recovery rebuilds the digest's run. Kept until the digest closes."""
 
     @property
     def parts(self) -> list[str]:
@@ -58,30 +58,33 @@ class Digest:
 
 
 class DigestItem(NamedTuple):
-    """An item that its digest can show."""
+    """A digest item with the variables that are needed for rendering."""
 
     id: str
     variables: dict[str, Any]
     version: str | None
-    """That of the template against which it was checked, if it is known."""
+    """The version of the template against which the item was checked, if known."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Member:
-    """What is kept of every item, so that it can be cancelled. Times are epoch seconds."""
+    """The metadata that a digest keeps of every item, so that the item can be cancelled.
+
+    Times are epoch seconds.
+    """
 
     created_at: float
     first_queued: float
     generation: int = 1
     priority: str = "normal"
     recipient: str = ""
-    """Masked."""
+    """The masked recipient."""
     labels: Mapping[str, str] = field(default_factory=dict)
     callback: str | None = None
     version: str | None = None
     via: Mapping[str, Any] = field(default_factory=dict)
     only_unread: bool = False
-    """Whether its digest leaves it out once the person has read it in the inbox."""
+    """Whether the digest omits the item once the person has read it in the inbox."""
 
     @classmethod
     def of(cls, envelope: Envelope, *, only_unread: bool = False) -> Self:
@@ -112,7 +115,7 @@ class Membership:
     digest: Digest
     joined_at: datetime
     withdrawn: bool = False
-    """Whether a cancellation has taken it out again."""
+    """Whether a cancellation has taken the item out of the digest."""
 
 
 class DigestStore:
@@ -144,7 +147,10 @@ class DigestStore:
         return _read_digest(self._redis.run(scripts.OPEN_DIGEST, (), (self._prefix, group)))
 
     def membership(self, item_id: str) -> Membership | None:
-        """Returns None if the item has not joined a digest, or Redis has lost that."""
+        """Returns an item's digest and time of joining.
+
+        Returns None if the item has not joined a digest, or Redis has lost that.
+        """
         return _read_membership(self._redis.run(scripts.MEMBERSHIP, (), (self._prefix, item_id)))
 
     def items(self, id: str) -> list[dict[str, Any]]:
@@ -152,13 +158,16 @@ class DigestStore:
         return [each.variables for each in self.contents(id)]
 
     def spare_items(self, id: str) -> list[dict[str, Any]]:
-        """Like ``items``, for the older ones that are kept to replace withdrawn items."""
+        """Returns the variables of the older items that are kept to replace withdrawn items."""
         return [
             json.loads(each) for each in self._entries(f"{self._prefix}:digest-spare:{id}").values()
         ]
 
     def contents(self, id: str, without: Collection[str] = ()) -> list[DigestItem]:
-        """Like ``items``, with their ids and versions. Spare items replace those ``without``."""
+        """Returns the items that a digest shows, with ids and template versions, oldest first.
+
+        Spare items replace the items named in ``without``.
+        """
         items = self._entries(f"{self._prefix}:digest-items:{id}")
         if any(each in without for each in items):
             kept = self._entries(f"{self._prefix}:digest-spare:{id}") | items
@@ -170,11 +179,14 @@ class DigestStore:
         ]
 
     def member(self, id: str, item_id: str) -> Member | None:
-        """Returns None for an item that an earlier release has added."""
+        """Returns an item's metadata, or None for an item that an earlier release has added."""
         return self._members(id, [item_id])[0]
 
     def members(self, id: str) -> Iterator[dict[str, Member]]:
-        """Yields all members by their ids, in pages. One may come twice."""
+        """Yields the metadata of a digest's items by their ids, in pages.
+
+        An item may come twice.
+        """
         cursor, key = None, f"{self._prefix}:digest-members:{id}"
         while cursor != 0:
             page: Command[Any] = Command("HSCAN", key, cursor or 0, "COUNT", _PAGE, read_only=True)
@@ -183,7 +195,10 @@ class DigestStore:
             yield {item: Member.from_json(text) for item, text in found.items()}
 
     def all_members(self, digest: Digest) -> Iterator[Mapping[str, Member]]:
-        """Like ``members``, also for the items of an earlier release, which kept only their ids."""
+        """Yields pages of item metadata, including defaults for the items of an earlier release.
+
+        Such a release kept only their ids.
+        """
         known = set[str]()
         for page in self.members(digest.id):
             known.update(page)

@@ -1,4 +1,4 @@
-"""Which parents have lost a descendant, so that their repeats know where to look.
+"""Records which parents have lost a descendant, so that a repeated request can restore it.
 
     PREFIX:incomplete:ID            exists for each ancestor of a lost notification
     PREFIX:incomplete-members:ID    a broadcast's members who have lost something, by their hashes
@@ -39,13 +39,16 @@ end
 
 class FamilyNotes(LedgerBase):
     def add_incomplete_members(self, members: Mapping[str, Collection[str]], kept: float) -> None:
-        """Notes members by the ids of their broadcasts, before ``mark_incomplete`` marks those."""
+        """Records, by broadcast id, the members whose runs or messages were lost.
+
+        Call this before ``mark_incomplete`` marks the broadcasts.
+        """
         for id, own in members.items():
             keys = self._members_key(id), incomplete_key(self._prefix, id)
             self._redis.run(_ADD_MEMBERS, keys, [milliseconds(kept), *own])
 
     def incomplete(self, ids: Collection[str]) -> set[str]:
-        """Returns those of the parents that have ever lost a descendant."""
+        """Returns the subset of these parents' ids that have ever lost a descendant."""
         if not ids:
             return set()
         keys = (incomplete_key(self._prefix, id) for id in ids)
@@ -54,7 +57,7 @@ class FamilyNotes(LedgerBase):
         return {id for id, mark in zip(ids, marks.reply, strict=True) if mark}
 
     def incomplete_members(self, id: str, after: str, limit: int) -> list[str] | None:
-        """Returns a page of a broadcast's members, or None if not all of them are known."""
+        """Returns a page of the broadcast's members with a loss, or None if some are unknown."""
         key = self._members_key(id)
         first: Command[list[str]] = Command("ZRANGE", key, 0, 0, read_only=True)
         page: Command[list[str]] = Command(

@@ -47,7 +47,7 @@ class RecentMembers(NamedTuple):
 
 
 class FanOuts:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Stores the progress of broadcasts. Thread-safe. Methods raise ``LedgerUnavailable``."""
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._partitions = Partitions(redis, prefix=prefix)
@@ -57,7 +57,10 @@ class FanOuts:
         return FanOutProgress.from_dict(stored) if stored else None
 
     def recent(self, id: str) -> RecentMembers | None:
-        """Returns None if an earlier release has published the last page."""
+        """Returns the members whose runs a broadcast has published most recently.
+
+        Returns None if an earlier release has published the last page.
+        """
         if not (text := (stored := self._read(id)).get("recent")):
             return None
         keys = {text[n : n + _KEY_LENGTH] for n in range(0, len(text), _KEY_LENGTH)}

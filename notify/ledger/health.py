@@ -29,7 +29,7 @@ class PartitionHealth:
     backlog: int = 0
     dropped: int = 0
     shard: str = ""
-    """With a cluster, the name of its shard; "" for home."""
+    """With a cluster, the name of the partition's shard; "" for the main Redis."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -37,11 +37,11 @@ class ShardHealth:
     """A shard of the cluster. With a ``problem``, the notifications of its partitions wait."""
 
     name: str
-    """The address of its primary."""
+    """The address of the shard's primary."""
     partitions: tuple[int, ...]
     problem: str = ""
     health: "LedgerHealth | None" = None
-    """None if it does not answer."""
+    """The shard's statistics, or None if the shard does not answer."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -68,7 +68,7 @@ class LedgerHealth:
     dropped: int = 0
     shards: tuple[ShardHealth, ...] = ()
     markers: Mapping[str, PartitionHealth] = field(default_factory=dict)
-    """With a cluster: what each partition says, and home, by their prefixes."""
+    """With a cluster, the health of each partition and of the main Redis, by key prefix."""
 
     @property
     def fill(self) -> float:
@@ -85,7 +85,11 @@ class ServerNeeds:
 
 
 def read_health(partitions: Partitions, replicas: int | None) -> LedgerHealth:
-    """Raises ``LedgerUnavailable``, but not for a shard. Each must have so many ``replicas``."""
+    """Reads the health of the ledger and of each shard.
+
+    A shard that is down or has fewer than ``replicas`` is reported in the result. Raises
+    ``LedgerUnavailable`` for the main Redis.
+    """
     home = partitions.home
     if not partitions.cluster:
         return _server_health(partitions, home, [_partition_health(partitions, home)])
@@ -144,7 +148,7 @@ def _server_health(
 
 
 def check_servers(partitions: Partitions, needs: ServerNeeds) -> list[str]:
-    """Returns what is wrong with the servers' settings. Raises ``LedgerUnavailable``.
+    """Returns the problems with the servers' settings. Raises ``LedgerUnavailable``.
 
     A process must be able to start while a shard is down or lacks its replicas, so such a shard
     counts only if there is no other.
@@ -188,7 +192,10 @@ def check_settings(server: SharedRedis, needs: ServerNeeds) -> list[str]:
 
 
 def _read_settings(server: SharedRedis, needs: ServerNeeds) -> tuple[str | None, bool | None]:
-    """Returns the eviction policy, and whether it persists enough; None if it does not tell."""
+    """Returns a server's eviction policy, and whether the server's persistence is sufficient.
+
+    Either is None if the server does not report it.
+    """
     policy = eviction_policy(server.client) or (None if needs.known_policy else "noeviction")
     return policy, appends(server.client) if needs.file else True
 
@@ -214,7 +221,7 @@ def _too_few(have: int, wanted: int) -> str:
 
 
 def _latest(times: Iterable[datetime | None]) -> datetime | None:
-    """Returns None if one of them is unknown."""
+    """Returns the latest of the times, or None if any is unknown."""
     listed = [*times]
     return None if None in listed else max(filter(None, listed))
 

@@ -39,14 +39,17 @@ class ThrottleHold:
     channel: str
     priority: str
     recipient: str
-    """Masked."""
+    """The masked recipient."""
     template: str | None
     labels: Mapping[str, str]
     recipient_key: str = ""
 
 
 class ThrottleHolds:
-    """Thread-safe. Every method raises ``LedgerUnavailable``."""
+    """Stores the notes of notifications that a throttle holds back.
+
+    Thread-safe. Every method raises ``LedgerUnavailable``.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis

@@ -1,4 +1,4 @@
-"""The ledger: who may send a notification now, and what became of it.
+"""The ledger: records which worker may send a notification now, and each attempt's outcome.
 
 A worker calls ``claim`` just before it sends, and ``record_sent`` or ``record_next_step`` with the
 outcome. Each of the ledger's jobs has a module with one base class of ``Ledger``, and none of these
@@ -91,7 +91,7 @@ class Ledger(
         return read_health(self.partitions, self._replicas)
 
     def check(self) -> list[str]:
-        """What is wrong with the servers' settings: they must not evict and must persist.
+        """Returns the problems with the servers' settings: Redis must persist, and must not evict.
 
         A managed server lacks its replica after each failover. That passes, so it raises
         ``LedgerUnavailable`` instead.

@@ -1,4 +1,6 @@
-"""Moves the ledger from home to a cluster, or back. It can be killed at any point, and repeated.
+"""Moves the ledger from the main Redis ("home") to a cluster, or back.
+
+A move can be killed at any point, and repeated.
 
 A side is closed by putting a string in the place of its markers. The claim of every release
 increments the marker, so it fails there, and so does every script that would take a missing record
@@ -134,10 +136,11 @@ return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('EXPIRE', KEYS[1], A
 
 
 class LedgerMove:
-    """Methods raise ``LedgerUnavailable``, after which the move can be repeated.
+    """Moves the ledger's keys between the main Redis and a cluster.
 
-    ``drain`` must take all records out of a stream, and call its second argument after each batch,
-    which renews the lock. ``on_copied`` gets the number of each page's keys and tombstones.
+    Methods raise ``LedgerUnavailable``, after which the move can be repeated. ``drain`` must take
+    all records out of a stream, and call its second argument after each batch, which renews the
+    lock. ``on_copied`` gets the number of each page's keys and tombstones.
     """
 
     def __init__(
@@ -198,7 +201,10 @@ class LedgerMove:
         return location, rest
 
     def _check(self, source: Partitions, target: Partitions) -> None:
-        """Raises before anything is closed, so that the ledger stays in use where it is."""
+        """Checks that the source responds, and that the target's settings are safe.
+
+        This raises before anything is closed, so that the ledger stays in use where it is.
+        """
         source.execute(*(each.own(Command("EXISTS", each.marker)) for each in source.all))
         needs = ServerNeeds(
             file=self._settings.durability == "disk",
@@ -212,7 +218,10 @@ class LedgerMove:
                 raise LedgerUnavailable(f"Redis: {problems[0]}")
 
     def _close(self, origin: str) -> None:
-        """Home comes first, and durably: from then on, no claim counts on either side."""
+        """Closes the ledger on both sides, so that no script uses it during the copy.
+
+        Home comes first, and durably: from then on, no claim counts on either side.
+        """
         for side, name, text in (
             (self._home, HOME, f"{MOVING}|{origin}"),
             (self._cluster, CLUSTER, MOVING),
@@ -256,7 +265,7 @@ class LedgerMove:
             self._on_copied(sum(map(len, pages.values())))
 
     def _commit(self, to: str) -> None:
-        """Opens the target, whose markers say what all the former ones have said together."""
+        """Opens the target, with markers that combine the values of all former markers."""
         sides = [(side, each) for side in (self._home, self._cluster) for each in side.all]
         former = [self._ask(side, each, "HGETALL", _closed(each)) for side, each in sides]
 
@@ -287,7 +296,7 @@ class LedgerMove:
         self._wait_until_durable(self._home)
 
     def _delete(self, side: Partitions) -> None:
-        """Deletes what a committed move has left on the side that is closed now."""
+        """Deletes the keys that a committed move has left on the side that is now closed."""
         home = self._home.home
         if not self._ask(self._home, home, "EXISTS", _closed(home)):
             return
@@ -345,7 +354,10 @@ class LedgerMove:
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        """Waits for the lock of a call that was killed, but not for that of one that runs."""
+        """Holds the lock that allows only a single move at a time.
+
+        This waits for the lock of a killed move to expire, but raises if another move is running.
+        """
         give_up = time.monotonic() + _LOCK_SECONDS + 1
         taking = "SET", self._lock, self._holder, "NX", "EX", _LOCK_SECONDS
         while not self._ask(self._home, self._home.home, *taking):

@@ -1,4 +1,4 @@
-"""Records what became of an attempt.
+"""Records the outcome of an attempt.
 
 A next step counts as unpublished until ``mark_published``: if the worker dies before that, the next
 claim returns the step instead of the right to send.
@@ -34,7 +34,7 @@ _UNSAFE: Final = re.compile(r"[^ -~]|[|%]")
 
 
 class OutcomeSteps(LedgerBase):
-    """The steps that the owner of a claim takes."""
+    """The writes with which the owner of a claim records an attempt's outcome."""
 
     def fail_over(
         self,
@@ -95,9 +95,10 @@ class OutcomeSteps(LedgerBase):
         messages: Sequence[str] = (),
         commands: Sequence[Command[Any]] = (),
     ) -> bool:
-        """Like ``record_sent``, for a notification that ends as ``routed`` or ``skipped``.
+        """Records that a notification has ended as ``routed`` or ``skipped``.
 
-        ``messages`` are the ids of a run's messages. The labels of an erased person are dropped.
+        Otherwise this behaves like ``record_sent``. ``messages`` are the ids of a run's messages.
+        The labels of an erased person are dropped.
         """
         if history and history[-1].reason == Reason.ERASED:
             envelope = envelope.evolve(notification=envelope.notification.evolve(labels={}))
@@ -125,7 +126,7 @@ class OutcomeSteps(LedgerBase):
 
         Returns False if the claim is no longer the caller's. With its ``envelope``, the archiver
         learns of a generation's first retry, so that what is stuck can be found by its recipient.
-        ``events`` are added to the history. What only waits has no failed ``attempt``.
+        ``events`` are added to the history. A mere wait has no failed ``attempt``.
         """
         is_run = envelope is not None and envelope.notification.kind in WORKFLOW_KINDS
         provider = attempt.provider if attempt else ROUTER if is_run else ""
@@ -213,6 +214,6 @@ def _around_time(claim: Claimed, content_hash: str, ending: str) -> tuple[str, s
 
 
 def provider_parts(provider: str, provider_id: str) -> str:
-    """Returns these two parts of a sent record."""
+    """Formats the provider's name and message id for the string of a sent record."""
     # A provider's id is free text: what would break the format, or bloat it, is left out.
     return f"{provider[:32]}|{_UNSAFE.sub('', provider_id)[:45]}"

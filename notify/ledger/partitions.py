@@ -1,4 +1,4 @@
-"""The ledger's partitions: which one has an id, and how commands reach it.
+"""The ledger's partitions: maps each id to a partition, and routes commands there.
 
 A partition has the records of its ids, with their notes, runs and tombstones, and a marker and a
 stream of its own. All its keys have one prefix, so that a script can change them together.
@@ -38,8 +38,8 @@ TAGS: Final = (
     "p14.122",
     "p15.15",
 )
-"""A stored format. Each tag's slot is in the middle of its sixteenth of all slots, so that shards
-with equal ranges get equal shares."""
+"""The Redis hash tag of each partition, which is a stored format. Each tag's slot is in the middle
+of its sixteenth of all slots, so that shards with equal ranges get equal shares."""
 _KEYS_PER_SCAN: Final = 500
 
 
@@ -67,14 +67,15 @@ class Partition:
         return answer
 
     def own(self, command: Command[_T]) -> Command[_T]:
-        """Directs a command to this partition. Each one that has a key of it needs this."""
+        """Directs a command to this partition. Required for any command on its keys."""
         command.place = self.place
         return command
 
 
 class Partitions:
-    """Thread-safe. Methods raise ``LedgerUnavailable``, which for a shard is ``ShardUnavailable``.
+    """Finds the partition of an id, and executes commands on the right Redis server.
 
+    Thread-safe. Methods raise ``LedgerUnavailable``, which for a shard is ``ShardUnavailable``.
     With ``at_home``, there is one partition even if there is a cluster. Unless it is ``moving``,
     the first use of a cluster makes sure that home has not kept the ledger.
     """
@@ -103,20 +104,23 @@ class Partitions:
         return self.all[partition_of(id)] if self.cluster else self.home
 
     def of_hash(self, id_hash: bytes) -> Partition:
-        """Like ``of``, from as much of the id's hash as its tombstone has."""
+        """Returns an id's partition from the shortened hash that a tombstone keeps."""
         return self.all[partition_of_hash(id_hash)] if self.cluster else self.home
 
     def group(
         self, items: Iterable[_T], id_of: Callable[[_T], str] = str
     ) -> dict[Partition, list[_T]]:
-        """Returns ids, or items that each have one, by their partitions."""
+        """Groups ids, or items that have an id, by partition."""
         grouped = defaultdict(list)
         for each in items:
             grouped[self.of(id_of(each))].append(each)
         return grouped
 
     def rewrite_append_only_files(self) -> str | None:
-        """Like ``rewrite_append_only_file``, for home and for the primary of each shard."""
+        """Rewrites the append-only files of the main Redis and of each shard's primary.
+
+        Returns the first problem, or None.
+        """
         problems = [self.on_server(self.home, rewrite_append_only_file)]
         for shard, (first, *_) in self.by_shard().items() if self.cluster else ():
             problem = self.on_server(first, rewrite_append_only_file)
@@ -124,7 +128,10 @@ class Partitions:
         return next(filter(None, problems), None)
 
     def by_shard(self) -> dict[str, list[Partition]]:
-        """Returns the partitions of each shard, by a new map. A single Redis has the name ""."""
+        """Refreshes the cluster's slot map, and returns the partitions of each shard.
+
+        A single Redis has the name "".
+        """
         if not self.cluster:
             return {"": [self.home]}
         self.cluster.refresh()
@@ -169,7 +176,10 @@ class Partitions:
         return lack
 
     def confirm(self, partition: Partition, *commands: Command[Any]) -> None:
-        """Like ``Replication.confirm``, for commands of a partition that are safe to repeat."""
+        """Executes commands in a partition, and waits for the replicas.
+
+        The commands must be safe to repeat; see ``Replication.confirm``.
+        """
         self.on_server(
             partition, lambda server: self.replication(server).confirm(partition.prefix, *commands)
         )
@@ -232,7 +242,10 @@ class Partitions:
 
 
 def scan_names(redis: SharedRedis, start: str) -> Iterator[list[str]]:
-    """Yields pages of what follows ``start`` in the keys at home. A name may come twice."""
+    """Yields pages of the main Redis's keys that begin with ``start``, without that prefix.
+
+    A name may come twice.
+    """
     client: Any = redis.client
     cursor = None
     while cursor != 0:

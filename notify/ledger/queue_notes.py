@@ -1,4 +1,4 @@
-"""What RabbitMQ cannot say about a queue: its age, what holds it up, and its past backlog."""
+"""Facts about a queue that RabbitMQ does not report: age, causes of delay, and past backlog."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
@@ -21,12 +21,12 @@ class QueueNotes(LedgerBase):
     """Notes that workers and the exporter leave for operators. All of them expire."""
 
     def note_progress(self, queue: str, published: int) -> None:
-        """A message published at ``published`` (epoch seconds) has just left ``queue``."""
+        """Notes the publishing time (epoch seconds) of the message that has just left ``queue``."""
         with translated(self._redis.client):
             self._redis.client.set(f"{self._prefix}:q:{queue}", published, ex=_PROGRESS_KEPT)
 
     def progress(self, queues: Sequence[str]) -> dict[str, int]:
-        """Returns what ``note_progress`` noted last, for each queue that has a note."""
+        """Returns the publishing time that ``note_progress`` last noted, by queue."""
         with translated(self._redis.client):
             values = self._redis.client.mget([f"{self._prefix}:q:{queue}" for queue in queues])
         return {q: int(v) for q, v in zip(queues, values, strict=True) if v is not None}
@@ -63,7 +63,7 @@ class QueueNotes(LedgerBase):
             self._redis.client.set(key, concurrency, ex=_PAUSE_KEPT)
 
     def saturations(self, queues: Sequence[str]) -> dict[str, int]:
-        """Returns that concurrency for each of the queues that has such a note."""
+        """Returns the worker's concurrency for each queue whose rate that concurrency limits."""
         with translated(self._redis.client):
             found = self._redis.client.mget(
                 [f"{self._prefix}:queues:saturated:{q}" for q in queues]
@@ -81,7 +81,7 @@ class QueueNotes(LedgerBase):
             pipe.execute()
 
     def backlog(self, now: datetime) -> dict[datetime, int]:
-        """Returns the notes of yesterday and today, by the start of their quarter hour."""
+        """Returns the peak backlog of each quarter hour of yesterday and today, by start time."""
         today = int(now.timestamp()) // 86400
         with translated(self._redis.client), self._redis.client.pipeline() as pipe:
             for day in (today - 1, today):

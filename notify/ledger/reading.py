@@ -40,7 +40,7 @@ class ChildRecords(NamedTuple):
 
 
 class RecordReads(LedgerBase):
-    """The calls that change nothing."""
+    """The ledger's read-only lookups."""
 
     def record(self, id: str) -> Record | None:
         """Returns the record of a notification, or None if there is none."""
@@ -62,7 +62,7 @@ class RecordReads(LedgerBase):
         return {id: read.reply for id, read in reads.items() if read.reply}
 
     def children(self, parent: str, content_hash: str, ids: Collection[str]) -> ChildRecords:
-        """Like ``records``, for the messages of a run or a digest, or the deliveries of an event.
+        """Returns the records of a run's or a digest's messages, or of an event's deliveries.
 
         ``content_hash`` is the parent's. A tombstone has no tags, and is recognised only by that.
         """
@@ -94,7 +94,10 @@ class RecordReads(LedgerBase):
         return {id for id, each in exists.items() if each.reply}
 
     def progress_of(self, summaries: Mapping[str, RecordSummary]) -> dict[str, Progress]:
-        """Completes summaries for a status. Only the records that are not sent have to be read."""
+        """Returns the ``Progress`` of each summarised record, from which a status is derived.
+
+        Only the records that are not sent have to be read.
+        """
         sent = {
             id: Progress(state=State.SENT, generation=each.generation)
             for id, each in summaries.items()
@@ -108,7 +111,7 @@ class RecordReads(LedgerBase):
         return self.admissions([id]).get(id)
 
     def admissions(self, ids: Collection[str]) -> dict[str, Admission]:
-        """Like ``admission``, for several ids in one round trip."""
+        """Returns the HTTP API's notes of unclaimed notifications, by id, in one round trip."""
         reads = {id: note_command(self.partitions.of(id), id) for id in ids}
         if reads:
             self.partitions.execute(*reads.values())
@@ -120,7 +123,7 @@ class RecordReads(LedgerBase):
         return record.attempts if record else ()
 
     def attempts_command(self, id: str) -> Command[tuple[dict[str, Any], ...]]:
-        """Like ``attempts``, as a command that shares the round trip of another step."""
+        """Returns a command that reads the failed attempts in the round trip of another step."""
 
         def parse(answer: Sequence[Any]) -> tuple[dict[str, Any], ...]:
             record = read_record(id, answer)

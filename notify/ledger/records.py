@@ -1,4 +1,4 @@
-"""What the ledger stores, as values, and how they are read from the replies of its scripts."""
+"""The values that the ledger stores, and their parsers for the replies of the Lua scripts."""
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -22,14 +22,14 @@ _RECORDS_PER_SCRIPT: Final = 200
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NextStep:
-    """What follows an attempt: a wait in a delay queue, or the archive."""
+    """The step that follows an attempt: a wait in a delay queue, or a dead letter."""
 
     do: Literal["delay", "dead"]
     seconds: int = 0
     reason: str = ""
     detail: str = ""
     provider: str = ""
-    """After an unknown outcome, the provider that had it: no other could recognise the repeat."""
+    """The provider to retry with after an unknown outcome. No other could recognise the repeat."""
     rate_limited: int = 0
     refusals: int = 0
     """The next message's ``uncounted_attempts`` and ``refusals``, see ``Envelope``."""
@@ -65,7 +65,7 @@ class HistoryEntry:
     code: str = ""
     ms: int = 0
     answer: str = ""
-    """The start of what the provider said, escaped and redacted."""
+    """The start of the provider's response, escaped and redacted."""
     event_fields: Mapping[str, Any] = field(default_factory=dict)
     """An event's ``stored_fields``, or a failure's ``cause``. They are stored as further keys."""
 
@@ -96,7 +96,7 @@ class Record:
     queue: str = ""
     unpublished: bool = False
     ended_by_recovery: bool = False
-    """Whether ``notify recover`` has written its state, and no worker has claimed it since."""
+    """Whether ``notify recover`` has written the state, and no worker has made a claim since."""
     repeated_at: datetime | None = None
     lease_until: datetime | None = None
     step: NextStep | None = None
@@ -104,18 +104,18 @@ class Record:
     provider_id: str = ""
     attempts: tuple[dict[str, Any], ...] = ()
     tags: str = ""
-    """Of a notification that has not been sent, see ``cancellations.tag``."""
+    """The hashes of an unsent notification's template and labels; see ``cancellations.tag``."""
     details: Mapping[str, Any] = field(default_factory=dict)
-    """Until it is sent: its masked ``recipient``, its ``template`` and its ``labels``."""
+    """The masked ``recipient``, the ``template`` and the ``labels`` of an unsent notification."""
 
     @property
     def is_lost(self) -> bool:
-        """Whether a new copy of its message would reopen it."""
+        """Whether the message was lost, so that a new copy would reopen the record."""
         return self.step is not None and self.step.reason == Reason.LOST
 
     @property
     def awaits_content(self) -> bool:
-        """Whether a new copy would reopen it, or become the dead letter that it has lost."""
+        """Whether a repeated message would reopen the record or replace a lost dead letter."""
         return self.is_lost or (self.ended_by_recovery and self.unpublished)
 
     @property
@@ -143,14 +143,14 @@ class Record:
 
 
 def read_attempt(stored: dict[str, Any]) -> dict[str, Any]:
-    """Completes an attempt that a script has written, since those cannot format a time."""
+    """Adds the ISO time to an attempt from a Lua script, because scripts cannot format times."""
     if "at_ms" in stored:
         stored["at"] = instant_from_ms(stored.pop("at_ms")).isoformat()
     return stored
 
 
 def _final_state(provider: str) -> str:
-    """The state of a record that has shrunk to a string, given the provider's part of it."""
+    """Returns the state of a finished record, from the provider's part of the stored string."""
     return provider.removeprefix(CLOSED) if provider.startswith(CLOSED) else "sent"
 
 
@@ -250,7 +250,7 @@ class SummaryReads:
 
 
 def read_summary(reply: Sequence[Any]) -> RecordSummary:
-    """Reads what the script ``SUMMARIES`` replies for a record that exists."""
+    """Parses the reply of the script ``SUMMARIES`` for a record that exists."""
     if reply[0] == "sent":
         parts = reply[1].split("|")
         generation, attempt, content_hash = parts[1:4]

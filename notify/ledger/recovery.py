@@ -1,7 +1,7 @@
-"""What ``notify recover`` reads from the ledger and writes to it.
+"""The ledger's reads and writes for ``notify recover``.
 
-It writes a final state without the notification's message, and so without a dead letter. A later
-copy of the message, such as a repeated request, then has one of three effects:
+A recovery writes a final state without the notification's message, and so without a dead letter.
+A later copy of the message, such as a repeated request, then has one of three effects:
 
     dead, with the reason "lost"   its claim reopens the record, in a new generation
     otherwise dead or unknown      it becomes the dead letter, if that is marked as unpublished
@@ -44,10 +44,11 @@ class UnsentRecord(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FinalState:
-    """``record`` replaces what the ledger was ``seen`` to have, and is ``kept`` for some seconds.
+    """The final state that a recovery writes for a notification.
 
-    The hashes count only if the ledger has nothing. Unless the record ``is_archived`` already, it
-    is passed on to the archiver.
+    ``record`` replaces what the ledger was ``seen`` to have, and is ``kept`` for some seconds. The
+    hashes count only if the ledger has nothing. Unless the record ``is_archived`` already, it is
+    passed on to the archiver.
     """
 
     record: NotificationRecord
@@ -60,14 +61,17 @@ class FinalState:
 
 
 class RecoverySteps(LedgerBase):
-    """The calls that yield pages scan the whole ledger. An id may come twice."""
+    """The ledger's operations for ``notify recover``.
+
+    The calls that yield pages scan the whole ledger. An id may come twice.
+    """
 
     def has_entries(self) -> bool:
         """Whether any notification has a record or a note."""
         return any(any(self.partitions.scan_ids(family)) for family in ("n", "note"))
 
     def unsent(self) -> Iterator[tuple[int, list[UnsentRecord]]]:
-        """Yields how many records a page has had, and those that may still lead to a send."""
+        """Yields each page's number of records, and the records that may still lead to a send."""
         for ids in self.partitions.scan_ids("n"):
             found = []
             for partition, own in self.partitions.group(ids).items():
@@ -81,7 +85,10 @@ class RecoverySteps(LedgerBase):
             yield len(ids), found
 
     def end_recovered(self, endings: Sequence[FinalState]) -> set[str]:
-        """Writes each atomically, and returns the ids whose records had not changed meanwhile."""
+        """Writes each final state atomically, and returns the ids that were written.
+
+        A record that has changed since it was read is left alone.
+        """
         ended = set[str]()
         for partition, own in self.partitions.group(endings, lambda e: e.record.id).items():
             commands = [_end_command(partition, each) for each in own]
@@ -98,7 +105,7 @@ class RecoverySteps(LedgerBase):
             )
 
     def mark_loss(self, partitions: Iterable[Partition]) -> None:
-        """Notes that these partitions, or home, may lack anything that was written until now."""
+        """Notes that these partitions, or the main Redis, may have lost any write until now."""
         for each in partitions:
             self.partitions.confirm(each, scripts.MARK_LOSS.command([each.marker]))
 

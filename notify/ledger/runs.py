@@ -1,4 +1,4 @@
-"""The progress of runs: the steps that are fixed, and what is known of their messages.
+"""The progress of runs: the stored ("fixed") steps, and the receipts and reads of messages.
 
 A run has one hash, which is deleted when the run ends as routed or skipped, and expires otherwise:
 
@@ -96,7 +96,8 @@ class FixedStep:
     events: Sequence[Sequence[str]] = ()
     """The kind, detail and code of each event that led to this step."""
     event_fields: Sequence[Mapping[str, Any]] = ()
-    """The other fields of those events. Earlier releases expect exactly three in ``events``."""
+    """The remaining fields of each event in ``events``. Earlier releases expect exactly three in
+    ``events``."""
     answers: Mapping[str, bool] | None = None
     """The results of the conditions that were evaluated for this step, and for its fallback."""
 
@@ -122,7 +123,10 @@ _STEP_FIELDS: Final = tuple(each.name for each in fields(FixedStep) if each.name
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RunState:
-    """A run's hash. ``receipts`` says for a message's id whether it was delivered."""
+    """A run's progress, as stored in Redis.
+
+    ``receipts`` says for a message's id whether it was delivered.
+    """
 
     always: FixedStep | None = None
     steps: tuple[FixedStep, ...] = ()
@@ -142,7 +146,10 @@ class RunState:
 
 
 class Runs:
-    """Thread-safe. Every method raises ``LedgerUnavailable``. Writes wait for the replicas."""
+    """Stores the steps of runs in progress, with their receipts and reads.
+
+    Thread-safe. Every method raises ``LedgerUnavailable``. Writes wait for the replicas.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
         self._partitions = Partitions(redis, prefix=prefix, replicas=replicas)
@@ -153,7 +160,7 @@ class Runs:
         return command.reply
 
     def get_command(self, run_id: str) -> Command[RunState]:
-        """Like ``get``, as a command that shares the round trip of another step."""
+        """Returns a command that reads a run's progress in the round trip of another step."""
         partition = self._partitions.of(run_id)
         key = _key(partition, run_id)
         return partition.own(Command("HGETALL", key, parse=_read_state, read_only=True))
@@ -168,10 +175,11 @@ class Runs:
         digest: str | None = None,
         keep: float,
     ) -> RunState:
-        """Stores ``always``, ``digest``, and ``step`` after those in ``seen``. Returns the hash.
+        """Stores a run's ``always`` messages, choice of ``digest`` or next ``step`` as final.
 
-        What is stored already stays. Nothing is stored if a receipt or a read has meanwhile shown
-        that the current step of ``seen`` reached the person. ``keep`` is in seconds.
+        The step follows those in ``seen``. Returns the run's stored progress. What is stored
+        already stays. Nothing is stored if a receipt or a read has meanwhile shown that the current
+        step of ``seen`` reached the person. ``keep`` is in seconds.
         """
         new = {_ALWAYS: always, f"s{len(seen.steps)}": step}
         texts = {name: each.to_json() for name, each in new.items() if each}

@@ -38,7 +38,7 @@ from notify.redis_client.commands import GroupScript, Script
 STREAM: Final = "records"
 """The key, without the prefix, of the stream that the archiver reads."""
 CLOSED: Final = "="
-"""Marks a state in the place of a sent record's provider."""
+"""The prefix of a state, as in "=routed", that replaces the provider in a finished record."""
 ANY_CONTENT: Final = "0" * 32
 """The hash of a record that was written without its message. Every content matches it."""
 
@@ -77,7 +77,7 @@ class RecordField(StrEnum):
 
 
 class MarkerField(StrEnum):
-    """The fields of the marker."""
+    """The fields of the marker, the Redis hash that detects lost keys."""
 
     STEPS = "n"  # how many steps were written
     INTACT_SINCE = "born"  # the time since which no key has been lost
@@ -170,12 +170,18 @@ def _script(body: str) -> Script:
 
 
 def _change(body: str) -> Script:
-    """For a script that changes a record without counting a step. A move must not miss that."""
+    """Builds a script that changes a record without incrementing the marker's counter.
+
+    The script fails on a closed partition, because a move of the ledger must not miss the change.
+    """
     return _script("open_directory(string.match(key, '^(.-):n:'))" + body)
 
 
 def _group_script(body: str) -> GroupScript:
-    """The marker is the first shared key, and the record is a member's first key."""
+    """Builds a script that processes several records, the group's members, in a single call.
+
+    The marker is the first shared key, and the record is a member's first key.
+    """
     return GroupScript(_lua("marker = KEYS[1]" + body))
 
 

@@ -20,7 +20,10 @@ _CHECK_EVERY: Final = 0.5
 
 
 class Suspensions:
-    """Thread-safe. A suspension lasts until a thread has called ``recover`` without an error."""
+    """Tracks the suspended partitions, and probes each in the background.
+
+    Thread-safe. A suspension lasts until a thread has called ``recover`` without an error.
+    """
 
     def __init__(self, count: int, recover: Callable[[Partition], None]) -> None:
         self._count = count

@@ -1,4 +1,4 @@
-"""Tombstones: what is left of a finished record after ``compaction``, in a fifth of the space.
+"""Tombstones: the remains of finished records after ``compaction``, in a fifth of the space.
 
 A key costs more than a sent record's content, so dozens of tombstones share a small hash, which
 Redis stores as one packed list. The hash ``PREFIX:compacted`` says how many of these ``buckets``

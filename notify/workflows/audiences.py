@@ -1,4 +1,4 @@
-"""The people of a broadcast: the subscribers of its topics, and those whom it lists."""
+"""A broadcast's audience: the subscribers of topics, and the people listed by id."""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -18,8 +18,11 @@ _MARGIN: Final = 10
 
 
 class PeopleAudience:
-    """A member's key is the hash of their id. Each person is one member, however many of the topics
-    they follow."""
+    """Reads the people of a broadcast, a page at a time.
+
+    A member's key is the hash of their id. Each person is one member, however many of the topics
+    they follow.
+    """
 
     def __init__(self, broadcast: Notification, topics: TopicStore) -> None:
         self._broadcast = broadcast

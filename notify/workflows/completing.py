@@ -37,7 +37,10 @@ log = logging.getLogger(__name__)
 
 
 class Completion:
-    """Thread-safe. It only reads, and raises ``Unavailable``."""
+    """Rebuilds the lost children of a run, a digest or a broadcast.
+
+    Thread-safe. It only reads, and raises ``Unavailable``.
+    """
 
     def __init__(self, router: Router, stores: Stores) -> None:
         self._router = router
@@ -45,7 +48,10 @@ class Completion:
         self._ledger = stores.ledger
 
     def copies(self, repeat: Envelope) -> list[Copy]:
-        """Returns what to publish. For a broadcast that is one page, and then itself again."""
+        """Returns the notifications to publish again for a repeated parent.
+
+        For a broadcast, these are one page of runs, and then the broadcast itself if pages remain.
+        """
         if (parent := self._ledger.record(repeat.notification.id)) is None:
             return []
         if repeat.kind is Kind.BROADCAST:
@@ -120,7 +126,10 @@ class Completion:
         return message
 
     def _load_items(self, evaluation: Evaluation) -> None:
-        """If no item is wanted any longer, all stay, and the message's worker skips it."""
+        """Loads the digest items that are still wanted into the evaluation.
+
+        If no item is wanted any longer, all stay, and the message's worker skips it.
+        """
         store, id = self._stores.digests, evaluation.run.id
         digest = store.get(id)
         unwanted = unwanted_items(digest, evaluation.person, self._stores) if digest else {}
@@ -133,9 +142,10 @@ class Completion:
 def _former_step(
     evaluation: Evaluation, parent: Record, id: str, siblings: Sequence[str]
 ) -> FixedStep:
-    """The step of a message whose run has ended, and has deleted its steps with their addresses.
+    """Reconstructs a message's step after the run has ended and deleted the stored steps.
 
-    If the run has fallen back to a later step, the message has expired with its own.
+    The addresses were deleted with them, so the person's current address is used. If the run has
+    fallen back to a later step, the message has expired with its own.
     """
     channel, person, workflow = message_channel(id), evaluation.person, evaluation.workflow
     addresses = {

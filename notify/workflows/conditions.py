@@ -84,7 +84,7 @@ def choose_digest(
 
 
 def digest_choice(evaluation: Evaluation) -> Iterator[HistoryEvent]:
-    """Yields the event of an item's stored choice, if it has one."""
+    """Yields the history event for the digest that the conditions have chosen, if stored."""
     if evaluation.state.digest == NO_DIGEST:
         detail = "not digested: no digest's condition is true"
         yield HistoryEvent(HistoryKind.CONDITION, detail, cause=Cause.NO_DIGEST)
@@ -105,12 +105,15 @@ def lacks_tested_variables(evaluation: Evaluation, fitting: Template) -> bool:
 
 
 def _step_key(step: Step) -> str:
-    """A stored format. An answer survives a reordering of the steps, but not a new condition."""
+    """Returns the key under which the result of a step's condition is kept: a stored format.
+
+    An answer survives a reordering of the steps, but not a new condition.
+    """
     return f"{','.join(sorted(step.send))} if {step.condition}"
 
 
 def _digest_key(rule: DigestRule | None) -> str:
-    """A stored format."""
+    """Returns the key that identifies a chosen digest rule. This is a stored format."""
     if rule is None:
         return NO_DIGEST
     return f"if {rule.condition}" if rule.condition else "else"

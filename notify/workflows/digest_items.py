@@ -19,7 +19,7 @@ from notify.stores import Stores
 def unwanted_items(
     digest: Digest, person: Person, stores: Stores, *, replayed_at: datetime | None = None
 ) -> dict[str, Reason]:
-    """Returns the reason for each such item that ``digest.count`` includes.
+    """Returns the reason, by id, for each unwanted item that ``digest.count`` includes.
 
     A replay overrules the cancellations before ``replayed_at`` if they covered every item, because
     it must then have been deliberate. Otherwise it was made for the remaining items.
@@ -50,7 +50,7 @@ def _unwanted(
 def why_emptied(
     id: str, person: Person, stores: Stores, *, replayed_at: datetime | None = None
 ) -> Reason | None:
-    """Returns why no item of a digest remains; None if one does, or Redis has forgotten them."""
+    """Returns why a digest has no wanted item left; None if any remains or the digest is gone."""
     if (digest := stores.digests.get(id)) is None:
         return None
     unwanted = unwanted_items(digest, person, stores, replayed_at=replayed_at)
@@ -58,7 +58,10 @@ def why_emptied(
 
 
 def main_reason(unwanted: Mapping[str, Reason]) -> Reason:
-    """The reason for a digest of only these items. A restore may undo a left topic, so it leads."""
+    """Returns the reason for skipping a digest whose items are all unwanted.
+
+    A left topic takes precedence, because a restore may undo it.
+    """
     found = (each for each in (Reason.LEFT_TOPIC, Reason.ALREADY_READ) if each in unwanted.values())
     return next(found, Reason.CANCELLED)
 
@@ -83,7 +86,10 @@ def _cancelled(
     stores: Stores,
     counts: Callable[[datetime], bool],
 ) -> Iterator[str]:
-    """``counts`` selects the cancellations by their times."""
+    """Yields the ids of the digest items that a cancellation covers.
+
+    ``counts`` selects the cancellations by their times.
+    """
     own = {
         id: selectors(id, digest.workflow, each.labels, digest.person)
         for id, each in members.items()

@@ -11,7 +11,10 @@ from notify.ledger.digests import Digest
 
 
 def route_of(like: Notification) -> dict[str, Any]:
-    """What a digest's run takes from an item, or from another digest. It is stored as JSON."""
+    """Returns the fields that a digest's run inherits from an item, or from another digest.
+
+    They are stored as JSON.
+    """
     names = "recipient", "template_version", "to", "tenant", "callback", *PASSED_FIELDS
     route = {
         name: value

@@ -19,9 +19,10 @@ _LATE_WHEN_DUE: Final = timedelta(seconds=3)
 def is_timer_gone(
     digest: Digest, record: Record | None, losses: QueueLosses, item_queued: datetime
 ) -> bool:
-    """Whether its queue was recreated, or an item that was queued after it has overtaken it.
+    """Whether the queued message that would send an open digest appears to be lost.
 
-    A backlog delays both, and so raises no suspicion.
+    That is assumed if its queue was recreated, or an item that was queued later has overtaken it. A
+    backlog delays both, and so raises no suspicion.
     """
     if record is None:
         if not digest.published:  # the item will publish it

@@ -66,7 +66,10 @@ DigestOutcome = Waiting | Routed | PermanentFailure | None
 
 
 class Digests:
-    """The router's part for digests. Thread-safe. ``publish`` returns after RabbitMQ's confirm."""
+    """Adds runs to digests, and closes digests that are due, on behalf of the router.
+
+    Thread-safe. ``publish`` returns after RabbitMQ's confirm.
+    """
 
     def __init__(
         self, stores: Stores, renderer: Renderer, publish: Callable[[Iterable[Notification]], None]
@@ -78,10 +81,10 @@ class Digests:
         self._publish = publish
 
     def evaluate(self, evaluation: Evaluation, retention: float) -> DigestOutcome:
-        """Takes an item or a digest as far as it can go now. None means that the run goes through
-        the steps, as do all other runs.
+        """Advances a digest item or a digest as far as is possible now.
 
-        The workflow may have been edited, so what a run has done counts before what that says now.
+        None means that the run goes through the steps, as do all other runs. The workflow may have
+        been edited, so what a run has done counts before what that says now.
         """
         run, rules = evaluation.run, evaluation.workflow.digests
         if run.kind is Kind.DIGEST:
@@ -115,7 +118,7 @@ class Digests:
         return membership is None or self._ledger.withdraw(run.id, membership.digest)
 
     def end_parts(self, run: Notification, ending: PermanentFailure) -> None:
-        """Gives a result to the parts that a digest has split off, and has not published yet.
+        """Publishes or cancels the unpublished parts that were split off from an ending digest.
 
         A part meets the same obstacle as its digest, but no cancellation of that covers it.
         """
@@ -187,7 +190,10 @@ class Digests:
         return is_timer_gone(digest, record, losses, evaluation.envelope.first_queued)
 
     def _finish_item(self, evaluation: Evaluation, membership: Membership) -> DigestOutcome:
-        """Publishes the digest once the join has settled, and with it the digest's opening."""
+        """Ends an item, and publishes the digest's run, once the join is durable in Redis.
+
+        The digest's opening is then durable too.
+        """
         item, digest = evaluation.run, membership.digest
         if membership.withdrawn:  # it has been replayed, or its cancellation was lifted
             return PermanentFailure(Reason.CANCELLED, "it was taken out of its digest")
@@ -210,7 +216,7 @@ class Digests:
         self._store.mark_published(digest.id)
 
     def _close(self, evaluation: Evaluation, retention: float) -> DigestOutcome:
-        """Closes a digest when it may be sent. Once that has settled, it loads the items."""
+        """Closes a digest that may be sent now, and loads the items once the close is durable."""
         run, now, zone = evaluation.run, evaluation.now, evaluation.zone
         digest = self._store.get(run.id)
         if digest is not None and digest.person != person_key(run.recipient):
@@ -274,8 +280,11 @@ class Digests:
     def _needing_another_version(
         self, evaluation: Evaluation, items: Sequence[DigestItem]
     ) -> list[str]:
-        """Returns nothing if one version fits all items, or none fits any. Otherwise it returns
-        the items that do not fit the newest version that fits some."""
+        """Returns the ids of the items to split off because they need another template version.
+
+        Returns nothing if one version fits all items, or none fits any. Otherwise it returns the
+        items that do not fit the newest version that fits some.
+        """
         others: list[str] = []
         for template in self._renderer.versions(evaluation, for_digest=True):
             fits = self._renderer.fits(template, [each.variables for each in items])
@@ -335,7 +344,10 @@ def _passed(run: Notification) -> dict[str, Any]:
 
 
 def _group(item: Notification, rule: DigestRule, by: Any, tenant: Tenant | None) -> str:
-    """Items share a digest if its messages would go the same way for each of them."""
+    """Returns the hash that groups items into the same digest.
+
+    Items share a digest if its messages would go the same way for each of them.
+    """
     route: dict[str, Any] = {
         "application": _application(item),
         "person": item.recipient,

@@ -1,4 +1,4 @@
-"""``Evaluation``: what one look at a run has read, and what it adds to the run's history."""
+"""``Evaluation``: the inputs of a single pass of the router over a run, and the new history."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -27,8 +27,9 @@ from notify.templates.workflow import DigestContent, Workflow
 
 @dataclass(kw_only=True, slots=True)
 class Evaluation:
-    """``person`` includes the run's ``to``. ``history`` is what earlier evaluations recorded.
+    """The working state of a single pass of the router over a run.
 
+    ``person`` includes the run's ``to``. ``history`` is what earlier evaluations recorded.
     ``template`` is the newest version, and ``accepted`` are the versions that the run or its items
     were checked against. ``category`` is None if it has been removed.
     """
@@ -47,7 +48,7 @@ class Evaluation:
     variables: Mapping[str, Any] = field(repr=False)
     digest: DigestContent | None = field(default=None, repr=False)
     left_out: Mapping[str, Reason] = field(default_factory=dict)
-    """The items that the digest's next step is the first to lack."""
+    """The items that the digest omits from the next step on, with the reason for each."""
     emptied: Reason | None = None
     """Why none of the digest's items is wanted any longer, if that is so."""
     history: Sequence[Mapping[str, Any]] = ()
@@ -88,18 +89,21 @@ class Evaluation:
         return () if self.run.is_urgent else self.person.quiet or self.workflow.quiet
 
     def may_use(self, channels: Iterable[str]) -> bool:
-        """Whether the run's ``channels`` allow one of these."""
+        """Whether the run's ``channels`` allow any of the given channels."""
         allowed = self.run.channels
         return allowed is None or any(each in allowed for each in channels)
 
     @property
     def may_be_digested(self) -> bool:
-        """False if the run is urgent, or its ``channels`` would leave a digest nothing to send."""
+        """Whether the workflow has a digest that this run may join.
+
+        False if the run is urgent, or its ``channels`` would leave a digest nothing to send.
+        """
         channels = (channel for step in self.workflow.steps for channel in step.send)
         return bool(self.workflow.digest) and not self.run.is_urgent and self.may_use(channels)
 
     def show(self, items: Sequence[DigestItem], count: int) -> None:
-        """Makes a digest's messages show these of its ``count`` items."""
+        """Sets the items that a digest's messages show, and the total ``count`` of items."""
         self.accepted = {*self.accepted, *(each.version for each in items)}
         self.variables = items[-1].variables
         self.digest = DigestContent(items=[each.variables for each in items], count=count)

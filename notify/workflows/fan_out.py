@@ -1,4 +1,4 @@
-"""Turns one notification into one for each member of an audience, a page at a time.
+"""Publishes a child notification for each member of a parent's audience, a page at a time.
 
 Each evaluation publishes a page, and then the parent again with its cursor. The parent so queues up
 behind its own page. It also holds its next page while its messages' bulk queues are deep. So no
@@ -44,8 +44,11 @@ _Builder = Callable[[str, BroadcastOrigin], Notification]
 
 
 class AudienceMember(NamedTuple):
-    """``key`` orders the members. ``build`` makes their notification from the parent's priority
-    and ``via``, and is None if they are excluded."""
+    """A member of a broadcast's audience.
+
+    ``key`` orders the members. ``build`` makes their notification from the parent's priority and
+    ``via``, and is None if they are excluded.
+    """
 
     key: str
     build: _Builder | None
@@ -59,14 +62,14 @@ class AudiencePage(NamedTuple):
 
 
 class Copy(NamedTuple):
-    """A member of a family that is published again, and the ledger's record of it."""
+    """A notification to publish again after a loss, with the ledger's record for the same id."""
 
     notification: Notification
     record: Record
 
 
 class FanOutAudience(Protocol):
-    """Methods raise ``LedgerUnavailable``."""
+    """The interface of an audience that is read in pages. Methods raise ``LedgerUnavailable``."""
 
     @property
     def size(self) -> int:
@@ -78,8 +81,11 @@ class FanOutAudience(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Continuing:
-    """The parent goes on as ``notification``: after a ``pause`` of so many seconds in its worker,
-    or through the shortest delay queue if ``slowly``."""
+    """The outcome of a fan-out that has more pages to publish.
+
+    The parent goes on as ``notification``: after a ``pause`` of so many seconds in its worker, or
+    through the shortest delay queue if ``slowly``.
+    """
 
     notification: Notification
     slowly: bool = False
@@ -88,7 +94,7 @@ class Continuing:
 
 @dataclass(frozen=True, slots=True)
 class FannedOut(Routed):
-    """The last page is published."""
+    """The outcome of a fan-out whose last page is published."""
 
     progress: FanOutProgress
 
@@ -97,7 +103,10 @@ FanOutOutcome = Continuing | Waiting | Routed | PermanentFailure
 
 
 class FanOut:
-    """Thread-safe. Methods raise ``Unavailable`` and ``PublishError``, and can be repeated."""
+    """Publishes the notifications for an audience, a page per call.
+
+    Thread-safe. Methods raise ``Unavailable`` and ``PublishError``, and can be repeated.
+    """
 
     def __init__(self, stores: Stores) -> None:
         self._stores = stores
@@ -154,7 +163,10 @@ class FanOut:
     def last_event(
         self, envelope: Envelope, outcome: Routed | PermanentFailure, now: datetime
     ) -> HistoryEntry:
-        """Says how far a parent has got when it ends. Its record keeps this longer than Redis."""
+        """Returns the history entry with the counts that a fan-out has reached at the end.
+
+        The parent's record keeps these longer than Redis does.
+        """
         if isinstance(outcome, FannedOut):
             progress = outcome.progress
         else:
@@ -163,14 +175,17 @@ class FanOut:
         return summary_event(envelope, progress, detail, now)
 
     def _progress(self, envelope: Envelope, via: BroadcastOrigin) -> FanOutProgress | None:
-        """The later of the message's and Redis's. That of an earlier use of the id has expired."""
+        """Returns the progress from the message or from Redis, whichever is further ahead.
+
+        The progress of an earlier use of the id has expired.
+        """
         known = filter(None, (via.progress, self._stores.fan_outs.get(envelope.notification.id)))
         return max(known, key=lambda each: each.after, default=None)
 
     def _hold(
         self, parent: Notification, channels: Sequence[str], now: datetime
     ) -> Continuing | None:
-        """Returns how to wait, if one of these channels' bulk queues is deep."""
+        """Returns how to wait if any of these channels' bulk queues has a backlog, or else None."""
         queues = [work_queue(e, "bulk") for e in channels if e in self._stores.settings.channels]
         depth = max(in_thread(self._stores.queue_depths.ready, queues), default=0)
         if depth < _DEEP or not (last_page := self._stores.fan_outs.recent(parent.id)):
@@ -206,7 +221,7 @@ class FanOut:
         via: BroadcastOrigin,
         now: datetime,
     ) -> None:
-        """Returns when RabbitMQ has confirmed all of them."""
+        """Builds and publishes the members' notifications, and waits for RabbitMQ's confirms."""
 
         def messages() -> Iterator[Outgoing]:
             for build in builders:

@@ -35,7 +35,7 @@ from notify.workflows.evaluation import Evaluation
 
 
 class Rendered(NamedTuple):
-    """A message, and the content from which those to the person's other devices are made."""
+    """A message with the rendered content, which is reused for the person's other devices."""
 
     message: Notification
     content: RenderedContent
@@ -83,7 +83,7 @@ class MessageBuilder:
             raise
 
     def address(self, id: str, content: RenderedContent) -> Rendered:
-        """Makes a message from its content."""
+        """Builds and validates the step's message with this id, from rendered content."""
         run, step = self._evaluation.run, self._step
         channel, recipient = step.messages[id]
         message = Notification(

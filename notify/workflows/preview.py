@@ -45,7 +45,7 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
 
 
 def _conditions(evaluation: Evaluation, chosen: DigestRule | None) -> list[dict[str, Any]]:
-    """The conditions that decide: those of the digests up to the chosen one, and the steps'."""
+    """Returns the results of the digests' conditions up to the first match, and of the steps'."""
     rows, is_choosing = [], evaluation.may_be_digested
     for key, rule in evaluation.workflow.conditional.items():
         if isinstance(rule, DigestRule):
@@ -59,7 +59,10 @@ def _conditions(evaluation: Evaluation, chosen: DigestRule | None) -> list[dict[
 
 
 def _digest(evaluation: Evaluation, rule: DigestRule) -> dict[str, Any]:
-    """When a digest that this run opened would be due. The steps show it with this one item."""
+    """Describes the digest that this run would open: the due time and the grouping variable.
+
+    The steps show it with this one item.
+    """
     due = due_time(rule, evaluation.now, evaluation.zone).astimezone(evaluation.zone)
     return {"due": due.isoformat(timespec="seconds"), "by": rule.by}
 

@@ -25,7 +25,10 @@ _MAX_HTML_ON_LOOP: Final = 4000
 
 
 class Renderer:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Renders a run's messages and evaluates conditions, with a template version that fits.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``.
+    """
 
     def __init__(self, workflows: Workflows, settings: Settings) -> None:
         self._workflows = workflows
@@ -88,7 +91,7 @@ class Renderer:
     def _render(
         self, evaluation: Evaluation, builder: MessageBuilder, id: str, channel: str
     ) -> Rendered:
-        """Uses the newest version that can render the message, or raises the newest one's error."""
+        """Renders a message with the newest version that works, or raises the newest's error."""
         errors = []
         for template in self.versions(evaluation, for_digest=evaluation.digest is not None):
             work = partial(builder.render, id, template)

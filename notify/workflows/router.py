@@ -81,7 +81,7 @@ _WAIT_FOR_FILES: Final = timedelta(seconds=2)
 
 
 class Reads:
-    """What an evaluation starts from, once ``commands`` have been executed.
+    """The Redis reads that an evaluation needs, available once ``commands`` have been executed.
 
     They share the round trip of the run's claim. A new run has neither steps nor a history to read.
     """
@@ -118,7 +118,7 @@ class Reads:
 
 
 class Plan(NamedTuple):
-    """What a run would send if none of its steps reached the person."""
+    """A preview of the messages that a run would send if no step reached the person."""
 
     evaluation: Evaluation
     reach: Mapping[str, Reach]
@@ -126,7 +126,7 @@ class Plan(NamedTuple):
 
 
 class Router:
-    """Thread-safe."""
+    """Evaluates runs, digests and broadcasts, and publishes their children. Thread-safe."""
 
     def __init__(
         self,
@@ -172,7 +172,10 @@ class Router:
         return Reads(run, self._stores, is_new=is_new)
 
     def read(self, run: Notification) -> Reads:
-        """Like ``reads``, in a round trip of its own. Raises ``LedgerUnavailable``."""
+        """Reads a run's person, tenant, steps and history in a separate round trip.
+
+        Raises ``LedgerUnavailable``.
+        """
         reads = self.reads(run)
         self._stores.redis.execute(*reads.commands)
         return reads
@@ -236,7 +239,10 @@ class Router:
         return Plan(evaluation, self._reach(evaluation), messages)
 
     def may_be_digested(self, run: Notification) -> bool:
-        """True also if its workflow cannot be read now."""
+        """Whether the run is not urgent, and has a workflow with a digest.
+
+        Also true if the workflow cannot be read now.
+        """
         try:
             template = next(self.workflows.versions(run.template or "", [run.template_version]))
             return not run.is_urgent and require_workflow(template).digest is not None
@@ -321,7 +327,7 @@ class Router:
         evaluation.suppressions = dict(zip(addresses, found, strict=True))
 
     def _send_always(self, evaluation: Evaluation) -> None:
-        """Sends the messages outside the steps."""
+        """Publishes the workflow's ``always`` messages, which are outside the steps."""
         channels, built = untried(evaluation.workflow.always, evaluation.state), None
         while channels and not evaluation.state.always:
             reach = self._reach(evaluation)
@@ -501,7 +507,7 @@ class Router:
         evaluation.note(*step.history, *events)
 
     def _publish(self, notifications: Iterable[Notification], moved: bool = False) -> None:
-        """Returns when RabbitMQ has confirmed all of them."""
+        """Publishes notifications to their work queues, and waits for RabbitMQ's confirms."""
         now = self._now()
         for notification in notifications:
             envelope = Envelope(notification=notification, first_queued=now, moved=moved)
@@ -510,8 +516,11 @@ class Router:
 
 
 def _apply_lifetime(evaluation: Evaluation) -> None:
-    """Gives its template's expiry to a run that has a ``local_time``, has come over AMQP, or
-    joins none of its workflow's digests."""
+    """Sets a run's ``expires_at`` from the template, if that was not done at intake.
+
+    This concerns a run that has a ``local_time``, has come over AMQP, or joins none of its
+    workflow's digests.
+    """
     run, lifetime = evaluation.run, evaluation.template.lifetime
     if lifetime is None or run.expires_at:
         return

@@ -45,7 +45,7 @@ class Reach(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Situation:
-    """All that the decision depends on.
+    """The inputs from which ``route`` decides a run's next action.
 
     ``reach`` has every channel of the workflow. ``messages`` has the status of the current step's
     messages; one that is missing is still in its queue. ``quiet`` is empty for an urgent run.
@@ -57,7 +57,7 @@ class Situation:
     now: datetime
     messages: Mapping[str, State] = field(default_factory=dict)
     flooded: bool = False
-    """Whether its recipient's throttle has capped one of those messages."""
+    """Whether the recipient's throttle has capped any of the current step's messages."""
     unlisted: bool = False
     """Whether the site's allowlist has none of the current step's recipients."""
     quiet: tuple[str, ...] = ()
@@ -69,7 +69,10 @@ class Situation:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Send:
-    """Take the step with this index. Its messages expire with it if a later step could be used."""
+    """The decision to take the step with this index.
+
+    Its messages expire with it if a later step could be used.
+    """
 
     number: int
     expires: bool
@@ -77,7 +80,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Ask:
-    """Evaluate the condition of the step with this index, and route the run again."""
+    """The decision to evaluate the condition of the step with this index, and then route again."""
 
     number: int
 
@@ -139,7 +142,7 @@ def passed_over(
 
 
 def untried(channels: Iterable[str], state: RunState) -> list[str]:
-    """Those of the channels that no step of the run has used or passed over.
+    """Returns the given channels that no step of the run has used or skipped.
 
     A workflow may have been edited since, so the numbers of earlier steps mean nothing.
     """
@@ -208,7 +211,10 @@ def _next_step(situation: Situation, events: list[HistoryEvent]) -> Decision:
 def _first_question(
     situation: Situation, left: Sequence[Sequence[str]], limit: Sequence[int]
 ) -> Ask | None:
-    """Finds an untried step without an answer, up to the step in ``limit`` if that has one."""
+    """Finds the first untried step whose condition has not been evaluated.
+
+    If ``limit`` holds a step's index, the search ends at that step.
+    """
     last = limit[0] if limit else len(left)
     return next((Ask(n) for n in situation.undecided if left[n] and n <= last), None)
 

@@ -29,7 +29,7 @@ _MAX_EARLIER: Final = 32
 
 @dataclass(slots=True)
 class _Folder:
-    """What the worker last found in a template's folder.
+    """The result of the worker's last read of a template's folder.
 
     With an ``error``, ``template`` is the last valid one, or None if it has been removed.
     """
@@ -66,10 +66,11 @@ class Workflows:
         self._reading = Lock()
 
     def versions(self, name: str, accepted: Collection[str | None]) -> Iterator[Template]:
-        """Yields the versions that may render what was ``accepted`` with these, newest first.
+        """Yields the template versions that may render a run, newest first.
 
-        Redis is read only if the caller needs more than the current one. If there is no version at
-        all, this raises the ``InvalidNotification`` or ``ConfigError`` of the template's folder.
+        ``accepted`` are the versions that the run, or a digest's items, were checked against. Redis
+        is read only if the caller needs more than the current one. If there is no version at all,
+        this raises the ``InvalidNotification`` or ``ConfigError`` of the template's folder.
         """
         folder = self._folder(name, accepted)
         last, seen = folder.template, set[str | None]([None])

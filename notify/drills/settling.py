@@ -58,7 +58,11 @@ class QuietTimer:
     _since: float = field(default=0.0, init=False)
 
     def over(self, progress: DrillProgress) -> bool:
-        """Whether all queues are empty and everything is somewhere, or nothing moves any more."""
+        """Whether the drill's progress has been unchanged for long enough to stop waiting.
+
+        The wait is shortest if the queues are empty and every notification has been sent or
+        archived, and longest while messages remain in the queues.
+        """
         now = self.clock()
         if progress != self._last:
             self._last, self._since = progress, now

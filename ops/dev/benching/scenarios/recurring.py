@@ -1,13 +1,16 @@
 """An application with a recurring schedule for each user, and one with a hundredth as many."""
 
+import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import count
+from statistics import median
 from typing import Any, Final
 from unittest.mock import patch
 
@@ -15,7 +18,7 @@ import requests
 from redis import Redis
 
 from benching import schedules as scheduling
-from benching.brokers import channel, take_all
+from benching.brokers import take_all
 from benching.children import ROOT
 from benching.meters import cpu_seconds, memory_mb, precise_cpu_seconds
 from benching.rounds import Contestant, alternate
@@ -26,19 +29,33 @@ from benching.waiting import until
 from benching.work import RECIPIENT
 from notify import load_settings
 from notify.broker.topology import work_queue
+from notify.config.settings import PROCESSES
 from notify.local.servers.ports import choose
 from notify.operations.api_keys import create_key
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import Schedules
+from notify.stores import provision
 
 FEW: Final = "Few schedules"
 MANY: Final = "100 times as many"
+_POSTED: Final = "The same burst over HTTP"
+_DELAYS: Final = {"Another sender's request": "ms", "In the normal queue": "messages"}
 _REPEATS: Final = 100
 _DUE_SHARE: Final = 20
 _AT_ONCE: Final = 2000
+_BATCH: Final = 500
+# Too few to count as a burst themselves.
+_SINGLES: Final = 20
 _REWRITE: Final = "auto-aof-rewrite-percentage"
 _PATIENCE: Final = 900
 _TEXT: Final = {"channel": "sms", "recipient": RECIPIENT, "body": "Your summary is ready."}
+_TENANTS_RUN: Final = {
+    "channel": "person",
+    "recipient": "u1",
+    "tenant": "small",
+    "template": "newsletter",
+    "variables": {"news": "We are open"},
+}
 _QUEUES: Final = [work_queue("sms", each) for each in ("normal", "bulk")]
 # Copies an entry and its index under numbered names, far faster than the API could store them.
 # ARGV: the store's prefix, the entry's name, and the first and the last number.
@@ -67,9 +84,14 @@ def run(stage: Stage) -> Findings:
         # The fill writes so fast that Redis would rewrite its append-only file all the time.
         stack.callback(at.redis.config_set, _REWRITE, at.redis.config_get(_REWRITE)[_REWRITE])
         at.redis.config_set(_REWRITE, 0)
-        _, key = create_key(folder / "config", name="shop", scopes=["schedules"])
+        shutil.copy(folder / "config/channels/optional/person.toml", folder / "config/channels")
+        provision.declare_all(load_settings(environ=at.environ))
+        keys = {
+            name: create_key(folder / "config", name=name, scopes=["schedules", "send"])[1]
+            for name in ("shop", "zoo")
+        }
         sites = {
-            name: _Site(stage, stack, at, key, database, size)
+            name: _Site(stage, stack, at, keys, database, size)
             for database, name, size in ((1, FEW, max(2, most // 100)), (2, MANY, most))
         }
         contestants = [Contestant(name=n, run=e.measure, compared=False) for n, e in sites.items()]
@@ -78,6 +100,7 @@ def run(stage: Stage) -> Findings:
             Contestant(name=f"{name}, a burst", run=each.burst_and_export, compared=False)
             for name, each in sites.items()
         ]
+        bursts.append(Contestant(name=_POSTED, run=sites[MANY].posted_burst, compared=False))
         runs |= alternate(bursts, 1)
         stock = scheduling.burst_stock(at, stage.sizes.due, confirm=True)
         at.redis.flushdb()
@@ -85,6 +108,7 @@ def run(stage: Stage) -> Findings:
     runs["RedBeat, with confirms"] = (Run(figures=(rate,)),)
     names = ("", ": List a page", ": Idle poll")
     aims = tuple(Aim(of=MANY + each, to=FEW + each, most=1.5) for each in names)
+    aims += tuple(Aim(of=f"{MANY}, a burst: {e}", to=f"{_POSTED}: {e}", most=1) for e in _DELAYS)
     note = (
         f"The larger deployment has {most:,} schedules, of which {most // _DUE_SHARE:,} are due at"
         " once. Requests and polls are given in the CPU time of the process and of Redis."
@@ -96,7 +120,13 @@ class _Site:
     """An API on a database of Redis of its own."""
 
     def __init__(
-        self, stage: Stage, stack: ExitStack, at: Place, key: str, database: int, size: int
+        self,
+        stage: Stage,
+        stack: ExitStack,
+        at: Place,
+        keys: dict[str, str],
+        database: int,
+        size: int,
     ) -> None:
         listen, folder = f"127.0.0.1:{choose(['api'])['api']}", stage.new_file("state")
         folder.mkdir()
@@ -119,7 +149,9 @@ class _Site:
         self._bytes_each = (at.redis.info("memory")["used_memory"] - before) / (size - self._due)
         self._api = stack.enter_context(scheduling.process(self._at, "-m", "notify", "api"))
         self._url, self._session = f"http://{listen}/v1", stack.enter_context(requests.Session())
-        self._session.headers["Authorization"] = f"Bearer {key}"
+        self._session.headers["Authorization"] = f"Bearer {keys['shop']}"
+        self._other = stack.enter_context(requests.Session())
+        self._other.headers["Authorization"] = f"Bearer {keys['zoo']}"
         until(self._is_ready, "the API", 60, every=0.2)
 
     def measure(self, _number: int) -> Run:
@@ -137,13 +169,19 @@ class _Site:
         now = datetime.now(UTC)
         self._fill("shop.due", self._due, now)
         self._fill("zoo.single", 1, now)
-        with scheduling.process(at, "-m", "notify", "beat") as beat, channel(at.broker_url) as amqp:
+        # Its name sorts last in its application's burst.
+        self._fill("shop.tenants", 1, now, _TENANTS_RUN)
+        self._post_single()
+        with ExitStack() as stack:
+            exporter, metrics = self._start_exporter(stack)
+            beat = stack.enter_context(scheduling.process(at, "-m", "notify", "beat"))
             until(lambda: redis.exists(lock), "a leader", 60, every=0.01)
             token, began, cpu = redis.get(lock), datetime.now(UTC), precise_cpu_seconds([beat])
-            memory = [0.0]
+            memory, exporter_memory = [0.0], [0.0]
 
             def watch() -> None:
                 memory.append(memory_mb([beat]))
+                exporter_memory.append(memory_mb([exporter]))
                 if redis.get(lock) != token:
                     raise Broken("the beat has lost its lock")
 
@@ -151,25 +189,96 @@ class _Site:
                 watch()
                 return not redis.zcount(self._schedules.due_key, 0, time.time())
 
-            until(has_fired, "the burst", _PATIENCE, every=0.05)
+            request_ms = self._post_singles_until(has_fired)
             seconds = (datetime.now(UTC) - began).total_seconds()
-            cpu, normal = precise_cpu_seconds([beat]) - cpu, scheduling.depth(amqp, _QUEUES[0])
+            cpu = precise_cpu_seconds([beat]) - cpu
             export_cpu, export_memory = self._export(watch)
-        ids = [scheduling.id_of(e) for queue in _QUEUES for e in take_all(at.broker_url, queue)]
-        if not len(ids) == len({*ids}) == self._due + 1:
-            raise Broken(f"{len(ids)} messages with {len({*ids})} ids, for {self._due + 1} due")
-        single = self._schedules.get("zoo.single").position.history[0].at or began
+            requests.get(metrics, timeout=60).raise_for_status()
+            watch()
+        delays = self._check_burst(request_ms)
+        application, tenant = (
+            (self._schedules.get(each).position.history[0].at or began) - began
+            for each in ("zoo.single", "shop.tenants")
+        )
         figures = (
             ("Rate", "per second", self._due / seconds),
             ("Beat's CPU", "µs each", cpu / self._due * 1e6),
-            ("Another sender's wait", "ms", (single - began).total_seconds() * 1000),
-            ("In the normal queue", "messages", normal),
+            ("Another application's schedule", "ms", application.total_seconds() * 1000),
+            ("Another tenant's schedule", "ms", tenant.total_seconds() * 1000),
+            *delays,
             ("Beat's memory", "MB", max(memory)),
+            ("Exporter's memory", "MB", max(exporter_memory)),
             ("Export's memory", "MB", export_memory),
             ("Export's CPU", "s", export_cpu),
             ("Redis", "bytes each", self._bytes_each),
         )
         return Run(figures=tuple(Figure(name=n, unit=unit, value=v) for n, unit, v in figures))
+
+    def posted_burst(self, _number: int) -> Run:
+        """Sends as many notifications in batches, over one connection."""
+
+        def post() -> None:
+            for done in range(0, self._due, _BATCH):
+                batch = {"notifications": [_TEXT] * min(_BATCH, self._due - done)}
+                self._session.post(
+                    f"{self._url}/notifications/batch", json=batch
+                ).raise_for_status()
+
+        self._post_single()
+        began = time.monotonic()
+        with ThreadPoolExecutor(1) as pool:
+            posting = pool.submit(post)
+            request_ms = self._post_singles_until(posting.done)
+            posting.result()
+        rate = "Rate", "per second", self._due / (time.monotonic() - began)
+        figures = rate, *self._check_burst(request_ms)
+        return Run(figures=tuple(Figure(name=n, unit=unit, value=v) for n, unit, v in figures))
+
+    def _post_single(self) -> float:
+        """Returns the milliseconds until another application's notification is queued."""
+        response = self._other.post(f"{self._url}/notifications", json=_TEXT)
+        response.raise_for_status()
+        return response.elapsed.total_seconds() * 1000
+
+    def _post_singles_until(self, has_ended: Callable[[], bool]) -> float:
+        """Returns the median of ``_post_single`` during a burst."""
+        waits: list[float] = []
+
+        def step() -> bool:
+            if len(waits) < _SINGLES:
+                waits.append(self._post_single())
+            return has_ended()
+
+        until(step, "the burst", _PATIENCE, every=0.05)
+        return median(waits)
+
+    def _check_burst(self, request_ms: float) -> list[tuple[str, str, float]]:
+        """Empties the queues, and returns the ``_DELAYS``. Raises ``Broken``."""
+        queued = (map(scheduling.id_of, take_all(self._at.broker_url, each)) for each in _QUEUES)
+        normal, bulk = ([id for id in each if id.startswith("shop:")] for each in queued)
+        ids = normal + bulk
+        if not len(ids) == len({*ids}) == self._due:
+            raise Broken(f"{len(ids)} messages with {len({*ids})} ids, for {self._due} due")
+        values = zip(_DELAYS.items(), (request_ms, len(normal)), strict=True)
+        return [(name, unit, value) for (name, unit), value in values]
+
+    def _start_exporter(self, stack: ExitStack) -> tuple[int, str]:
+        """Returns the process id of a ready ``notify exporter``, and the URL of its metrics."""
+        port = choose(["metrics"])["metrics"]
+        own = {"NOTIFY_METRICS_FIRST_PORT": str(port - PROCESSES["exporter",])}
+        at, url = (
+            replace(self._at, environ={**self._at.environ, **own}),
+            f"http://127.0.0.1:{port}/metrics",
+        )
+        pid = stack.enter_context(scheduling.process(at, "-m", "notify", "exporter"))
+
+        def is_ready() -> bool:
+            with suppress(requests.ConnectionError):
+                return requests.get(url, timeout=60).ok
+            return False
+
+        until(is_ready, "the exporter", 60, every=0.2)
+        return pid, url
 
     def _export(self, watch: Callable[[], None]) -> tuple[float, float]:
         """Returns the CPU seconds and the peak memory of ``schedule export``."""
@@ -186,9 +295,9 @@ class _Site:
             raise Broken(f"the export is incomplete: {output}")
         return cpu, memory
 
-    def _fill(self, name: str, number: int, due: datetime) -> None:
+    def _fill(self, name: str, number: int, due: datetime, content: dict[str, Any] = _TEXT) -> None:
         """Stores daily schedules whose first occurrence is in the minute of ``due``."""
-        schedules, values = self._schedules, _daily(due)
+        schedules, values = self._schedules, _daily(due, content)
         model = read_schedule(schedules.settings, schedules.templates, name, values, origin="api")
         schedules.put([model], datetime.now(UTC) - timedelta(hours=1))
         for first in range(1, number, _AT_ONCE):
@@ -216,5 +325,5 @@ class _Site:
         return False
 
 
-def _daily(at: datetime) -> dict[str, Any]:
-    return _TEXT | {"cron": f"{at:%M %H} * * *", "zone": "UTC"}
+def _daily(at: datetime, content: dict[str, Any] = _TEXT) -> dict[str, Any]:
+    return content | {"cron": f"{at:%M %H} * * *", "zone": "UTC"}

@@ -5,7 +5,7 @@ import { Webhook } from "standardwebhooks";
 import { InvalidCallback } from "./errors.js";
 import type { CallbackEvent } from "./types.js";
 
-/** Those of `fetch`, or of Node's `request.headers`. */
+/** A request's headers, from `fetch` or from Node's `request.headers`. */
 export type CallbackHeaders = { get(name: string): string | null } | Record<string, string | string[] | undefined>;
 
 const NAMES = ["webhook-id", "webhook-timestamp", "webhook-signature"];

@@ -75,7 +75,7 @@ export class Client {
     this.topics = new Topics(this.#transport);
   }
 
-  /** Resolves once Notify has stored the notification. An error has the notification's `id`. */
+  /** Sends one notification, and resolves once Notify has stored it. An error has the notification's `id`. */
   async send(channel: Channel, recipient: Id, fields: Fields = {}): Promise<Accepted> {
     return this.#transport.submit("/notifications", encode({ ...fields, channel, recipient }));
   }
@@ -143,14 +143,14 @@ export class Client {
   }
 
   /**
-   * Resolves if the notification will not be sent. Rejects with `TooLate` or `NotFound`.
+   * Cancels a notification that is not yet sent. Rejects with `TooLate` or `NotFound`.
    * `withdraw` also deletes its inbox items, unless it shares one with a digest's other items.
    */
   async cancel(id: Id, { withdraw }: { withdraw?: boolean } = {}): Promise<void> {
     await this.#transport.call("DELETE", `/notifications/${segment(id)}`, { query: { withdraw } });
   }
 
-  /** Cancels what has this label and has not been sent. Later notifications are sent. */
+  /** Cancels the unsent notifications with this label. Those submitted later are sent. */
   async cancelLabelled(name: string, value: string | number): Promise<void> {
     await this.#transport.call("DELETE", "/notifications", { query: { label: labelText(name, value) } });
   }
@@ -209,7 +209,7 @@ export class Client {
     );
   }
 
-  /** Resolves to false if there was no suppression. Rejects with `NotAllowed` for a STOP or a complaint. */
+  /** Removes a suppression; resolves to false if there was none. Rejects with `NotAllowed` for a STOP or a complaint. */
   async unsuppress(channel: Channel, recipient: Id): Promise<boolean> {
     for (let existed = false; ; existed = true) {
       const found = await this.suppression(channel, recipient);
@@ -232,7 +232,7 @@ export class Client {
     return this.#transport.call("PUT", personPath(id), { body: fields });
   }
 
-  /** Like `putPerson`, for only the given fields and properties. null removes one. */
+  /** Changes only the given fields and properties of a person. null removes one. */
   async updatePerson(id: Id, fields: Schemas["PersonChanges"]): Promise<Person> {
     return this.#transport.call("PATCH", personPath(id), { body: fields });
   }
@@ -252,7 +252,7 @@ export class Client {
     return this.#transport.call("PATCH", `${personPath(id)}/preferences`, { body: preferences, query: { tenant } });
   }
 
-  /** Returns what applies to a person, and why. The texts are in their language by default. */
+  /** Returns a person's effective preferences, by default with texts in their language. */
   async preferences(id: Id, options: OfTenant & { language?: string } = {}): Promise<CategoryPreferences[]> {
     const path = `${personPath(id)}/preferences`;
     return (await this.#transport.call<Schemas["EffectivePreferences"]>("GET", path, { query: { ...options } })).categories;

@@ -37,7 +37,7 @@ export class Endpoints {
     return (await this.#transport.call<Schemas["EndpointList"]>("GET", all(tenant))).endpoints;
   }
 
-  /** Changes what is given. Retries that wait use the new URL. A new scheme, host or port drops the headers. */
+  /** Changes the given fields. Retries that wait use the new URL. A new scheme, host or port drops the headers. */
   async update(tenant: Id, id: string, changes: Schemas["EndpointChanges"]): Promise<Endpoint> {
     return this.#transport.call("PATCH", one(tenant, id), { body: changes });
   }
@@ -47,13 +47,13 @@ export class Endpoints {
     await this.#transport.call("DELETE", one(tenant, id));
   }
 
-  /** Returns it with a new secret. The old one signs too for a day, unless `end_old` is set. */
+  /** Returns the endpoint with a new secret. The old secret also signs deliveries for a day, unless `end_old` is set. */
   async rotate(tenant: Id, id: string, rotation: Schemas["Rotation"] = {}): Promise<Endpoint> {
     const body = { ...rotation, secret: rotation.secret ?? newSecret() };
     return this.#transport.call("POST", `${one(tenant, id)}/rotate`, { body });
   }
 
-  /** Returns its secret. The key needs the scope `secrets`, and the read is audit-logged. */
+  /** Returns an endpoint's secret. The key needs the scope `secrets`, and the read is audit-logged. */
   async secret(tenant: Id, id: string): Promise<string | null> {
     return (await this.#transport.call<Schemas["EndpointSecret"]>("GET", `${one(tenant, id)}/secret`)).secret;
   }
@@ -63,7 +63,7 @@ export class Endpoints {
     return this.#transport.call("POST", `${one(tenant, id)}/test`);
   }
 
-  /** Iterates over its deliveries, newest first, and fetches pages as needed. */
+  /** Iterates over an endpoint's deliveries, newest first, and fetches pages as needed. */
   deliveries(tenant: Id, id: string, { pageSize: limit = PAGE_SIZE }: Paging = {}): AsyncGenerator<Delivery, void> {
     return paged(
       (cursor) => this.#transport.call<Schemas["DeliveryPage"]>("GET", `${one(tenant, id)}/deliveries`, { query: { limit, cursor } }),
@@ -72,8 +72,8 @@ export class Endpoints {
   }
 
   /**
-   * Sends what has failed or was missed `since` then, or one `delivery`, without waiting for a retry.
-   * Returns their number. One call takes up to 1,000 that have ended.
+   * Resends the failed and missed deliveries `since` a time, or one `delivery`, and returns their number.
+   * Deliveries that wait for a retry are sent at once too. One call takes up to 1,000 that have ended.
    */
   async resend(
     tenant: Id,

@@ -33,15 +33,17 @@ export class Inbox {
     return this.#page(person, { query, etag });
   }
 
+  /** Returns the number of unread items. */
   async unreadCount(person: Id, { tenant, with_general }: InboxPart = {}): Promise<number> {
     return (await this.list(person, { limit: 0, tenant, with_general })).unread;
   }
 
-  /** Returns how many were unread. A workflow that waits for one of them to be read ends. */
+  /** Marks items as read, and returns how many were unread. A workflow that waits for one of them to be read ends. */
   async markRead(person: Id, ids: Iterable<string>): Promise<number> {
     return this.#changeEach(person, "read", ids);
   }
 
+  /** Marks all of the person's items as read, and returns how many were unread. */
   async markAllRead(person: Id, { tenant, with_general }: InboxPart = {}): Promise<number> {
     return this.#change(person, "read", { all: true }, { tenant, with_general });
   }

@@ -26,7 +26,7 @@ export class Schedules {
     return this.#transport.call("PUT", path(name), { body });
   }
 
-  /** Rejects with `NotFound`. */
+  /** Returns a schedule with its next and latest occurrences. Rejects with `NotFound`. */
   async get(name: string): Promise<Schedule> {
     return this.#transport.call("GET", path(name));
   }

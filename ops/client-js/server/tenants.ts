@@ -24,7 +24,7 @@ export class Tenants {
     return this.#transport.call("PATCH", path(id), { body: changes });
   }
 
-  /** Rejects with `NotFound`. */
+  /** Returns a stored tenant. Rejects with `NotFound`. */
   async get(id: Id): Promise<Tenant> {
     return this.#transport.call("GET", path(id));
   }

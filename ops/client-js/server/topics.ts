@@ -21,7 +21,10 @@ export class Topics {
     return this.#change(topic, "add", people);
   }
 
-  /** Returns how many were subscribed. What waits for them only because of this topic is dropped. */
+  /**
+   * Unsubscribes people, and returns how many were subscribed. Notifications that wait for them only
+   * because of this topic are dropped.
+   */
   async remove(topic: string, people: People): Promise<number> {
     return this.#change(topic, "remove", people);
   }

@@ -75,7 +75,7 @@ class Client:
         return Topics(self._transport)
 
     def send(self, channel: str, recipient: str | int, **fields: Unpack[Fields]) -> Accepted:
-        """Returns once Notify has stored the notification.
+        """Sends one notification, and returns once Notify has stored it.
 
         Without an ``id`` it gets a random one, which every retry uses. An error has it as ``id``.
         """
@@ -170,14 +170,14 @@ class Client:
         return Status.from_json(self._call("GET", _path(id)))
 
     def cancel(self, id: str, *, withdraw: bool = False) -> None:
-        """Returns if the notification will not be sent. Raises ``TooLate`` and ``NotFound``.
+        """Cancels a notification that is not yet sent. Raises ``TooLate`` and ``NotFound``.
 
         ``withdraw`` also deletes its inbox items, unless it shares one with a digest's other items.
         """
         self._call("DELETE", _path(id), query={"withdraw": "true"} if withdraw else None)
 
     def cancel_labelled(self, name: str, value: str | int) -> None:
-        """Cancels what has this label and has not been sent. Later notifications are sent."""
+        """Cancels the unsent notifications with this label. Those submitted later are sent."""
         self._call("DELETE", "/notifications", query={"label": f"{name}={value}"})
 
     def notifications(
@@ -288,7 +288,7 @@ class Client:
         addresses: Mapping[str, str | None] | None = None,
         **fields: Unpack[PersonFields],
     ) -> Person:
-        """Like ``put_person``, for only the given fields and properties. None removes one."""
+        """Changes only the given fields and properties of a person. None removes one."""
         return Person.from_json(
             self._send("PATCH", person_path(id), {**(addresses or {}), **fields})
         )
@@ -319,7 +319,7 @@ class Client:
     def preferences(
         self, id: str | int, *, tenant: str | int | None = None, language: str | None = None
     ) -> list[CategoryPreferences]:
-        """Returns what applies to a person, and why. The texts are in their language by default."""
+        """Returns a person's effective preferences, by default with texts in their language."""
         path = f"{person_path(id)}/preferences"
         found = self._transport.call("GET", path, tenant=tenant, language=language)
         return [*map(CategoryPreferences.from_json, found["categories"])]
@@ -348,6 +348,7 @@ class Client:
         self._send("DELETE", f"{person_path(id)}/devices", {"address": address})
 
     def close(self) -> None:
+        """Closes the client's connections. Leaving a ``with`` block does the same."""
         self._transport.close()
 
     def __enter__(self) -> Self:

@@ -21,7 +21,10 @@ class EventFields(TypedDict, total=False):
 
 @dataclass(frozen=True, kw_only=True)
 class Endpoint(JsonValue):
-    """``events`` is empty if it gets all. ``secret`` is set only when it has just been made."""
+    """A tenant's webhook endpoint.
+
+    Empty ``events`` mean all event types. Only ``create`` and ``rotate`` set ``secret``.
+    """
 
     id: str
     tenant: str
@@ -38,7 +41,10 @@ class Endpoint(JsonValue):
 
 @dataclass(frozen=True, kw_only=True)
 class DeliveryAttempt(JsonValue):
-    """``outcome`` is "sent", "failed" or "unknown". ``response`` begins a failure's body."""
+    """One attempt at a delivery, whose ``outcome`` is "sent", "failed" or "unknown".
+
+    After a failure, ``response`` has the beginning of the response's body.
+    """
 
     outcome: str
     at: datetime | None = None
@@ -113,7 +119,7 @@ class Endpoints:
         enabled: bool | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Endpoint:
-        """Changes what is given. Retries that wait use the new URL.
+        """Changes the given fields of an endpoint. Retries that wait use the new URL.
 
         ``headers`` replace all that it has. A URL with a new scheme, host or port drops them.
         """
@@ -128,12 +134,15 @@ class Endpoints:
     def rotate(
         self, tenant: str | int, id: str, *, secret: str | None = None, end_old: bool = False
     ) -> Endpoint:
-        """Returns it with a new secret. The old one signs too for a day, unless ``end_old``."""
+        """Gives an endpoint a new secret, and returns the endpoint with that secret.
+
+        For a day, deliveries are also signed with the old secret, unless ``end_old`` is set.
+        """
         rotation = {"secret": _new_secret() if secret is None else secret, "end_old": end_old}
         return Endpoint.from_json(self._post(tenant, id, "rotate", rotation))
 
     def secret(self, tenant: str | int, id: str) -> str | None:
-        """Returns its secret. The key needs the scope ``secrets``, and the read is audit-logged."""
+        """Returns an endpoint's secret. Needs the scope ``secrets``, and is audit-logged."""
         found: str | None = self._transport.call("GET", f"{_path(tenant, id)}/secret")["secret"]
         return found
 
@@ -142,7 +151,7 @@ class Endpoints:
         return Accepted.from_json(self._post(tenant, id, "test"))
 
     def deliveries(self, tenant: str | int, id: str, *, page_size: int = 50) -> Iterator[Delivery]:
-        """Iterates over its deliveries, the last sent or resent first, a page at a time."""
+        """Iterates over an endpoint's deliveries, the most recently sent or resent first."""
         path = f"{_path(tenant, id)}/deliveries"
         return map(Delivery.from_json, self._transport.items(path, "deliveries", limit=page_size))
 
@@ -154,8 +163,11 @@ class Endpoints:
         since: datetime | None = None,
         delivery: str | None = None,
     ) -> int:
-        """Sends what has failed or was missed since then, or one ``delivery``, without waiting for
-        a retry. Returns their number. One call takes up to 1,000 that have ended."""
+        """Resends the failed and missed deliveries ``since`` a time, or one ``delivery``.
+
+        Returns their number. Deliveries that wait for a retry are sent at once too. One call
+        takes up to 1,000 deliveries that have ended.
+        """
         wanted = {"since": since, **({} if delivery is None else {"delivery": delivery})}
         return int(self._post(tenant, id, "resend", wanted)["resent"])
 

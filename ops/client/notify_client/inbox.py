@@ -91,6 +91,7 @@ class Inbox:
     def unread_count(
         self, person: str | int, *, tenant: str | int | None = None, with_general: bool = False
     ) -> int:
+        """Returns the number of unread items."""
         return self.list(person, limit=0, tenant=tenant, with_general=with_general).unread
 
     def mark_read(self, person: str | int, ids: Iterable[str]) -> int:

@@ -32,7 +32,7 @@ class PersonFields(TypedDict, total=False):
 
 @dataclass(frozen=True, kw_only=True)
 class Device:
-    """``address`` is masked. ``Client.remove_device`` also accepts the ``key``."""
+    """A push device, with a masked ``address``. ``Client.remove_device`` accepts its ``key``."""
 
     address: str
     key: str
@@ -53,8 +53,10 @@ class Preference:
 
 @dataclass(frozen=True, kw_only=True)
 class Person:
-    """Addresses, ``name`` and ``properties`` are masked. ``devices`` leaves out those whose token
-    is dead."""
+    """A stored person. Addresses, ``name`` and ``properties`` are masked unless revealed.
+
+    ``devices`` leaves out the devices whose token is dead.
+    """
 
     id: str
     name: str | None = None

@@ -18,14 +18,17 @@ class _Described(JsonValue):
 
 @dataclass(frozen=True, kw_only=True)
 class Category(_Described):
-    """``channels`` says for each whether it is on until a person chooses."""
+    """A category of notifications. ``channels`` says whether each channel is on by default."""
 
     channels: Mapping[str, bool]
 
 
 @dataclass(frozen=True, kw_only=True)
 class ChannelPreference(JsonValue):
-    """``source`` is "required", "person", "person_for_tenant", "tenant" or "default"."""
+    """Whether a category is on for a person on one channel, and which setting decided that.
+
+    ``source`` is "required", "person", "person_for_tenant", "tenant" or "default".
+    """
 
     enabled: bool
     source: str

@@ -8,8 +8,11 @@ from notify_client.results import JsonValue
 
 
 class PreviewFields(TypedDict, total=False):
-    """``person`` and ``tenant`` are their fields, and samples by default. With ``sample``, so are
-    omitted variables. Each of a digest's ``items`` overlays the variables."""
+    """The options of a preview.
+
+    ``person`` and ``tenant`` replace the sample person's and tenant's fields. With ``sample``,
+    omitted variables get their samples. Each of a digest's ``items`` overlays the variables.
+    """
 
     language: str
     sample: bool

@@ -107,7 +107,7 @@ class Schedules:
         return Schedule.from_json(self._transport.call("PUT", _path(name), values))
 
     def get(self, name: str) -> Schedule:
-        """Raises ``NotFound``."""
+        """Returns a schedule with its next and latest occurrences. Raises ``NotFound``."""
         return Schedule.from_json(self._transport.call("GET", _path(name)))
 
     def pause(self, name: str) -> Schedule:

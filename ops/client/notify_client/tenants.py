@@ -21,7 +21,7 @@ class TenantFields(TypedDict, total=False):
 
 @dataclass(frozen=True, kw_only=True)
 class Tenant(JsonValue):
-    """``preferences`` say what is off until a person chooses, by category and channel."""
+    """A stored tenant. ``preferences`` are its defaults, by category and channel."""
 
     id: str
     name: str | None = None
@@ -51,7 +51,7 @@ class Tenants:
         return Tenant.from_json(self._transport.call("PATCH", _path(id), fields))
 
     def get(self, id: str | int) -> Tenant:
-        """Raises ``NotFound``."""
+        """Returns a stored tenant. Raises ``NotFound``."""
         return Tenant.from_json(self._transport.call("GET", _path(id)))
 
     def delete(self, id: str | int) -> None:

@@ -37,7 +37,9 @@ class BroadcastFields(TypedDict, total=False):
 
 @dataclass(frozen=True, kw_only=True)
 class BroadcastStatus(FamilyStatus):
-    """``state`` is "sending" until all its runs are ``published``, and then "routed".
+    """A broadcast's progress.
+
+    ``state`` is "sending" until all its runs are ``published``, and then "routed".
 
     ``runs`` and ``digests`` are counted by state, and ``messages`` by channel and state.
     """

@@ -20,9 +20,11 @@ from typing import Any, Final
 
 import click
 from http_page import http_page
+from js_client_page import js_client_page
 from markup import escaped, table
 from prometheus_client import Counter
 from prometheus_client.metrics import MetricWrapperBase
+from python_client_page import python_client_page
 from vendor_pages import vendor_pages
 
 import notify
@@ -147,6 +149,8 @@ def configuration_page() -> Iterator[str]:
 def python_page() -> Iterator[str]:
     yield "# Python API"
     yield (
+        "This page describes the server package. Most applications use the"
+        " [light client](python-client.md) instead.\n"
         "Import these names from `notify`, and `FakeClient` from `notify.testing`."
         " [Sending](../guides/sending.md) and\n[Django, FastAPI and Celery]"
         "(../guides/frameworks.md) show how to use them."
@@ -372,6 +376,8 @@ def pages() -> dict[str, str]:
         "commands.md": commands_page(),
         "configuration.md": configuration_page(),
         "python.md": python_page(),
+        "python-client.md": python_client_page(),
+        "js-client.md": js_client_page(),
         "http.md": http_page(json.loads((HERE.parent / "openapi.json").read_bytes())),
         "metrics.md": metrics_page(),
         "states.md": states_page(),

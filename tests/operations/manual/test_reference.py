@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 
+import notify_client
 import pytest
 
 import notify
@@ -25,8 +26,9 @@ def test_the_pages_are_up_to_date() -> None:
     # In a new process: click caches a command's help option as its first caller configured it.
     command = [sys.executable, "-c", "import build, json; print(json.dumps(build.pages()))"]
     generated = json.loads(subprocess.check_output(command, cwd=REFERENCE))
-    # tests/providers/profiles/test_profile_table.py generates and checks that page.
-    names = {*generated, *PAGES} - {"providers.md"}
+    # tests/providers/profiles/test_profile_table.py generates and checks the first page. The
+    # others are not generated.
+    names = {*generated, *PAGES} - {"providers.md", "public.md", "special-cases.md"}
     stale = [name for name in names if generated.get(name) != PAGES.get(name)]
     assert not stale, f"run .venv/bin/python ops/reference/build.py to update {sorted(stale)}"
 
@@ -67,6 +69,28 @@ def test_every_route_and_field_of_the_api_is_documented() -> None:
 def test_every_public_python_name_is_documented() -> None:
     documented = re.findall(r"^(?:## |\| `)(\w+)", PAGES["python.md"], flags=re.M)
     assert set(notify.__all__) <= set(documented)
+
+
+def test_every_name_of_the_light_client_is_documented() -> None:
+    documented = re.findall(r"^(?:###? |\| `)(\w+)", PAGES["python-client.md"], flags=re.M)
+    assert set(notify_client.__all__) <= set(documented)
+
+
+def test_every_method_of_both_clients_has_a_signature_and_an_explanation() -> None:
+    def public(owner: object) -> dict[str, object]:
+        return {name: getattr(owner, name) for name in dir(owner) if not name.startswith("_")}
+
+    def explained(page: str) -> set[str]:
+        return set(re.findall(r"^### (\w+\.\w+)\n\n```[^`]+```\n\n(?!#|See )", PAGES[page], re.M))
+
+    methods = set()
+    with notify_client.Client(key="unused") as client:
+        for name, member in public(client).items():
+            grouped = {f"{name}.{each}" for each in public(member)}
+            methods |= {f"Client.{name}"} if callable(member) else grouped
+    assert {"Client.erase_person", "inbox.poll"} <= methods <= explained("python-client.md")
+    camel_case = {re.sub(r"_(.)", lambda found: found[1].upper(), name) for name in methods}
+    assert explained("js-client.md") == camel_case - {"Client.close"}
 
 
 def test_the_metrics_are_listed_under_the_names_that_prometheus_sees() -> None:

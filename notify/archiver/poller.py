@@ -1,10 +1,12 @@
 """The archiver's one poll of Redis and the archive, which wakes the jobs that have work.
 
-A poll is one SQL statement and one round trip to Redis. It reads states, not events, so no wake-up
+A poll is one SQL query and one round trip to Redis. It reads states, not events, so no wake-up
 can be lost, and the work of another process is noticed as soon as this one's own.
 """
 
+import math
 import threading
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
@@ -52,11 +54,12 @@ def poll_stores(stores: Stores) -> Poll:
 
 
 class Poller:
-    """Makes jobs that sleep until a poll shows work for them. ``run`` is the job that polls."""
+    """Makes jobs that sleep until a poll shows work for them. ``own_jobs`` must run too."""
 
     def __init__(self, poll: Callable[[], Poll], stop: threading.Event) -> None:
         self.stop = stop
         self._poll = poll
+        self._overdue_at = math.inf
         self._poll_now = threading.Event()
         self._waiting: dict[threading.Event, Callable[[Poll], bool]] = {}
 
@@ -81,15 +84,29 @@ class Poller:
         """Brings the next poll forward, after a commit whose effects are urgent."""
         self._poll_now.set()
 
-    def run(self, on_alive: Callable[[], None]) -> None:
+    @property
+    def own_jobs(self) -> dict[str, Job]:
+        return {"polls": self._keep_polling, "slow polls": self._cover_slow_polls}
+
+    def _keep_polling(self, on_alive: Callable[[], None]) -> None:
         while not self.stop.is_set():
             on_alive()
+            self._overdue_at = time.monotonic() + _INTERVAL
             try:
                 self._wake(self._poll())
             except Unavailable:  # Each job finds out whether it can go on, and logs if not.
                 self._wake(None)
+            self._overdue_at = math.inf
             self._poll_now.wait(_INTERVAL)
             self._poll_now.clear()
+
+    def _cover_slow_polls(self, on_alive: Callable[[], None]) -> None:
+        """Wakes all jobs while a poll hangs, since most need only some tables or only one store."""
+        while not self.stop.wait(_INTERVAL):
+            on_alive()
+            if time.monotonic() > self._overdue_at:
+                self._wake(None)
+        self.poll_now()
         self._wake(None)
 
     def _wake(self, poll: Poll | None) -> None:

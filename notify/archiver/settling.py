@@ -3,6 +3,7 @@
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -17,7 +18,7 @@ from notify.core.record import State
 from notify.core.replies import REPLY_TYPE, Reply, decode_reply
 from notify.core.settlement import awaiting_run, is_complaint, is_of_recipient, whom_to_suppress
 from notify.directory.suppressions import SuppressionList
-from notify.errors import MessageError, ShardUnavailable
+from notify.errors import LedgerUnavailable, MessageError, ShardUnavailable
 from notify.ledger import Ledger
 from notify.ledger.partitions import Partition
 from notify.telemetry.logs import event, recurring
@@ -57,7 +58,9 @@ class ReceiptArchive:
         *,
         writers: int = 1,
         on_stored: Callable[[], None] = lambda: None,
+        move_records: Callable[[], None] = lambda: None,
     ) -> None:
+        self._move_records = move_records
         self._on_stored = on_stored
         self._writers = writers
         self._records = records
@@ -84,7 +87,11 @@ class ReceiptArchive:
             if each.state is ReceiptState.UNLISTED:
                 fields = recurring(provider=provider, status=clean(each.code, 64))
                 log.warning("receipt has an unknown status", extra=fields)
-        for reply in (each for each in items if isinstance(each, Reply)):
+        if replies := [each for each in items if isinstance(each, Reply)]:
+            # The answered SMS's record may still wait in Redis. The replies report an outage.
+            with suppress(LedgerUnavailable):
+                self._move_records()
+        for reply in replies:
             carry_out_reply(reply, self._suppressions, self._records)
         return new
 

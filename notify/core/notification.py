@@ -426,6 +426,7 @@ class Notification:
         for name in _SLOTS:
             object.__setattr__(changed, name, getattr(self, name))
         object.__setattr__(changed, "recipient", recipient)
+        object.__setattr__(changed, "_kind", None)
         object.__setattr__(changed, "_content_hash", "")
         return changed.for_request("")
 

@@ -16,6 +16,7 @@ from typing import Final
 
 from notify.local.servers.guard import GRACE, signal_group
 from notify.local.servers.process import STOP_SECONDS
+from notify.telemetry.tracing import span_source
 
 NOTIFY: Final = (sys.executable, "-m", "notify")
 _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
@@ -97,7 +98,10 @@ def _serve(arguments: Sequence[str], log: Path, cwd: Path, env: Mapping[str, str
     try:
         run_module("notify", run_name="__main__")
     finally:
-        logging.shutdown()  # A fork of multiprocessing runs no exit handlers.
+        # A fork of multiprocessing runs no exit handlers.
+        if spans := span_source():
+            spans.close()
+        logging.shutdown()
 
 
 def _end_with_parent() -> None:

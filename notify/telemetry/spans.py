@@ -60,6 +60,10 @@ class SpanSource:
             self._provider.add_span_processor(BatchSpanProcessor(_exporter(name)))
         self._tracer = self._provider.get_tracer("notify")
 
+    def close(self) -> None:
+        """Exports the buffered spans, for a process that runs no exit handlers."""
+        self._provider.shutdown()
+
     def begin(self, name: str, kind: Literal["server", "consumer"], parent: str | None) -> OpenSpan:
         """Begins a child of the ``traceparent``, or a new trace."""
         context = _PROPAGATOR.extract({TRACEPARENT: parent} if parent else {}, Context())

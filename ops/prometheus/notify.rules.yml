@@ -248,7 +248,7 @@ groups:
             notifications fail faster than it can store them.
           runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
 
-      # The archiver drains the stream five times a second, so any records that wait while it moves none
+      # The archiver drains the stream every second or sooner, so any records that wait while it moves none
       # are stuck. 20,000 is a tenth of the default archive.max_backlog.
       - alert: NotifyRecordsWait
         expr: >-

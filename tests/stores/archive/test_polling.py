@@ -3,7 +3,7 @@
 import re
 import threading
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
@@ -20,7 +20,6 @@ from notify.archiver.poller import Poller, poll_stores
 from notify.archiver.restores import advance_counters
 from notify.config import load_settings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.times import micros
 from notify.errors import LedgerUnavailable
 from notify.stores import Stores
 from notify.telemetry.jobs import Jobs
@@ -93,7 +92,7 @@ def test_a_poll_shows_each_kind_of_work_until_it_is_done(stores, deployment):
 
 
 @pytest.mark.broker
-def test_a_poll_is_one_statement_that_scans_and_sorts_no_growing_table(stores):
+def test_a_poll_is_one_query_that_scans_and_sorts_no_growing_table(stores):
     statements = []
 
     def note(_connection, _cursor, statement, parameters, *_):
@@ -104,7 +103,7 @@ def test_a_poll_is_one_statement_that_scans_and_sorts_no_growing_table(stores):
         poll_stores(stores)
     finally:
         event.remove(Engine, "before_cursor_execute", note)
-    ((statement, parameters),) = statements
+    ((statement, parameters),) = (each for each in statements if "set_config" not in each[0])
     with stores.database.reading() as connection:
         explain = "EXPLAIN QUERY PLAN"
         if stores.database.dialect == "postgresql":
@@ -116,26 +115,29 @@ def test_a_poll_is_one_statement_that_scans_and_sorts_no_growing_table(stores):
     assert [each for each in plan if slow.search(each)] == []
 
 
-def test_a_job_sleeps_until_a_poll_shows_its_work_or_fails():
+@pytest.mark.parametrize("trouble", ["outage", "hang"])
+def test_a_job_sleeps_until_a_poll_shows_its_work_or_fails(trouble):
     stop, polls, due, steps = threading.Event(), [], set(), []
 
     def poll():
         polls.append(1)
         if "outage" in due:
             raise LedgerUnavailable("Redis is away")
+        if "hang" in due:
+            stop.wait()
         return {*due}
 
     def job(name):
         return poller.job(lambda: steps.append(name), lambda found: name in found)
 
     poller = Poller(poll, stop)
-    with Jobs({"a": job("a"), "b": job("b"), "polls": poller.run}, stop):
+    with Jobs({"a": job("a"), "b": job("b"), **poller.own_jobs}, stop):
         eventually(lambda: len(polls) > 2 and len(steps) > 1, "some polls")
         assert sorted(steps) == ["a", "b"]
         due.add("a")
         eventually(lambda: steps.count("a") > 2, "steps of the job that has work")
         assert steps.count("b") == 1
-        due.add("outage")
+        due.add(trouble)
         eventually(lambda: steps.count("b") > 1, "a step during the outage")
 
 
@@ -146,7 +148,7 @@ def test_a_job_sleeps_until_a_poll_shows_its_work_or_fails():
         (30, None, 0.5, False),
         (30, None, 0.75, True),
         (30, 0, 0, True),
-        (30, 3600, 0, False),
+        (30, 60, 0, False),
         (4000, None, 0, True),
     ],
     ids=["light", "steady", "gathered", "early receipt", "stray receipt", "backlog"],
@@ -154,9 +156,11 @@ def test_a_job_sleeps_until_a_poll_shows_its_work_or_fails():
 def test_records_gather_only_under_steady_traffic(moved, receipt_age, later, is_over):
     clock = SimpleNamespace(now=0.0)
     gathering = Gathering(lambda: clock.now)
-    clock.now += 1
-    gathering.note_move(moved)
+    archive = SimpleNamespace(last_unmatched_receipt=0 if receipt_age is None else 1)
+    poll = SimpleNamespace(archive=archive, may_have_records=True)
+    gathering.is_over(poll)
+    for _ in range(1 + (receipt_age or 0)):
+        clock.now += 1
+        gathering.note_move(moved)
     clock.now += later
-    at = 0 if receipt_age is None else micros(datetime.now(UTC) - timedelta(seconds=receipt_age))
-    archive = SimpleNamespace(last_unmatched_receipt=at)
-    assert gathering.is_over(SimpleNamespace(archive=archive, may_have_records=True)) is is_over
+    assert gathering.is_over(poll) is is_over

@@ -103,8 +103,9 @@ class Recurrence(Strict):
     every_days: Whole | None = Field(default=None, ge=1, le=366)
     time: Annotated[str, BeforeValidator(_parse_time_of_day)] | None = None
     at: datetime | None = None
-    start: datetime | None = None
-    end: datetime | None = None
+    # ``exclude_defaults`` does not apply to a field that has a serializer.
+    start: datetime | None = Field(default=None, exclude_if=lambda value: value is None)
+    end: datetime | None = Field(default=None, exclude_if=lambda value: value is None)
     exclude: Annotated[tuple[date, ...], BeforeValidator(_parse_dates)] = ()
     quiet: Annotated[tuple[str, ...], BeforeValidator(parse_quiet_hours)] = ()
     quiet_policy: Literal["defer", "skip"] = "defer"

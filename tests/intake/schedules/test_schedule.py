@@ -379,3 +379,8 @@ def test_the_shipped_example_is_valid_when_it_is_uncommented(config: Settings) -
     for name, values in tomllib.loads(written).items():
         if "file" not in values:
             read(config, name, **values)
+
+
+def test_the_stored_form_has_only_the_given_keys():
+    given = {"name": "a", "cron": "0 9 * * *", "channel": "sms", "recipient": "+491701234567"}
+    assert Schedule(**given).to_dict() == given

@@ -120,7 +120,7 @@ def test_a_message_that_comes_back_unreadable_harms_no_other(
     monkeypatch.setattr(data, "encode_value", encode_value)
     # An archiver's test may have made this process more tolerant.
     monkeypatch.setitem(spec.props, BasicProperties.INDEX, BasicProperties)
-    late = Message(body=b"", headers={"at": "far"}, properties={}, routing_key="sms.urgent")
+    late = Message(body=b"", headers={"at": ["far"]}, properties={}, routing_key="sms.urgent")
     with pytest.raises(Unconfirmed):
         publisher.publish("notify", late, timeout=1)
     publisher.publish("notify", message())

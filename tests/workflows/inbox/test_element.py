@@ -349,7 +349,9 @@ def test_a_change_is_not_repeated_for_another_person(
     expect(page.get_by_text("Mine")).to_be_visible()
     application.inbox_url = lambda: inbox.url(other)
     expired = {"status": 403, "headers": {"Access-Control-Allow-Origin": "*"}}
-    context.route("**/inbox/read", lambda route: route.fulfill(**expired), times=1)
+    # With times=1, interception would end just as the next request begins, which can then hang.
+    first = [expired]
+    context.route("**/inbox/read", lambda r: r.fulfill(**first.pop()) if first else r.continue_())
     marking = "element => element.client.markAllRead().catch(error => error.message)"
     assert page.locator("notify-inbox").evaluate(marking) == "Another person has signed in"
     assert inbox.unread_count(other) == 1

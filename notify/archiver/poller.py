@@ -73,12 +73,16 @@ class Poller:
         woken = threading.Event()
         self._waiting = self._waiting | {woken: has_work}
 
+        def work() -> bool | None:
+            has_more = step()
+            woken.clear()  # before the pause, so that a poll during the pause counts
+            return has_more
+
         def wait() -> None:
-            woken.clear()
             if not self.stop.is_set():
                 woken.wait(_LONGEST_WAIT)
 
-        return repeating(step, pause, self.stop, wait)
+        return repeating(work, pause, self.stop, wait)
 
     def poll_now(self) -> None:
         """Brings the next poll forward, after a commit whose effects are urgent."""

@@ -56,6 +56,7 @@ def restore_jobs(stores: Stores, restore: RestoreRedis, poller: Poller) -> dict[
             return
         log.error("Redis is behind the archive; restoring results", extra=recurring())
         restore(stores, on_alive)
+        poller.poll_now()  # Sending waits until the job for consent has seen the hold end.
         log.warning("results and schedules are restored", extra=event())
 
     def restoring(on_alive: Callable[[], None]) -> None:

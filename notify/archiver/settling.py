@@ -47,6 +47,7 @@ class ReceiptArchive:
 
     ``add`` needs only the database, so receipts are stored and shown while Redis is away. Only
     a STOP or START reply needs Redis, and holds up the queue until Redis is back.
+    ``on_stored`` is called after a batch or a suppression, for which other jobs have work to do.
     """
 
     def __init__(
@@ -76,7 +77,6 @@ class ReceiptArchive:
         """Store and apply a batch, and return how many events were new."""
         receipts = [each for each in items if isinstance(each, DeliveryReceipt)]
         new = self._records.add_receipts(receipts, writers=self._writers) if receipts else 0
-        self._on_stored()
         self._metrics.receipts_unused.labels("unreadable").inc(items.count(None))
         self._metrics.receipts_unused.labels("repeated").inc(len(receipts) - new)
         for each in receipts:
@@ -93,6 +93,7 @@ class ReceiptArchive:
                 self._move_records()
         for reply in replies:
             carry_out_reply(reply, self._suppressions, self._records)
+        self._on_stored()
         return new
 
     def carry_out(self) -> bool:
@@ -103,6 +104,7 @@ class ReceiptArchive:
         due = self._records.due_receipts(_EFFECTS_AT_ONCE, self._passed)
         for_runs: dict[Partition, dict[str, tuple[str, str, bool]]] = defaultdict(dict)
         waiting: dict[str, ShardUnavailable] = {}
+        has_suppressed = False
         for each in due:
             receipt, generations = each.receipt, self._records.get(each.id)
             record = next((one for one in generations if one.generation == each.generation), None)
@@ -123,6 +125,7 @@ class ReceiptArchive:
             named = whom_to_suppress(receipt, record)
             if named and self._suppressions.add_for(named, receipt):
                 log.info("recipient suppressed by a receipt", extra=fields)
+                has_suppressed = True
             # The application would take an opt-out of a copy's address for the recipient's.
             own = named is not None and named.recipient_key == record.recipient_key
             if own and receipt.state is ReceiptState.OPTED_OUT:
@@ -136,6 +139,8 @@ class ReceiptArchive:
             log.error("receipts wait for their shard", extra=recurring(problem=problem))
         if done := [each for each in due if each.identity not in waiting]:
             self._records.finish_receipts(done)
+        if has_suppressed:
+            self._on_stored()
         is_full = len(due) == _EFFECTS_AT_ONCE
         self._passed = due[-1] if is_full and (waiting or self._passed) else None
         return is_full

@@ -15,6 +15,7 @@ import pytest
 from notify.archive import DeadLetterStore, RecordStore
 from notify.archive.copying import copy_archive, count_rows
 from notify.archiver.settling import ReceiptArchive
+from notify.core.replies import Reply
 from notify.directory.suppressions import SuppressionList
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.ledger import Ledger
@@ -172,3 +173,25 @@ def test_a_suppression_waits_for_redis_and_stays_lifted(
         archive.carry_out()
         assert suppressions.get("sms", ADA) is None
     assert not without_redis(records, metrics).carry_out()
+
+
+@pytest.mark.parametrize("is_reply", [True, False], ids=["reply", "receipt"])
+def test_other_jobs_are_woken_after_an_opt_out_and_its_callback_are_stored(
+    records: RecordStore, redis_url: str, is_reply: bool
+) -> None:
+    records.add([sent(callback="shop")])
+    at, seen = NOW + DAY, []
+    stop = Reply(
+        channel="sms", provider="acme", sender=ADA, keyword="STOP", stop=True, at=at, identity="1"
+    )
+    with closing(SharedRedis(redis_url, 10)) as redis:
+        suppressions = SuppressionList(redis, prefix=uuid4().hex)
+
+        def look() -> None:
+            seen.append((bool(suppressions.get("sms", ADA)), count_rows(records)["callbacks"]))
+
+        metrics = ArchiverMetrics()
+        archive = ReceiptArchive(records, Ledger(redis), suppressions, metrics, on_stored=look)
+        archive.add([stop if is_reply else receipt("opted_out")])
+        archive.carry_out()
+    assert seen[-1] == (True, 2)  # the callbacks "sent" and "opted_out"

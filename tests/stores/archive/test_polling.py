@@ -141,6 +141,31 @@ def test_a_job_sleeps_until_a_poll_shows_its_work_or_fails(trouble):
         eventually(lambda: steps.count("b") > 1, "a step during the outage")
 
 
+def test_a_poll_during_a_jobs_pause_wakes_it_afterwards():
+    paused, resumed, polls, steps, pause = threading.Event(), threading.Event(), [], [], 30
+
+    class Stop(threading.Event):
+        def wait(self, timeout=None):
+            if timeout != pause:
+                return super().wait(timeout)
+            paused.set()
+            resumed.wait(timeout)
+            return self.is_set()
+
+    def poll():
+        """Shows work only once, during the pause."""
+        paused.wait(pause)
+        if polls:
+            resumed.set()
+        polls.append(1)
+        return len(polls) == 1
+
+    poller = Poller(poll, Stop())
+    job = poller.job(lambda: steps.append(1), bool, pause)
+    with Jobs({"job": job, **poller.own_jobs}, poller.stop):
+        eventually(lambda: len(steps) > 1, "the second step")
+
+
 @pytest.mark.parametrize(
     ("moved", "receipt_age", "later", "is_over"),
     [

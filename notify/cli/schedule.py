@@ -49,10 +49,11 @@ from notify.core.notification import PRIORITIES
 from notify.core.times import utc
 from notify.errors import ConfigError, InvalidInput, NotFound, UsageError
 from notify.schedules import files
+from notify.schedules.entry import Entry
 from notify.schedules.planning import preview as planned_next
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import FILE_OPTIONS, Schedule, validation_problems
-from notify.schedules.store import Entry, Schedules
+from notify.schedules.store import Schedules
 from notify.schedules.upcoming import entries_in_order
 
 # Laying out a table of a million restored schedules would take longer than restoring them.

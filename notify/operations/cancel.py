@@ -59,9 +59,10 @@ from notify.operations.queues import read_queues
 from notify.redis_client.connection import is_out_of_memory
 from notify.schedules.applications import pause_all
 from notify.schedules.ending import accepted_as, end_cancelled, restore_cancelled
+from notify.schedules.entry import Entry
 from notify.schedules.recipient_index import application_key, recipient_key
 from notify.schedules.schedule import Schedule
-from notify.schedules.store import Entry, Schedules
+from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.stores.cancellations import known_cancellations
 

@@ -1,7 +1,9 @@
 """Notifications at set times: stored in Redis under RedBeat's keys, and fired by ``notify beat``.
 
 - ``schedule``: the value; ``recurrence`` computes its planned instants
-- ``store``: the schedules in Redis; ``files``: those in the configuration, and the exported copy
+- ``entry``: a schedule with its progress, as it is stored; ``entry_store``: the entries in Redis
+- ``store``: ``Schedules``, which checks, adds, edits and removes them
+- ``files``: the schedules in the configuration, and the exported copy
 - ``beat``: the process; ``planning`` decides what is due, and ``firing`` publishes it
 - ``applications``: those that are stored over HTTP; ``names`` keeps them apart from the others
 - ``audience``: schedules with many recipients, whose firings are batches

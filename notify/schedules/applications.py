@@ -11,6 +11,8 @@ from notify.errors import InvalidInput, InvalidNotification, NotAllowed
 from notify.intake import SendRequest, prepare
 from notify.intake.permissions import authorize
 from notify.ledger.cancellations import APPLICATION
+from notify.schedules.entry import Entry, Position, new_entry
+from notify.schedules.entry_store import CHUNK
 from notify.schedules.names import application_of, own_name, stored_name
 from notify.schedules.recipient_index import application_key, recipient_keys
 from notify.schedules.schedule import (
@@ -20,7 +22,7 @@ from notify.schedules.schedule import (
     read_schedule,
     request_values,
 )
-from notify.schedules.store import CHUNK, Entry, Position, Schedules, new_entry
+from notify.schedules.store import Schedules
 from notify.templates import Templates
 
 _SHORTEST_INTERVAL: Final = 60

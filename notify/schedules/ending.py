@@ -17,9 +17,10 @@ from notify.core.outcomes import Reason
 from notify.errors import NotifyError, ShardUnavailable
 from notify.ledger import Cancellation
 from notify.ledger.cancellations import ID, AcceptedAs, selectors
+from notify.schedules.entry import Entry
 from notify.schedules.recipient_index import recipient_key
 from notify.schedules.schedule import firing_labels, notification
-from notify.schedules.store import Entry, Schedules
+from notify.schedules.store import Schedules
 
 _WAIT_FOR_SHARD: Final = 10.0
 

@@ -24,10 +24,11 @@ from notify.errors import (
     Unconfirmed,
     UsageError,
 )
+from notify.schedules.entry import ENDED, QUARANTINED, Entry, Occurrence
 from notify.schedules.planning import FiringPlan
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import Schedule, batch_name, notification
-from notify.schedules.store import ENDED, QUARANTINED, Entry, Occurrence, Schedules
+from notify.schedules.store import Schedules
 from notify.telemetry.logs import event, safe_traceback
 from notify.templates import Templates
 

@@ -6,7 +6,8 @@ from typing import Final
 
 from notify.config.zone_rules import current_rules
 from notify.redis_client.sweeps import Sweeper
-from notify.schedules.store import Entry, Schedules
+from notify.schedules.entry import Entry
+from notify.schedules.store import Schedules
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)

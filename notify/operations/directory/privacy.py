@@ -47,8 +47,9 @@ from notify.operations.lookup.dead_letters import export_facts
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.story import copy_status
 from notify.recipients import hash_recipient
+from notify.schedules.entry import Entry
 from notify.schedules.names import application_of
-from notify.schedules.store import Entry, Schedules
+from notify.schedules.store import Schedules
 from notify.stores import Stores
 
 UNREACHABLE: Final[Mapping[str, str]] = {

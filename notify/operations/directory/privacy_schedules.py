@@ -5,9 +5,10 @@ from dataclasses import replace
 from typing import Final
 
 from notify.operations.directory.subject import DataSubject
+from notify.schedules.entry import Entry
 from notify.schedules.schedule import Schedule
 from notify.schedules.stops import is_only_to, without_recipients
-from notify.schedules.store import Entry, Schedules
+from notify.schedules.store import Schedules
 
 _JSON_ESCAPE: Final = re.compile(r"\\+(?:u([0-9a-fA-F]{4})|[bfnrt])")
 

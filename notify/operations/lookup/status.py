@@ -42,8 +42,9 @@ from notify.operations.lookup.story import Details, Reader, Story
 from notify.operations.lookup.waits import wait_of
 from notify.recipients import mask
 from notify.schedules.ending import accepted_as
+from notify.schedules.entry import Entry
 from notify.schedules.recipient_index import recipient_key
-from notify.schedules.store import Entry, Schedules
+from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.stores.cancellations import Candidate, covering_each
 from notify.workflows.digest_runs import digest_labels

@@ -21,13 +21,14 @@ from notify.operations.directory.consent import needs_restore
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.redis_client.connection import Command
 from notify.schedules.ending import covering, end_cancelled, entry_selectors
+from notify.schedules.entry import Entry
 from notify.schedules.firing import remove_if_spent
 from notify.schedules.planning import plan
 from notify.schedules.recipient_index import recipient_keys
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import Schedule, batch_name, occurrence_id
 from notify.schedules.stops import Stops, stop_subject
-from notify.schedules.store import Entry, Schedules
+from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.stores.cancellations import known_cancellations
 

@@ -20,10 +20,10 @@ from notify.intake.broadcasts import addressed_to
 from notify.intake.permissions import authorize_tenant
 from notify.recipients import mask
 from notify.schedules import applications
+from notify.schedules.entry import Entry, Position, new_entry
 from notify.schedules.names import own_name, stored_name
 from notify.schedules.planning import due_times
 from notify.schedules.schedule import Schedule, notification
-from notify.schedules.store import Entry, Position, new_entry
 from notify.web.api.accepting import request_fields
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, key_with
 from notify.web.api.problems import ProblemError, documented

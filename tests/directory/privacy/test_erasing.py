@@ -21,8 +21,9 @@ from notify.core.outcomes import Reason
 from notify.ledger import Ledger
 from notify.operations.directory.privacy import ErasureResult, PersonalData
 from notify.operations.directory.subject import parse_person
+from notify.schedules.entry import QUARANTINED
 from notify.schedules.schedule import read_schedule
-from notify.schedules.store import QUARANTINED, Schedules
+from notify.schedules.store import Schedules
 from tests.directory.privacy.values import NUMBER, claim
 from tests.support.archive.databases import on_postgresql
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw, sms

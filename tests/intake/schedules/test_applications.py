@@ -14,12 +14,13 @@ from notify.errors import NotFound, QueueFull
 from notify.intake.fairness import ALLOWANCE
 from notify.ledger import Cancellation
 from notify.schedules import applications, beat, files
+from notify.schedules.entry import QUARANTINED, Occurrence, new_entry
+from notify.schedules.entry_store import CHUNK
 from notify.schedules.firing import Firing
 from notify.schedules.planning import plan
 from notify.schedules.recipient_index import application_key
 from notify.schedules.retiming import Retimer
 from notify.schedules.schedule import Schedule
-from notify.schedules.store import CHUNK, QUARANTINED, Occurrence, new_entry
 from tests.support.intake.schedule_rig import HOUR, rig
 
 __all__ = ["rig"]

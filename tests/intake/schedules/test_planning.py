@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from notify.schedules.entry import Occurrence, Position, new_entry
 from notify.schedules.firing import Firing
 from notify.schedules.planning import MOST_COUNTED, FiringPlan, plan
 from notify.schedules.schedule import ON_TIME, Schedule
-from notify.schedules.store import Occurrence, Position, new_entry
 
 BERLIN = {"zone": "Europe/Berlin"}
 NIGHT = ("22:00-07:00",)

@@ -1,0 +1,270 @@
+"""An entry: a schedule with its progress and state, and its stored form. Needs no server."""
+
+import json
+import zlib
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import Any, Final, Self
+
+from pydantic import ValidationError
+
+from notify.compat.schedules.entries import current_texts
+from notify.config.zone_rules import offset_at, same_local_time
+from notify.core.message import TASK
+from notify.schedules import once
+from notify.schedules.schedule import (
+    Schedule,
+    validation_problems,
+)
+from notify.schedules.stops import (
+    TENANT_DELETED,
+    Stops,
+)
+
+# Scores of inactive entries; RedBeat ignores all below zero.
+PAUSED: Final = -1.0
+ENDED: Final = -2.0
+QUARANTINED: Final = -3.0
+STATES: Final = {PAUSED: "paused", ENDED: "ended", QUARANTINED: "quarantined"}
+# The score of a cancelled ``send_at`` is its time, negated, and so is always below this.
+CANCELLED_BELOW: Final = -1000.0
+# The beat checks an entry this often while one of its batches runs.
+_BATCH_POLL: Final = timedelta(seconds=2)
+_HISTORY: Final = 20
+# An application may have a schedule for each user, and finds older occurrences in its lists.
+_APPLICATIONS_HISTORY: Final = 3
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Occurrence:
+    """The result of a planned instant. ``id`` names the notification or the batch; ``at`` is when
+    RabbitMQ confirmed the notification, or when the batch began."""
+
+    planned: datetime
+    at: datetime | None = None
+    id: str = ""
+    error: str = ""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Position:
+    """A schedule's progress, stored as RedBeat's meta."""
+
+    watermark: datetime
+    runs: int = 0
+    error: str = ""
+    """Why the last attempt to fire failed."""
+    recoverable: bool = False
+    """Whether the ``error`` is known to be no reason for a quarantine."""
+    running: tuple[datetime, ...] = ()
+    """Planned instants whose batches have not ended."""
+    history: tuple[Occurrence, ...] = ()
+    """The latest occurrences, newest first."""
+    offset: int | None = None
+    """The zone's offset in seconds at the latest occurrence or at a ``send_at``, when that was
+    stored. It shows which local time was meant after the zone's rules have changed."""
+
+    def planned_until(self, schedule: Schedule) -> datetime:
+        """The instant after which planning goes on. That is the watermark, unless new rules of the
+        zone have moved the local time of its occurrence to a later instant."""
+        at, zone = self.watermark, schedule.zone_name
+        if zone and schedule.has_times_of_day and any(each.planned == at for each in self.history):
+            return max(at, same_local_time(at, zone, self.offset))
+        return at
+
+    def encode(self, kept: int = _HISTORY) -> str:
+        history = [
+            [each.planned.isoformat(), each.at and each.at.isoformat(), each.id, each.error]
+            for each in self.history[:kept]
+        ]
+        values = {"last_run_at": self.watermark.isoformat(), "total_run_count": self.runs}
+        running = [each.isoformat() for each in self.running[-_HISTORY:]]
+        others = {"error": self.error, "running": running, "history": history}
+        values |= {name: value for name, value in others.items() if value}
+        values |= {"recoverable": True} if self.error and self.recoverable else {}
+        values |= {} if self.offset is None else {"offset": self.offset}
+        return json.dumps(values, ensure_ascii=False, separators=(",", ":"))
+
+    @classmethod
+    def decode(cls, text: str) -> Self:
+        """Raises ``ValueError``, ``TypeError``, ``KeyError`` or ``AttributeError``."""
+        values = json.loads(text)
+        read = datetime.fromisoformat
+        return cls(
+            watermark=read(values["last_run_at"]),
+            runs=int(values["total_run_count"]),
+            offset=int(values["offset"]) if "offset" in values else None,
+            error=str(values.get("error", "")),
+            recoverable=bool(values.get("recoverable")),
+            running=tuple(map(read, values.get("running", ()))),
+            history=tuple(
+                Occurrence(planned=read(planned), at=at and read(at), id=id, error=error)
+                for planned, at, id, error in values.get("history", ())
+            ),
+        )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Entry:
+    """A schedule as it was read from Redis, or as it is to be written.
+
+    An unreadable entry has a ``problem`` and no ``schedule``. ``score`` is when the entry is due,
+    one of ``STATES``, or None if it does not exist. ``definition`` and ``meta`` are the texts that
+    were read, which a write compares with the stored ones.
+    """
+
+    name: str
+    schedule: Schedule | None = field(default=None, repr=False)
+    position: Position
+    score: float | None = None
+    problem: str = ""
+    definition: str = field(default="", repr=False)
+    meta: str = ""
+
+    @property
+    def state(self) -> str:
+        if self.schedule is None or self.score is None:
+            return STATES[QUARANTINED]
+        return "cancelled" if self.score < CANCELLED_BELOW else STATES.get(self.score, "active")
+
+    def as_cancelled(self) -> Self:
+        """Returns the entry of a ``send_at`` in the state ``cancelled``, which never fires."""
+        assert self.schedule is not None and self.schedule.at is not None
+        return replace(self, score=-self.schedule.at.timestamp())
+
+    def after(self, stops: Stops) -> tuple[Self, str]:
+        """Returns the entry as the stops leave it, and the reason if they have changed it."""
+        if self.schedule is None:
+            return self, ""
+        remaining, reason = stops.apply(self.schedule, self.position.watermark)
+        if remaining is None:
+            return replace(self, score=None), reason
+        score = PAUSED if remaining.paused and self.state == "active" else self.score
+        if not reason:
+            return self, ""
+        position = (
+            replace(self.position, error=reason) if reason == TENANT_DELETED else self.position
+        )
+        return replace(self, schedule=remaining, score=score, position=position), reason
+
+    @property
+    def error(self) -> str:
+        return self.problem or self.position.error
+
+    @property
+    def next_at(self) -> datetime | None:
+        """The next planned instant; None unless the schedule is active."""
+        if self.schedule is None or self.state != "active":
+            return None
+        return self.schedule.next_after(self.position.planned_until(self.schedule))
+
+    def evolve(self, schedule: Schedule, position: Position) -> Self:
+        """Returns the entry with this schedule and position, and the score that follows from
+        them."""
+        score = PAUSED
+        if not schedule.paused:
+            following = schedule.next_after(position.planned_until(schedule))
+            due_times = [schedule.due(following)] if following else []
+            due_times += [datetime.now(UTC) + _BATCH_POLL] if position.running else []
+            score = min(due_times).timestamp() if due_times else ENDED
+        return replace(self, schedule=schedule, position=position, score=score, problem="")
+
+
+def new_entry(schedule: Schedule, position: Position) -> Entry:
+    """An entry that can be written only if its name is free."""
+    if schedule.at and schedule.zone:
+        position = replace(position, offset=offset_at(schedule.at, schedule.tz))
+    return Entry(name=schedule.name, position=position).evolve(schedule, position)
+
+
+class PackedEntries:
+    """Readable entries that wait to be written, compressed so that a million fit in memory."""
+
+    def __init__(self) -> None:
+        self.names: list[str] = []
+        self._pages: list[bytes] = []
+
+    def extend(self, entries: Iterable[Entry]) -> None:
+        rows = [
+            (
+                e.name,
+                [encode_definition(e.schedule), e.position.encode(), ""],
+                e.score,
+                e.definition,
+                e.meta,
+            )
+            for e in entries
+            if e.schedule
+        ]
+        self.names += (row[0] for row in rows)
+        self._pages.append(zlib.compress(json.dumps(rows).encode(), 1))
+
+    def __len__(self) -> int:
+        return len(self.names)
+
+    def __iter__(self) -> Iterator[Entry]:
+        for page in self._pages:
+            for name, texts, score, definition, meta in json.loads(zlib.decompress(page)):
+                yield replace(parse_entry(name, texts, score), definition=definition, meta=meta)
+
+
+def encode_meta(schedule: Schedule, position: Position) -> str:
+    """RedBeat's meta, with as much history as this kind of schedule keeps."""
+    return position.encode(_APPLICATIONS_HISTORY if schedule.application else _HISTORY)
+
+
+def encode_definition(schedule: Schedule) -> str:
+    """RedBeat's definition. The schedule is nested as text, because RedBeat's decoder would turn
+    parts of it into objects.
+
+    The origin of rendered content is stored beside the schedule. So the beats of earlier releases,
+    which refuse unknown keys, can read the schedule, and send its content as it is.
+    """
+    origin = {*once.ORIGIN_FIELDS} if schedule.rendered else set()
+    kwargs = {"schedule": schedule.to_json(exclude=origin)}
+    if origin:
+        kwargs["rendered_from"] = schedule.model_dump_json(include=origin, exclude_none=True)
+    if schedule.trace:
+        kwargs["trace"] = schedule.trace
+    if days := schedule.days():
+        kwargs["days"] = json.dumps(days)
+    values = {
+        "name": schedule.name,
+        "task": TASK,
+        "args": [],
+        "kwargs": kwargs,
+        "options": {},
+        "schedule": {"__type__": "notify"},
+        "enabled": not schedule.paused,
+    }
+    return json.dumps(values, ensure_ascii=False, separators=(",", ":"))
+
+
+def parse_entry(name: str, row: Any, score: float | None) -> Entry:
+    """Parses Redis's answer for one entry. A broken entry keeps its raw texts, so that they can
+    be searched when a person is erased."""
+    texts = [text or "" for text in row] if isinstance(row, list) else ["", "", ""]
+    entry = partial(Entry, name=name, score=score, definition=texts[0], meta=texts[1])
+    definition, meta = current_texts(*texts)
+    try:
+        position = Position.decode(meta)
+        kwargs = json.loads(definition)["kwargs"]
+        schedule = Schedule.from_json(kwargs["schedule"])
+        if "rendered_from" in kwargs:
+            schedule = once.with_origin(schedule, json.loads(kwargs["rendered_from"]))
+        if "trace" in kwargs:
+            schedule = schedule.evolve(trace=kwargs["trace"])
+        if "days" in kwargs:
+            schedule = schedule.with_days(json.loads(kwargs["days"]))
+        if schedule.name != name:
+            raise ValueError("has another name than the one it is stored under")
+        return entry(schedule=schedule, position=position)
+    except ValidationError as error:
+        problem = next(validation_problems(error))
+    except (ValueError, TypeError, KeyError, AttributeError) as error:
+        # A decoder's message quotes its input, which may be personal data.
+        own = type(error) is ValueError and definition and meta
+        problem = str(error) if own else "is not a readable schedule"
+    return entry(position=Position(watermark=datetime.fromtimestamp(0, UTC)), problem=problem)

@@ -7,10 +7,10 @@ with Client(load_settings()) as client:
 """
 
 import sys
-from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from notify.compat.import_paths import MovedModuleFinder
+from notify.core.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from notify.batches import run_batch
@@ -104,8 +104,4 @@ _HOMES: Final = {
 sys.meta_path.insert(0, MovedModuleFinder())
 
 if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> Any:
-        if name not in __all__:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return getattr(import_module(_HOMES.get(name, "notify.errors")), name)
+    __getattr__ = lazy_exports(__name__, dict.fromkeys(__all__, "notify.errors") | _HOMES)

@@ -7,8 +7,9 @@ from becoming a link. ``formats`` writes dates and numbers for a language.
 Only a worker that evaluates runs loads this package. It only reads files, and uses no server.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
+
+from notify.core.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from notify.templates.directory import Templates, check_templates
@@ -19,16 +20,12 @@ __all__ = ["RenderedContent", "Template", "Templates", "Variable", "check_templa
 
 # Imported when first used, so that a sender without templates does not load Jinja.
 _HOMES: Final = {
-    "RenderedContent": "template",
-    "Template": "template",
-    "Templates": "directory",
-    "Variable": "variables",
-    "check_templates": "directory",
+    "RenderedContent": "notify.templates.template",
+    "Template": "notify.templates.template",
+    "Templates": "notify.templates.directory",
+    "Variable": "notify.templates.variables",
+    "check_templates": "notify.templates.directory",
 }
 
 if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> Any:
-        if name not in _HOMES:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return getattr(import_module(f"{__name__}.{_HOMES[name]}"), name)
+    __getattr__ = lazy_exports(__name__, _HOMES)

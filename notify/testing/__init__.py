@@ -6,7 +6,9 @@ providers on loopback ports, with aiosmtpd for email.
 Workers never load this package.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
+
+from notify.core.lazy_exports import lazy_exports
 
 __all__ = ["FakeClient"]
 
@@ -14,9 +16,4 @@ if TYPE_CHECKING:
     from notify.testing.fake import FakeClient
 else:
     # Imported when first used: the sandbox needs no client.
-    def __getattr__(name: str) -> Any:
-        if name not in __all__:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from notify.testing.fake import FakeClient
-
-        return FakeClient
+    __getattr__ = lazy_exports(__name__, {"FakeClient": "notify.testing.fake"})

@@ -4,6 +4,7 @@
     ├── UsageError                    the caller's input is wrong
     │   ├── InvalidNotification       a field of a notification; names the field
     │   └── InvalidInput              a file, row or option; names where
+    │       ├── InvalidSchedule       lists the problems, each with its fields
     │       └── IdReused              the id belongs to a different notification
     ├── NotAllowed                    an API key may not do that
     ├── RateExceeded                  an API key has used up its rate; says for how long
@@ -29,7 +30,7 @@ What a provider raises about a delivery (temporary, permanent, unknown) is not a
 error of this package but an outcome: see ``notify.core.outcomes``.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Self
 
 
@@ -69,6 +70,40 @@ class InvalidNotification(UsageError):
 
 class InvalidInput(UsageError):
     """A file, row or option is invalid."""
+
+
+class FieldProblem(ValueError):
+    """One problem of an ``InvalidSchedule``, with the ``fields`` that cause it, if any are known.
+
+    It is a ``ValueError`` so that a model's validator can raise it.
+    """
+
+    def __init__(self, fields: str | Sequence[str], problem: str) -> None:
+        super().__init__(fields, problem)
+        self.fields = (fields,) if isinstance(fields, str) else tuple(fields)
+        self.problem = problem
+
+    def __str__(self) -> str:
+        return f"{', '.join(self.fields)}: {self.problem}" if self.fields else self.problem
+
+
+class InvalidSchedule(InvalidInput):
+    """A schedule is invalid, or needs a broken channel or template. Each problem has a line."""
+
+    def __init__(self, *problems: "FieldProblem | ConfigError") -> None:
+        super().__init__("\n".join(map(str, problems)))
+        self.problems = problems
+
+    def for_request(self, renamed: Mapping[str, str] | None = None) -> NotifyError:
+        """Returns the first problem as a request's ``InvalidNotification`` or ``ConfigError``.
+
+        ``renamed`` has the request's names for the schedule's fields, where they differ.
+        """
+        first = self.problems[0]
+        if isinstance(first, ConfigError):
+            return first
+        field = first.fields[0] if first.fields else ""
+        return InvalidNotification((renamed or {}).get(field, field), first.problem)
 
 
 class IdReused(InvalidInput):

@@ -47,7 +47,7 @@ from notify.config.folders import private_file
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
 from notify.core.times import utc
-from notify.errors import ConfigError, InvalidInput, NotFound, UsageError
+from notify.errors import ConfigError, InvalidInput, InvalidSchedule, NotFound, UsageError
 from notify.schedules import files
 from notify.schedules.entry import Entry
 from notify.schedules.planning import preview as planned_next
@@ -335,7 +335,7 @@ def preview(
         try:
             schedule = Schedule.model_validate({"name": "preview", "recipient": "-", **values})
         except ValidationError as error:
-            raise InvalidInput("\n".join(validation_problems(error))) from None
+            raise InvalidSchedule(*validation_problems(error)) from None
     else:
         with _open(context) as schedules:
             schedule = _readable(schedules.get(name))

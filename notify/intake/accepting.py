@@ -22,8 +22,8 @@ from notify.core.record import State
 from notify.errors import (
     ConfigError,
     IdReused,
-    InvalidInput,
     InvalidNotification,
+    InvalidSchedule,
     LedgerUnavailable,
     NotifyError,
     RateExceeded,
@@ -60,7 +60,7 @@ class OnceScheduler(Protocol):
     def plan_once(self, request: SendRequest, built: Notification, now: datetime) -> Any:
         """Builds the one-off schedule for ``put_once``, without contacting a server.
 
-        Raises ``InvalidInput``.
+        Raises ``InvalidSchedule``.
         """
 
     def put_once(self, schedule: Any, now: datetime) -> None:
@@ -187,9 +187,8 @@ def submit(
     elif request.send_at is not None and request.send_at > now:
         try:
             submission.schedule = scheduler.plan_once(request, notification, now)
-        except InvalidInput as error:
-            field, _, problem = str(error).partition("\n")[0].partition(": ")
-            submission.error = InvalidNotification(_SCHEDULE_FIELDS.get(field, field), problem)
+        except InvalidSchedule as error:
+            submission.error = error.for_request(_SCHEDULE_FIELDS)
     return submission
 
 

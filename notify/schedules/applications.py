@@ -7,7 +7,7 @@ from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.core.clock import site_now
 from notify.core.pages import Page
-from notify.errors import InvalidInput, InvalidNotification, NotAllowed
+from notify.errors import InvalidInput, InvalidNotification, InvalidSchedule, NotAllowed
 from notify.intake import SendRequest, prepare
 from notify.intake.permissions import authorize
 from notify.ledger.cancellations import APPLICATION
@@ -51,9 +51,8 @@ def read_requested(
             origin="api",
             now=site_now(),
         )
-    except InvalidInput as error:
-        fields, _, problem = str(error).partition("\n")[0].partition(": ")
-        raise InvalidNotification(fields.partition(",")[0], problem) from None
+    except InvalidSchedule as error:
+        raise error.for_request() from None
     if schedule.every and schedule.every < _SHORTEST_INTERVAL:
         raise InvalidNotification("every", "must be at least a minute")
     return schedule

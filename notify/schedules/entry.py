@@ -262,7 +262,7 @@ def parse_entry(name: str, row: Any, score: float | None) -> Entry:
             raise ValueError("has another name than the one it is stored under")
         return entry(schedule=schedule, position=position)
     except ValidationError as error:
-        problem = next(validation_problems(error))
+        problem = str(next(validation_problems(error)))
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         # A decoder's message quotes its input, which may be personal data.
         own = type(error) is ValueError and definition and meta

@@ -19,7 +19,7 @@ from notify.core.local_time import ALL_ZONES, FIRST_ZONE, PERSONS_ZONE, instant_
 from notify.core.message import check_id
 from notify.core.notification import Notification
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
-from notify.errors import ConfigError, InvalidInput, InvalidNotification
+from notify.errors import ConfigError, FieldProblem, InvalidNotification, InvalidSchedule
 from notify.intake import SendRequest
 from notify.intake.building import occurrence_variables
 from notify.intake.request import JUST_PASSED, RENDERED
@@ -96,25 +96,25 @@ def read_once(
     expires_at: datetime | None,
     now: datetime,
 ) -> Schedule:
-    """Builds, checks and renders a one-off schedule. Raises ``InvalidInput``."""
+    """Builds, checks and renders a one-off schedule. Raises ``InvalidSchedule``."""
     try:
         check_id(id)
         at = read_send_at(values.get("at"), values.get("zone"), "at") if "at" in values else None
     except InvalidNotification as error:
-        raise InvalidInput(str(error)) from None
+        raise InvalidSchedule(FieldProblem(error.field, error.problem)) from None
     grace = JUST_PASSED + ALL_ZONES if values.get("local_time") else JUST_PASSED
     if at is not None and now - grace <= at <= now:
         values = {**values, "at": now + TICK}
     read = partial(read_schedule, settings, templates, id, origin="once", now=now)
     schedule = read(values)
     if schedule.at is None:
-        raise InvalidInput("at: is missing")
+        raise InvalidSchedule(FieldProblem("at", "is missing"))
     if schedule.at > now + _MAX_AHEAD:
-        raise InvalidInput("at: is more than five years ahead")
+        raise InvalidSchedule(FieldProblem("at", "is more than five years ahead"))
     if expires_at is not None:
         seconds = (expires_at - schedule.at).total_seconds()
         if seconds <= 0:
-            raise InvalidInput("expires_at: must be after the scheduled time")
+            raise InvalidSchedule(FieldProblem("expires_at", "must be after the scheduled time"))
         schedule = read({**values, "expires_after": seconds})
     return rendered(schedule, templates)
 

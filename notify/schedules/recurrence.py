@@ -23,6 +23,7 @@ from notify.config.zonenames import remark, zone
 from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.quiet_hours import TIME_OF_DAY, parse_quiet_hours, quiet_period
 from notify.core.times import EPOCH, local_instants
+from notify.errors import FieldProblem
 
 TICK: Final = timedelta(microseconds=1)
 RULES: Final = ("cron", "every", "every_days", "at")
@@ -138,19 +139,21 @@ class Recurrence(Strict):
     @model_validator(mode="after")
     def _check_combination(self) -> Self:
         if sum(getattr(self, rule) is not None for rule in RULES) != 1:
-            raise ValueError(f"{', '.join(RULES)}: exactly one of them must be given")
+            raise FieldProblem(RULES, "exactly one of them must be given")
         if self.zone == PERSONS_ZONE and (self.every or self.at):
-            raise ValueError("zone: person needs cron or every_days")
+            raise FieldProblem("zone", "person needs cron or every_days")
         if self.every_days is None and self.time is not None:
-            raise ValueError("time: applies only to every_days")
+            raise FieldProblem("time", "applies only to every_days")
         missing = [key for key in ("time", "start", "zone") if getattr(self, key) is None]
         if self.every_days is not None and missing:
             example = 'time "09:00", start 2027-03-01 and zone Europe/Berlin'
-            raise ValueError(f"{', '.join(missing)}: must be given with every_days, like {example}")
+            raise FieldProblem(missing, f"must be given with every_days, like {example}")
         if self.at is not None and (self.start or self.end or self.exclude):
-            raise ValueError("start, end, exclude: have no meaning with at, which fires once")
+            raise FieldProblem(
+                ("start", "end", "exclude"), "have no meaning with at, which fires once"
+            )
         if "quiet_policy" in self.model_fields_set and not self.quiet:
-            raise ValueError("quiet_policy: needs quiet hours")
+            raise FieldProblem("quiet_policy", "needs quiet hours")
         return self
 
     @property
@@ -264,17 +267,17 @@ class Recurrence(Strict):
                 return _midnight(day, self.tz), _midnight(day + _DAY, self.tz)
         return self.quiet_hours(instant) if self.quiet_policy == "skip" else None
 
-    def problems(self, now: datetime) -> Iterator[str]:
+    def problems(self, now: datetime) -> Iterator[FieldProblem]:
         """Why nothing would ever fire from ``now`` on, if that is so."""
         if self.start and self.end and self.end < self.start:
-            yield "end: is before start"
+            yield FieldProblem("end", "is before start")
         elif self.end and self.end <= now:
-            yield "end: is in the past"
+            yield FieldProblem("end", "is in the past")
         elif self.at and self.at <= now:
-            yield "at: is in the past"
+            yield FieldProblem("at", "is in the past")
         elif self.next_after(now) is None:
             given = [key for key in ("quiet", "exclude", "end") if getattr(self, key)]
-            yield f"{', '.join(given)}: leaves nothing that would ever fire"
+            yield FieldProblem(given, "leaves nothing that would ever fire")
 
     def describe(self) -> str:
         """In words, like "at 09:00 every day, in Europe/Berlin"."""

@@ -35,7 +35,13 @@ from notify.core.local_time import ALL_ZONES, PERSONS_ZONE
 from notify.core.notification import Notification, read_channels
 from notify.core.provider_templates import read_provider_template, read_provider_variables
 from notify.core.runs import PERSON
-from notify.errors import ConfigError, InvalidInput, InvalidNotification, UsageError
+from notify.errors import (
+    ConfigError,
+    FieldProblem,
+    InvalidNotification,
+    InvalidSchedule,
+    UsageError,
+)
 from notify.intake import SendRequest, build, prepare
 from notify.intake.broadcasts import addressed_to
 from notify.intake.building import check_callback, check_sender, occurrence_variables
@@ -206,7 +212,7 @@ class Schedule(Recurrence):
     @model_validator(mode="after")
     def _has_an_audience(self) -> Self:
         if [getattr(self, key) for key in AUDIENCE].count(None) != len(AUDIENCE) - 1:
-            raise ValueError(f"{', '.join(AUDIENCE)}: exactly one of them must be given")
+            raise FieldProblem(AUDIENCE, "exactly one of them must be given")
         return self
 
     @property
@@ -431,11 +437,11 @@ def read_schedule(
     """Builds and fully checks a schedule. ``values`` is a table of ``config/schedules/*.toml``, or
     the JSON form.
 
-    Raises ``InvalidInput`` with a line for each problem, which names the key and quotes no content.
+    Raises ``InvalidSchedule``, whose problems name their keys and quote no content.
     """
     now = now or datetime.now(UTC)
     if not isinstance(values, Mapping):
-        raise InvalidInput("schedule: must be a table")
+        raise InvalidSchedule(FieldProblem("schedule", "must be a table"))
     given = {key: value for key, value in with_new_keys(values).items() if value is not None}
     given = {"origin": origin} | given | {"name": name, "person_zone": None}
     try:
@@ -455,11 +461,15 @@ def read_schedule(
     except ValidationError as error:
         problems = [*validation_problems(error)]
     except PydanticSerializationError:
-        problems = [f"{key}: must be a JSON value" for key in given if not _is_json(given[key])]
-    except (InvalidNotification, ConfigError) as error:
-        problems = [str(error)]
+        problems = [
+            FieldProblem(key, "must be a JSON value") for key in given if not _is_json(given[key])
+        ]
+    except InvalidNotification as error:
+        problems = [FieldProblem(error.field, error.problem)]
+    except ConfigError as error:
+        raise InvalidSchedule(error) from None
     if problems:
-        raise InvalidInput("\n".join(problems))
+        raise InvalidSchedule(*problems)
     return schedule
 
 
@@ -470,9 +480,12 @@ def _is_json(value: Any) -> bool:
         return False
 
 
-def validation_problems(error: ValidationError) -> Iterator[str]:
-    """A line for each problem, without the values."""
+def validation_problems(error: ValidationError) -> Iterator[FieldProblem]:
+    """Yields each problem, without the values."""
     for item in error.errors(include_url=False, include_input=False):
+        if isinstance(cause := item.get("ctx", {}).get("error"), FieldProblem):
+            yield cause
+            continue
         text = item["msg"].removeprefix("Value error, ").replace("Input should", "must")
         if item["type"] == "extra_forbidden":
             text = "unknown key"
@@ -480,59 +493,67 @@ def validation_problems(error: ValidationError) -> Iterator[str]:
         if key and not _KEY.fullmatch(key):
             # This is more likely somebody's number or address than a key.
             key = "(of another name)"
-        yield f"{key}: {text[:1].lower()}{text[1:]}" if key else text
+        yield FieldProblem(key, text[:1].lower() + text[1:]) if key else FieldProblem((), text)
 
 
-def _column_problems(schedule: Schedule) -> Iterator[str]:
+def _column_problems(schedule: Schedule) -> Iterator[FieldProblem]:
     # Imported late: batches need the database's libraries.
     from notify.batches.columns import file_columns
 
     try:
         file_columns({}).with_options(column=schedule.column, skip_column=schedule.skip_column)
     except UsageError as error:
-        yield f"column: {str(error).partition(': ')[2]}"
+        yield FieldProblem("column", str(error).partition(": ")[2])
 
 
 def _problems(
     schedule: Schedule, settings: Settings, templates: Templates, now: datetime
-) -> Iterator[str]:
+) -> Iterator[FieldProblem]:
     """Yields the problems that involve several fields, the settings or a template."""
     # The name of a one-off schedule is its notification's id, and is checked as that below.
     is_applications = schedule.origin == "api"
     if is_applications and (schedule.for_many or schedule.at or not schedule.application):
-        yield "origin: api is for an application's recurring schedule to a recipient or a topic"
+        yield FieldProblem(
+            "origin", "api is for an application's recurring schedule to a recipient or a topic"
+        )
         return
     is_operators = schedule.origin in ("command", "file")
     if is_operators and not _NAME.fullmatch(schedule.name):
-        yield "name: must be 1 to 64 lower-case letters, digits, '_' or '-'"
+        yield FieldProblem("name", "must be 1 to 64 lower-case letters, digits, '_' or '-'")
         return
     if schedule.rate and not is_applications:
-        yield "rate: is set by an API key"
+        yield FieldProblem("rate", "is set by an API key")
         return
     if schedule.zone == PERSONS_ZONE:
         if schedule.channel != PERSON or schedule.for_many:
-            yield "zone: person needs the channel person, and a recipient or a topic"
+            yield FieldProblem(
+                "zone", "person needs the channel person, and a recipient or a topic"
+            )
             return
         if schedule.topic is not None and schedule.expires_after is not None:
-            yield "expires_after: for a topic with the zone person, set it in the template"
+            yield FieldProblem(
+                "expires_after", "for a topic with the zone person, set it in the template"
+            )
     if schedule.local_time and schedule.origin != "once":
-        yield "local_time: is set by a send_at in the person's zone"
+        yield FieldProblem("local_time", "is set by a send_at in the person's zone")
     if schedule.broadcast and schedule.origin != "once":
-        yield "broadcast: is set by a broadcast with send_at; use topic"
+        yield FieldProblem("broadcast", "is set by a broadcast with send_at; use topic")
     if schedule.topic is not None:
         if schedule.channel != PERSON:
-            yield "topic: needs the channel person"
+            yield FieldProblem("topic", "needs the channel person")
             return
         if is_operators and len(schedule.name) > _MAX_NAME_WITH_TOPIC:
-            yield f"name: must be at most {_MAX_NAME_WITH_TOPIC} characters with a topic"
+            yield FieldProblem(
+                "name", f"must be at most {_MAX_NAME_WITH_TOPIC} characters with a topic"
+            )
             return
     for name in _LABELS:
         if name in schedule.labels:
-            yield f"labels: {name} is set by the firing itself"
+            yield FieldProblem("labels", f"{name} is set by the firing itself")
     gap = schedule.smallest_gap
     if gap is not None and schedule.jitter + schedule.spread >= gap:
         key = "spread" if schedule.spread else "jitter"
-        yield f"{key}: must be shorter than {gap:g} s, the next may follow"
+        yield FieldProblem(key, f"must be shorter than {gap:g} s, the next may follow")
     examined = 100 if schedule.quiet and schedule.expires_after else 1
     planned = islice(schedule.between(now, datetime.max.replace(tzinfo=UTC)), examined)
     longest_delay = timedelta(seconds=schedule.jitter + schedule.spread)
@@ -541,12 +562,14 @@ def _problems(
         schedule.expires_after is not None
         and schedule.expires_after <= longest_delay.total_seconds()
     ):
-        yield "expires_after: must be longer than jitter, spread and quiet hours put it off"
+        yield FieldProblem(
+            "expires_after", "must be longer than jitter, spread and quiet hours put it off"
+        )
     if schedule.for_many:
         if schedule.column:
             yield from _column_problems(schedule)
         if schedule.channel is not None and schedule.channel not in settings.channels:
-            yield f"channel: {schedule.channel} is not configured"
+            yield FieldProblem("channel", f"{schedule.channel} is not configured")
         if schedule.callback is not None:
             check_callback(schedule.callback, settings)
         email = read_email_fields({name: getattr(schedule, name) for name in EMAIL_FIELDS})
@@ -555,15 +578,16 @@ def _problems(
             read_provider_template(schedule.provider_template, None, schedule.provider_language)
         for key in ("data", "attachments"):
             if getattr(schedule, key):
-                yield f"{key}: cannot be set for many recipients; set it in their rows"
+                yield FieldProblem(key, "cannot be set for many recipients; set it in their rows")
     elif schedule.channel is None:
-        yield "channel: is required"
+        yield FieldProblem("channel", "is required")
     else:
         if schedule.spread:
-            yield "spread: " + (
+            yield FieldProblem(
+                "spread",
                 "cannot be used with a topic"
                 if schedule.topic
-                else "is for many recipients; for one, use jitter"
+                else "is for many recipients; for one, use jitter",
             )
         # Build the notification once, to refuse now what could never be delivered.
         ready = notification(schedule, now, templates).evolve(expires_at=None)
@@ -571,7 +595,8 @@ def _problems(
         # Schedules share Redis's memory with the ledger, so attached content gets no extra room.
         limit = settings.channel(ready.channel).send.max_bytes
         if any(each.encoded_size for each in ready.attachments) and ready.size > limit:
-            yield (
-                f"attachments: a scheduled email may have {limit} bytes including its attachments"
-                f" in base64 (send.max_bytes), but this one has {ready.size}"
+            yield FieldProblem(
+                "attachments",
+                f"a scheduled email may have {limit} bytes including its attachments"
+                f" in base64 (send.max_bytes), but this one has {ready.size}",
             )

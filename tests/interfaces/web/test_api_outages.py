@@ -93,10 +93,12 @@ def test_trouble_with_one_queue_or_channel_is_named_and_stops_no_other(
     deployment: Deployment, vhost: Vhost
 ) -> None:
     (deployment.directory / "config/channels/email.toml").write_text("[broken")
+    planner = Application(deployment.api_url, deployment.api_key("plan", "--scope", "schedules"))
     shop, broker = start(deployment), f"{deployment.servers.management_url}/api"
-    mail = shop.send(channel="email", recipient="ada@example.com", subject="Hello")
-    assert problem(mail) == (503, "misconfigured")
-    assert str(deployment.directory) not in mail.text
+    mail = TEXT | {"channel": "email", "recipient": "ada@example.com", "subject": "Hello"}
+    for answer in (shop.send(**mail), planner.call("PUT", "schedules/a", mail | {"every": "1h"})):
+        assert problem(answer) == (503, "misconfigured")
+        assert str(deployment.directory) not in answer.text
 
     queue = f"{broker}/queues/{vhost.name}/notify.webhook.normal"
     requests.delete(queue, timeout=30).raise_for_status()

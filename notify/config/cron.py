@@ -79,6 +79,10 @@ def smallest_gap(expression: str) -> float:
     return 60.0 * min(b - a for a, b in zip(times, following, strict=True))
 
 
+class SixFields(ValueError):
+    """An expression has six fields, probably because it begins with seconds."""
+
+
 @lru_cache(maxsize=4096)
 def cron_text(expression: str) -> str:
     """Five fields as cronsim reads them. Raises ``ValueError`` that says what is wrong.
@@ -94,7 +98,7 @@ def cron_text(expression: str) -> str:
         raise ValueError(f"must be five fields, or one of {', '.join(_MACROS).lower()}")
     fields = _MACROS.get(text, text).split(" ")
     if len(fields) == 6:
-        raise ValueError('must have five fields, not six; for seconds, say every = "10s"')
+        raise SixFields("must have five fields, not six")
     if len(fields) != 5:
         raise ValueError("must have five fields: minute hour day month weekday")
     given = [*fields]

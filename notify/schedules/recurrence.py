@@ -48,8 +48,13 @@ def _named_zone(name: str | None) -> tzinfo:
     return FIRST_ZONE if name == PERSONS_ZONE else zone("UTC" if name is None else name)
 
 
-def _check_cron(text: str) -> str:
-    cron.cron_text(text)
+def _check_cron(text: str, info: ValidationInfo) -> str:
+    try:
+        cron.cron_text(text)
+    except cron.SixFields as error:
+        is_applications = (info.context or {}).get("origin") == "api"
+        hint = "leave out the seconds" if is_applications else 'for seconds, say every = "10s"'
+        raise ValueError(f"{error}; {hint}") from None
     return " ".join(text.split())
 
 

@@ -446,7 +446,7 @@ def read_schedule(
     given = {"origin": origin} | given | {"name": name, "person_zone": None}
     try:
         # Check the JSON form, which is what gets stored: dates in a webhook's data become text.
-        schedule = Schedule.model_validate(given)
+        schedule = Schedule.model_validate(given, context={"origin": origin})
         schedule = Schedule.from_json(schedule.to_json())
         if schedule.recipient is not None and schedule.channel is not None:
             schedule = schedule.evolve(

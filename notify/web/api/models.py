@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Self
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation, model_validator
 
 from notify.core.attachments import MAX_ATTACHMENTS
-from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
+from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PREFERENCE_CHANNELS
 from notify.core.consent import Scope as SuppressionScope
 from notify.core.email_fields import MAX_COPIES, MAX_HEADERS
 from notify.core.labels import (
@@ -71,8 +71,18 @@ else:
     Channel = StrEnum("Channel", {name.upper(): name for name in CHANNELS})
 
 
+def _check_spelling(name: Any) -> Any:
+    """Replaces the error of ``Channel``, which would offer ``person`` as a channel of a run."""
+    if name not in CHANNELS:
+        raise ValueError(f"must be one of {', '.join(sorted(PREFERENCE_CHANNELS))}")
+    return name
+
+
 RunChannels = Annotated[
-    list[Channel], Field(min_length=1), BeforeValidator(as_list), _at_most(_MAX_FIELDS, "channels")
+    list[Annotated[Channel, BeforeValidator(_check_spelling)]],
+    Field(min_length=1),
+    BeforeValidator(as_list),
+    _at_most(_MAX_FIELDS, "channels"),
 ]
 
 

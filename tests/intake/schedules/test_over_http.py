@@ -148,6 +148,21 @@ def test_a_bad_field_is_named_and_nothing_is_stored(site, schedules, field, fiel
     assert schedules.names() == []
 
 
+def test_an_error_suggests_only_what_the_api_accepts(site):
+    def error(**fields):
+        (found,) = put(site, **fields).json()["errors"]
+        return found["pointer"], found["detail"]
+
+    six = "must have five fields, not six; leave out the seconds"
+    assert error(cron="*/10 * * * * *") == ("#/cron", six)
+    allowed = "email, inbox, push, sms, webhook"
+    for wrong in ("emial", "SMS", "", None, 7, ["sms"], {}):
+        found = error(**RUN | {"channels": ["sms", wrong]})
+        assert found == ("#/channels/1", f"must be one of {allowed}")
+    found = error(**RUN | {"channels": ["person"]})
+    assert found == ("#/channels", f"must list one or more of {allowed}")
+
+
 @pytest.mark.parametrize(
     ("app", "fields"),
     [

@@ -68,6 +68,8 @@ def _type(schema: Schema) -> Markup:
     """Describes a type in words, with links to named schemas."""
     if "anyOf" in schema:
         return Markup(" or ").join(map(_type, _alternatives(schema)))
+    if "allOf" in schema:
+        return Markup(" and ").join(map(_type, schema["allOf"]))
     if "$ref" in schema:
         return Markup('<a href="#{0}">{0}</a>').format(schema["$ref"].rpartition("/")[2])
     if values := schema.get("enum", [schema["const"]] if "const" in schema else []):

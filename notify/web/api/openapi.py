@@ -85,7 +85,7 @@ def _complete(document: dict[str, Any]) -> None:
             if parameter["name"] == "label":
                 parameter["schema"]["items"]["title"] = "Label"
             elif parameter["name"] == "state":
-                _allow_one(parameter["schema"], schemas["State"]["enum"])
+                _allow_one(parameter["schema"])
 
     # One of a route's scopes is enough. In one requirement, OpenAPI would ask for all of them.
     for methods in document["paths"].values():
@@ -100,14 +100,15 @@ def _complete(document: dict[str, Any]) -> None:
     del schemas["HTTPValidationError"], schemas["ValidationError"]
 
 
-def _allow_one(schema: dict[str, Any], values: list[str]) -> None:
+def _allow_one(schema: dict[str, Any]) -> None:
     """Lets a list in a query also be a single value.
 
-    With a ``const`` for each value, OpenAPI Generator still takes the parameter for a list. With
-    an ``enum``, its Go client cannot send the parameter, and its Java client does not compile.
+    From a plain union, OpenAPI Generator makes a Go client that cannot send the parameter, and a
+    Java client that does not compile. It ignores a member of ``allOf`` that has a constraint but
+    no ``type``, so with the redundant ``minLength`` both clients take a list.
     """
     listed = {key: schema.pop(key) for key in ("type", "items")}
-    schema["anyOf"] = [listed, *({"const": each} for each in values)]
+    schema["anyOf"] = [listed, {"allOf": [listed["items"] | {"minLength": 1}]}]
 
 
 def _name_constants(schemas: dict[str, Any]) -> None:

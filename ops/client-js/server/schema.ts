@@ -4102,7 +4102,7 @@ export interface operations {
                 /** @description The previous page's `next`. */
                 cursor?: string | null;
                 /** @description Repeat the parameter to list notifications in any of several states. */
-                state?: components["schemas"]["State"][] | "scheduled" | "queued" | "sending" | "waiting" | "sent" | "delivered" | "undelivered" | "failed" | "unknown" | "cancelled" | "routed" | "skipped";
+                state?: components["schemas"]["State"][] | components["schemas"]["State"];
                 /** @description Lists only the runs with this result. */
                 result?: components["schemas"]["Result"] | null;
                 channel?: components["schemas"]["Channel"] | null;

@@ -99,6 +99,8 @@ class Round:
         self._stop(self._before, by_label=False)
         self._stop(scheduled, by_label=True)
         self._processes.resume()
+        # The workers' start must not use up the timers of the next requests.
+        wait_until_consumed(self._site.settings)
         others = [each for each in self._after if each not in scheduled]
         self._stop(self._let_wait(others), by_label=True)
         self._operator.notify("schedule", "remove", REMOVED, "--yes")

@@ -76,7 +76,7 @@ def main() -> None:
             send_a_newsletter(client, settings)
 
         chromium = stack.enter_context(sync_playwright()).chromium
-        browser = chromium.launch(executable_path=shutil.which("chromium"))
+        browser = chromium.launch(executable_path=shutil.which("chromium-headless-shell"))
         page = browser.new_page(base_url=f"http://{console}")
         photograph(page, "/notifications/shop:order-4711", ".answer .badge.good", "notification")
         photograph(page, "/notifications/news:march", "h2:text('Reached 2 of 4')", "broadcast")

@@ -81,7 +81,7 @@ def main(all_views: Path | None) -> None:
         fill_inboxes(settings)
 
         chromium = stack.enter_context(sync_playwright()).chromium
-        browser = chromium.launch(executable_path=shutil.which("chromium"))
+        browser = chromium.launch(executable_path=shutil.which("chromium-headless-shell"))
         page = browser.new_page(base_url=f"http://{settings.console.listen}", viewport=DESK)
         page.goto("/sandbox")
         with Client(settings) as client:

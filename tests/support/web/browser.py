@@ -14,8 +14,9 @@ from tests.support.web.page_checks import DESK
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
     """While Playwright lives, its event loop counts as running: so it ends with the module."""
-    chromium = shutil.which("chromium")
-    assert chromium, "the console's tests need a browser: apt-get install chromium"
+    # The headless shell builds no window for each test, which halves the cost of a short one.
+    chromium = shutil.which("chromium-headless-shell")
+    assert chromium, "the console's tests need a browser: apt-get install chromium-headless-shell"
     with sync_playwright() as playwright:
         launched = playwright.chromium.launch(executable_path=chromium, args=["--disable-gpu"])
         with closing(launched):

@@ -38,7 +38,7 @@ INSTALLED = {
     "nginx-light": ["nginx -v"],
     "libnginx-mod-http-echo": ["nginx -t -e stderr -p . -c nginx.conf"],
     "postfix": ["postconf -d mail_version", "postcat -c . /dev/null", "smtp-sink", "smtp-source"],
-    "chromium": versions("chromium"),
+    "chromium-headless-shell": versions("chromium-headless-shell"),
     "curl": versions("curl"),
     "kannel": ["bearerbox --version missing.conf", "smsbox --version missing.conf"],
     "openssl": ["openssl version"],

@@ -163,7 +163,7 @@ def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
         "sqlite3",
         "iproute2",
         *gateways,
-        "chromium",
+        "chromium-headless-shell",
         "curl",
         "kannel",
         "openssl",

@@ -340,7 +340,8 @@ def the_last_receipts_come(stage: Stage) -> None:
 
         def counted() -> bool:
             publisher.publish(RECEIPTS, encode_receipt(receipt))
-            return bool(stage.witness.query("increase(notify_receipts_total[1m]) > 0"))
+            deliveries = 'increase(notify_receipts_total{state="delivered"}[1m]) > 0'
+            return bool(stage.witness.query(deliveries))
 
         eventually(counted, "receipts in Prometheus", 60)
 

@@ -7,23 +7,13 @@ from datetime import UTC, datetime
 
 from notify.archiver.archiver import Archive
 from notify.broker import Publisher
-from notify.broker.topology import direct_to_queue
+from notify.broker.topology import RETURN_EXCHANGE, direct_to_queue
 from notify.core.deadletter import DeadLetter
 from notify.core.kinds import Kind
-from notify.core.message import (
-    ALONE,
-    HELD,
-    RATE_LIMITED,
-    REFUSALS,
-    Envelope,
-    encode,
-    header_count,
-    pinned_provider,
-)
-from notify.core.notification import Notification
+from notify.core.message import ALONE, Envelope, decode, encode
 from notify.core.outcomes import Reason
 from notify.errors import (
-    InvalidNotification,
+    MessageError,
     PublishError,
     StoreUnavailable,
     Unavailable,
@@ -93,12 +83,17 @@ class CountedArchive:
 
 
 class Redriver:
-    """Gives a message that reached the delivery limit one more delivery before it is stored.
+    """Publishes a dead-lettered message again, instead of storing it, if it can still be sent.
 
     RabbitMQ counts a delivery against every message that a dying worker held, so innocent messages
     reach the limit together with the one that killed the worker. Each is published once more,
     marked to be delivered in a process of its own: the innocent ones arrive, and the one that kills
-    again is archived as ``poison``. If that publish is not confirmed, the letter is stored.
+    again is archived as ``poison``.
+
+    A starting RabbitMQ node runs its delay queues before it has restored all bindings, so a retry
+    can be unroutable although its queue exists. Such a retry is published directly to its queue.
+
+    If a publish is not confirmed, the letter is stored, as are the batch's others for that queue.
     """
 
     def __init__(self, archive: Archive[DeadLetter], publisher: Publisher) -> None:
@@ -109,39 +104,46 @@ class Redriver:
         self._archive.create()
 
     def add(self, letters: Sequence[DeadLetter]) -> int:
-        return self._archive.add([letter for letter in letters if not self._redrive(letter)])
+        kept, failed_queues = [], set[tuple[str, str]]()
+        for letter in letters:
+            envelope = envelope_for_redrive(letter)
+            if envelope is None or envelope.queue in failed_queues:
+                kept.append(letter)
+            elif not self._publish(envelope):
+                failed_queues.add(envelope.queue)
+                kept.append(letter)
+        return self._archive.add(kept)
 
-    def _redrive(self, letter: DeadLetter) -> bool:
-        """Republish the letter if it qualifies, and return whether RabbitMQ confirmed that."""
-        envelope = envelope_for_redrive(letter)
-        if envelope is None:
-            return False
+    def _publish(self, envelope: Envelope) -> bool:
+        """Publish to the envelope's work queue, and return whether RabbitMQ confirmed that."""
+        id, channel = envelope.notification.id, envelope.notification.channel
         try:
             self._publisher.publish(*direct_to_queue(encode(envelope, now=datetime.now(UTC))))
         except (PublishError, Unavailable) as error:
-            log.warning("not driven again", extra=event(id=letter.id, problem=str(error)))
+            log.warning("not driven again", extra=event(id=id, problem=str(error)))
             return False
-        log.info("driven again, alone", extra=event(id=letter.id, channel=letter.channel))
+        message = "driven again, alone" if envelope.alone else "driven again"
+        log.info(message, extra=event(id=id, channel=channel))
         return True
 
 
 def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
-    """Return the same attempt marked as ``alone``, or None if the letter does not qualify."""
-    if letter.reason != Reason.DELIVERY_LIMIT or letter.headers.get(ALONE):
+    """Return the envelope that repeats the letter's attempt, or None if it does not qualify."""
+    routing = letter.headers.get("amqp", {})
+    at_limit = letter.reason == Reason.DELIVERY_LIMIT and not letter.headers.get(ALONE)
+    unbound = letter.reason == Reason.UNROUTABLE and routing.get("exchange") == RETURN_EXCHANGE
+    if not (at_limit or unbound) or letter.kind is Kind.HEARTBEAT:
         return None
     try:
-        notification = Notification.from_dict(letter.notification)
-    except InvalidNotification:
+        envelope = decode(letter.headers, letter.notification)
+    except MessageError:
         return None
-    return Envelope(
-        notification=notification,
+    in_bulk_queue = str(routing.get("routing_key")).endswith(".bulk")
+    return envelope.evolve(
         generation=letter.generation,
         attempt=letter.attempt,
         first_queued=letter.first_queued or letter.dead_at,
         trace=letter.trace,
-        alone=True,
-        provider=pinned_provider(letter.headers),
-        uncounted_attempts=header_count(letter.headers, RATE_LIMITED),
-        refusals=header_count(letter.headers, REFUSALS),
-        held=header_count(letter.headers, HELD),
+        alone=envelope.alone or at_limit,
+        moved=in_bulk_queue and envelope.notification.priority == "normal",
     )

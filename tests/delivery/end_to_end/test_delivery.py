@@ -9,7 +9,7 @@ import pytest
 
 from notify.archive import DeadLetterFilter
 from notify.broker import Publisher
-from notify.broker.topology import delay_queue, work_queue
+from notify.broker.topology import RETURN_EXCHANGE, delay_queue, work_queue
 from notify.config import BrokerSettings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
@@ -182,3 +182,20 @@ def test_a_retry_whose_queue_is_gone_is_archived(deployment: Deployment) -> None
     rows = deployment.store.find(DeadLetterFilter())
     assert {row.letter.reason for row in rows} == {Reason.UNROUTABLE}
     assert {row.letter.id for row in rows} == {notification.id for notification in gone}
+
+
+def test_a_retry_that_returns_before_its_binding_is_restored_is_sent(
+    deployment: Deployment,
+) -> None:
+    """A starting RabbitMQ node runs its delay queues before it has restored all bindings."""
+    archiver = deployment.archiver()
+    deployment.worker()
+    connection = connect(deployment.vhost_url, connect_timeout=5, read_timeout=5)
+    connection.channel().queue_unbind(work_queue("sms", "normal"), RETURN_EXCHANGE, "sms.normal")
+    drop(connection)
+    retry = Envelope(notification=sms(), attempt=2)
+    deployment.publish_raw(retry, delay_queue("normal", 1))
+    deployment.until_logged(archiver, '"driven again"')
+    record = deployment.until_sent(retry.notification.id)
+    assert (record.generation, record.attempt) == (1, 2)
+    assert deployment.store.count(DeadLetterFilter()) == 0

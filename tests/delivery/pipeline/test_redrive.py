@@ -1,17 +1,27 @@
-"""What reached the delivery limit is driven once more, alone; all else is stored."""
+"""The archiver republishes messages at the delivery limit and unroutable retries."""
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
 from notify.archiver.letters import Redriver, envelope_for_redrive
-from notify.core.deadletter import DeadLetter, from_envelope
-from notify.core.message import ALONE, HELD, PROVIDER, RATE_LIMITED, REFUSALS, Envelope, Message
+from notify.core.deadletter import DeadLetter, from_envelope, read
+from notify.core.message import (
+    ALONE,
+    HELD,
+    PROVIDER,
+    RATE_LIMITED,
+    REFUSALS,
+    Envelope,
+    Message,
+    encode,
+    encode_parts,
+)
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
-from notify.errors import QueueFull
+from notify.errors import QueueFull, Unroutable
 
 NOW = datetime(2026, 11, 30, tzinfo=UTC)
 ENVELOPE = Envelope(
@@ -25,6 +35,13 @@ ENVELOPE = Envelope(
 
 def letter(reason: Reason, **changes: Any) -> DeadLetter:
     return from_envelope(ENVELOPE, reason, "", (), NOW).evolve(**changes)
+
+
+def unroutable(envelope: Envelope, exchange: str = "notify.return") -> DeadLetter:
+    message = encode(envelope, now=NOW)
+    key = message.routing_key
+    headers = message.headers | {"amqp": {"exchange": exchange, "routing_key": key}}
+    return read(body=message.body, headers=headers, content_type=None, routing_key=key, now=NOW)
 
 
 class Archive:
@@ -42,9 +59,11 @@ class Archive:
 class Publisher:
     def __init__(self, error: Exception | None = None) -> None:
         self.error = error
+        self.calls = 0
         self.messages: list[Message] = []
 
     def publish(self, exchange: str, message: Message) -> None:
+        self.calls += 1
         if self.error:
             raise self.error
         assert (exchange, message.routing_key) == ("", "notify.sms.normal")
@@ -84,6 +103,8 @@ def test_what_was_no_retry_is_none_now() -> None:
     "kept",
     [
         letter(Reason.REFUSED),
+        letter(Reason.UNROUTABLE),
+        unroutable(ENVELOPE, "notify.dead"),
         letter(Reason.UNPARSEABLE, notification=None, raw=b"?"),
         letter(Reason.DELIVERY_LIMIT, headers={ALONE: True}),
         letter(Reason.DELIVERY_LIMIT, notification=None),
@@ -102,3 +123,34 @@ def test_only_what_was_confirmed_is_not_stored() -> None:
     assert drive([limit, other], publisher) == [other]
     assert [message.headers[ALONE] for message in publisher.messages] == [True]
     assert drive([limit, other], Publisher(QueueFull())) == [limit, other]
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        {},
+        {"moved": True},
+        {"alone": True},
+        {"redelivered": True},
+        {"provider": "first"},
+        {"held": 60, "uncounted_attempts": 2, "refusals": 1},
+        {"template_files": "packed"},
+        {
+            "notification": ENVELOPE.notification.evolve(expires_at=NOW + timedelta(days=9999))
+            .for_request("0123456789abcdef")
+            .with_lifetime(timedelta(minutes=5))
+        },
+    ],
+    ids=",".join,
+)
+def test_an_unroutable_retry_keeps_its_state_and_its_queue(state) -> None:
+    retry = ENVELOPE.evolve(**state)
+    again = envelope_for_redrive(unroutable(retry))
+    assert (encode_parts(again), again.queue) == (encode_parts(retry), retry.queue)
+
+
+def test_a_missing_queue_is_tried_once_for_each_batch() -> None:
+    letters = [unroutable(ENVELOPE), unroutable(ENVELOPE.evolve(moved=True))] * 3
+    publisher = Publisher(Unroutable())
+    assert drive(letters, publisher) == letters
+    assert publisher.calls == 2

@@ -34,6 +34,20 @@ raft.wal_max_size_bytes = 64000000
 """
 # The node accepts Erlang's own connections on its one address only.
 ERLANG_FLAGS = "-kernel inet_dist_use_interface {{{}}}"
+# A node loads these applications' modules one by one as it starts. Loading them together beforehand
+# saves a third of its start. Only ERL_AFLAGS comes early enough for that. rabbitmqctl reads that
+# variable too, so the names are in an argument that only the node gets.
+_PRELOAD_ARGUMENT = (
+    "-notify_preload kernel stdlib sasl ssl inets mnesia xmerl public_key asn1 compiler"
+    " syntax_tools tools os_mon ra rabbit rabbit_common rabbitmq_management"
+    " rabbitmq_management_agent amqp_client cowboy cowlib ranch cuttlefish"
+)
+_PRELOAD = (
+    "-eval 'catch code:ensure_modules_loaded([list_to_atom(filename:rootname(File))"
+    " || {ok, [Names]} <- [init:get_argument(notify_preload)], Name <- Names,"
+    " [_ | _] = Root <- [code:lib_dir(list_to_atom(Name))],"
+    ' File <- filelib:wildcard("*.beam", filename:join(Root, ebin))])\''
+)
 
 # Durable and never evicting, as the ledger needs it.
 REDIS_CONFIG = """\
@@ -158,6 +172,8 @@ def rabbitmq_program(
         "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS.format(
             identity.address.replace(".", ",")
         ),
+        "RABBITMQ_SERVER_START_ARGS": _PRELOAD_ARGUMENT,
+        "ERL_AFLAGS": _PRELOAD,
         # The script then becomes the Erlang machine, instead of a shell that waits for it.
         "RUNNING_UNDER_SYSTEMD": "true",
     }

@@ -29,6 +29,8 @@ from notify.telemetry.tls_files import tls_files
 # Longer values are written without being copied into one buffer, as in redis-py.
 _BUFFER_CUTOFF: Final = 6000
 _pack_command: Final = redis.connection.hiredis.pack_command  # type: ignore[attr-defined]
+# Without this, redis-py reads its version from the package's metadata for every connection.
+_DRIVER: Final = redis.DriverInfo(lib_version=redis.__version__)
 
 
 class MajoritySentinels(Sentinel):
@@ -89,6 +91,7 @@ class ServerConnection(redis.Connection):
 
     def __init__(self, passwords: Rotating[str], **options: Any) -> None:
         options.setdefault("command_packer", _DirectSerializer())
+        options.setdefault("driver_info", _DRIVER)
         super().__init__(**options)
         self._passwords = passwords
         self._opened = 0.0

@@ -47,7 +47,7 @@ class ReceiptArchive:
 
     ``add`` needs only the database, so receipts are stored and shown while Redis is away. Only
     a STOP or START reply needs Redis, and holds up the queue until Redis is back.
-    ``on_stored`` is called after a batch or a suppression, for which other jobs have work to do.
+    ``wake_jobs`` is called after a batch or a suppression, for which other jobs have work to do.
     """
 
     def __init__(
@@ -58,11 +58,11 @@ class ReceiptArchive:
         metrics: ArchiverMetrics,
         *,
         writers: int = 1,
-        on_stored: Callable[[], None] = lambda: None,
+        wake_jobs: Callable[[], None] = lambda: None,
         move_records: Callable[[], None] = lambda: None,
     ) -> None:
         self._move_records = move_records
-        self._on_stored = on_stored
+        self._wake_jobs = wake_jobs
         self._writers = writers
         self._records = records
         self._ledger = ledger
@@ -93,7 +93,7 @@ class ReceiptArchive:
                 self._move_records()
         for reply in replies:
             carry_out_reply(reply, self._suppressions, self._records)
-        self._on_stored()
+        self._wake_jobs()
         return new
 
     def carry_out(self) -> bool:
@@ -140,7 +140,7 @@ class ReceiptArchive:
         if done := [each for each in due if each.identity not in waiting]:
             self._records.finish_receipts(done)
         if has_suppressed:
-            self._on_stored()
+            self._wake_jobs()
         is_full = len(due) == _EFFECTS_AT_ONCE
         self._passed = due[-1] if is_full and (waiting or self._passed) else None
         return is_full

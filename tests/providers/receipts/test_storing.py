@@ -191,7 +191,7 @@ def test_other_jobs_are_woken_after_an_opt_out_and_its_callback_are_stored(
             seen.append((bool(suppressions.get("sms", ADA)), count_rows(records)["callbacks"]))
 
         metrics = ArchiverMetrics()
-        archive = ReceiptArchive(records, Ledger(redis), suppressions, metrics, on_stored=look)
+        archive = ReceiptArchive(records, Ledger(redis), suppressions, metrics, wake_jobs=look)
         archive.add([stop if is_reply else receipt("opted_out")])
         archive.carry_out()
     assert seen[-1] == (True, 2)  # the callbacks "sent" and "opted_out"

@@ -1,6 +1,5 @@
 """Fixtures for all tests: virtual hosts, archives, the sandbox and deployments."""
 
-import gc
 import logging
 import os
 import signal
@@ -29,7 +28,9 @@ from tests.support.rabbitmq.vhosts import ReusedVhost, Vhost, new_vhost
 
 pytest_plugins = [
     "tests.support.plugins.budgets",
+    "tests.support.plugins.caches",
     "tests.support.plugins.capabilities",
+    "tests.support.plugins.collecting",
     "tests.support.plugins.retries",
     "tests.support.plugins.scheduling",
     "tests.support.plugins.servers",
@@ -51,17 +52,6 @@ def pytest_configure(config: pytest.Config) -> None:
     session, all of xdist's processes together would get no more than one server."""
     if hasattr(config, "workerinput"):
         os.setsid()
-
-
-def pytest_collection() -> None:
-    gc.disable()
-
-
-def pytest_collection_finish() -> None:
-    """Thousands of collected tests stay to the end: the garbage collector need not search them."""
-    gc.freeze()
-    gc.set_threshold(20_000)
-    gc.enable()
 
 
 @pytest.fixture

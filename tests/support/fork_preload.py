@@ -11,6 +11,7 @@ from notify.config.types import Strict
 # The libraries import these only when a program first uses them.
 LATE_IMPORTS = (
     "alembic.command",
+    "anyio._backends._asyncio",
     "celery.app.control",
     "celery.app.log",
     "celery.apps.worker",

@@ -7,6 +7,7 @@ API keys, and feeds systemd's watchdog while every loop runs.
 
 import logging
 import signal
+import sys
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -39,6 +40,9 @@ _APPLICATIONS: Final = {"api": build_api, "console": build_console}
 # A unit has only the secrets that were named when it started, and a link that was signed with
 # another secret would never work.
 _NEED_RESTART: Final = ("broker", "redis", "archive", "metrics", "links", "encryption", "allowlist")
+# While a thread checks a large body, another request waits so many seconds for the interpreter's
+# lock after each of its system calls. Python's default of 5 ms adds up to more than a second.
+_SWITCH_INTERVAL: Final = 0.0005
 
 
 def run_api(settings: Settings, extend_console: Callable[[FastAPI], None] | None = None) -> None:
@@ -93,6 +97,7 @@ def run_api(settings: Settings, extend_console: Callable[[FastAPI], None] | None
             services.metrics.serve(settings, "api")
             tune_garbage_collector()
             release_large_buffers()
+            sys.setswitchinterval(_SWITCH_INTERVAL)
             clock = following_clock(services.stores.ledger, stop)
             with Jobs({"clock": clock}, stop) as jobs, ThreadPoolExecutor() as pool:
                 running = [pool.submit(servers[name].run, [sockets[name]]) for name in servers]

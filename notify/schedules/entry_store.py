@@ -153,7 +153,10 @@ class DueEntries:
 
 
 class EntryStore:
-    """Reads, lists and writes entries, and applies their stops. It does not validate schedules."""
+    """Reads, lists and writes entries, and repeats the removals and pauses that a restore undid.
+
+    It does not validate schedules.
+    """
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings

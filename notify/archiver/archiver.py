@@ -27,8 +27,6 @@ from notify.archiver.consumer import (
 from notify.archiver.settling import read_receipt
 from notify.broker.topology import DEAD, RECEIPTS
 from notify.config import BrokerSettings
-from notify.core.deadletter import DeadLetter
-from notify.core.traces import trace_id
 from notify.errors import (
     BrokerUnavailable,
     StoreUnavailable,
@@ -69,19 +67,6 @@ class ArchiverQueue:
     read: Reader
     items: str
     consuming: str
-    log_archived: Callable[[Sequence[Any]], None] = lambda _: None
-
-
-def _log_letters(letters: Sequence[DeadLetter]) -> None:
-    log.info("archived", extra=event(count=len(letters)))
-    for letter in letters:
-        fields = event(
-            id=letter.id,
-            channel=letter.channel,
-            reason=letter.reason,
-            trace_id=trace_id(letter.trace),
-        )
-        log.info("dead letter archived", extra=fields)
 
 
 LETTERS_QUEUE: Final = ArchiverQueue(
@@ -89,7 +74,6 @@ LETTERS_QUEUE: Final = ArchiverQueue(
     read=read_dead_letter,
     items="letters",
     consuming="archiver consuming",
-    log_archived=_log_letters,
 )
 RECEIPTS_QUEUE: Final = ArchiverQueue(
     name=RECEIPTS, read=read_receipt, items="receipts", consuming="consuming receipts"
@@ -177,15 +161,11 @@ class Archiver:
             log.info(self._queue.consuming, extra=event(queue=self._queue.name))
             self._outage_began = None
             self._on_status(f"{ARCHIVING} {self._queue.name}")
-            writer = _BatchWriter(consumer, self._store, self._options, self._on_archived)
+            writer = _BatchWriter(consumer, self._store, self._options, self._broker_backoff.reset)
             while not self._stop.is_set():
                 writer.step()
                 self._on_alive()
             writer.finish(_STOP_TIMEOUT)
-
-    def _on_archived(self, items: Sequence[Any]) -> None:
-        self._broker_backoff.reset()
-        self._queue.log_archived(items)
 
     def _wait_for_store(self, items: Sequence[Any]) -> None:
         """Try until the archive accepts these items; log the outage and its end once each."""
@@ -243,7 +223,7 @@ class _BatchWriter:
         consumer: ArchiveConsumer,
         store: Archive[Any],
         options: ArchiverOptions,
-        on_archived: Callable[[Sequence[Any]], None],
+        on_archived: Callable[[], None],
     ) -> None:
         self._consumer = consumer
         self._store = store
@@ -323,7 +303,7 @@ class _BatchWriter:
         except StoreUnavailable as error:
             raise NotStored(batch.items, str(error)) from error
         self._consumer.acknowledge(batch.last_tag)
-        self._on_archived(batch.items)
+        self._on_archived()
 
 
 def _in_background(work: Callable[[], int]) -> Future[int]:

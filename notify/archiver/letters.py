@@ -8,10 +8,11 @@ from datetime import UTC, datetime
 from notify.archiver.archiver import Archive
 from notify.broker import Publisher
 from notify.broker.topology import RETURN_EXCHANGE, direct_to_queue
-from notify.core.deadletter import DeadLetter
+from notify.core.deadletter import DeadLetter, identity
 from notify.core.kinds import Kind
 from notify.core.message import ALONE, Envelope, decode, encode
 from notify.core.outcomes import Reason
+from notify.core.traces import trace_id
 from notify.errors import (
     MessageError,
     PublishError,
@@ -25,7 +26,7 @@ log = logging.getLogger(__name__)
 
 
 class CountedArchive:
-    """Updates the archiver's metrics for each batch, and drops dead heartbeats.
+    """Logs each stored batch, updates the archiver's metrics, and drops dead heartbeats.
 
     It is thread-safe if the wrapped archive is. ``now`` is the clock for measuring the lag.
     """
@@ -57,7 +58,9 @@ class CountedArchive:
         # Nobody waits for a heartbeat that died on its way.
         kept = [letter for letter in letters if letter.kind is not Kind.HEARTBEAT]
         metrics.heartbeats_dropped.inc(len(letters) - len(kept))
-        if not kept:
+        if not kept:  # Letters that could not be stored may have been published again since.
+            self._oldest = None
+            metrics.up.set(1)
             return 0
         self._oldest = min(letter.dead_at for letter in kept)
         started = time.monotonic()
@@ -75,11 +78,24 @@ class CountedArchive:
         for letter in kept:
             metrics.letters.labels(channel_label(letter.channel), reason_label(letter.reason)).inc()
             metrics.lag_seconds.observe(max(0.0, (now - letter.dead_at).total_seconds()))
+        _log_letters(kept)
         return added
 
     def _oldest_age(self) -> float:
         oldest = self._oldest
         return 0.0 if oldest is None else max(0.0, (self._now() - oldest).total_seconds())
+
+
+def _log_letters(letters: Sequence[DeadLetter]) -> None:
+    log.info("archived", extra=event(count=len(letters)))
+    for letter in letters:
+        fields = event(
+            id=letter.id,
+            channel=letter.channel,
+            reason=letter.reason,
+            trace_id=trace_id(letter.trace),
+        )
+        log.info("dead letter archived", extra=fields)
 
 
 class Redriver:
@@ -99,6 +115,8 @@ class Redriver:
     def __init__(self, archive: Archive[DeadLetter], publisher: Publisher) -> None:
         self._archive = archive
         self._publisher = publisher
+        # The archiver repeats a batch until it is stored, which must not repeat its publishes.
+        self._published: set[tuple[str, str]] = set()
 
     def create(self) -> None:
         self._archive.create()
@@ -107,12 +125,20 @@ class Redriver:
         kept, failed_queues = [], set[tuple[str, str]]()
         for letter in letters:
             envelope = envelope_for_redrive(letter)
-            if envelope is None or envelope.queue in failed_queues:
+            if envelope is None:
                 kept.append(letter)
-            elif not self._publish(envelope):
+                continue
+            task = identity(letter), str(letter.headers.get("id"))
+            if task in self._published:
+                continue
+            if envelope.queue not in failed_queues and self._publish(envelope):
+                self._published.add(task)
+            else:
                 failed_queues.add(envelope.queue)
                 kept.append(letter)
-        return self._archive.add(kept)
+        added = self._archive.add(kept)
+        self._published.clear()
+        return added
 
     def _publish(self, envelope: Envelope) -> bool:
         """Publish to the envelope's work queue, and return whether RabbitMQ confirmed that."""

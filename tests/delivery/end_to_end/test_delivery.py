@@ -199,3 +199,4 @@ def test_a_retry_that_returns_before_its_binding_is_restored_is_sent(
     record = deployment.until_sent(retry.notification.id)
     assert (record.generation, record.attempt) == (1, 2)
     assert deployment.store.count(DeadLetterFilter()) == 0
+    assert "dead letter archived" not in archiver.text()

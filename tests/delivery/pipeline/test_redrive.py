@@ -21,7 +21,7 @@ from notify.core.message import (
 )
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
-from notify.errors import QueueFull, Unroutable
+from notify.errors import QueueFull, StoreUnavailable, Unroutable
 
 NOW = datetime(2026, 11, 30, tzinfo=UTC)
 ENVELOPE = Envelope(
@@ -47,11 +47,14 @@ def unroutable(envelope: Envelope, exchange: str = "notify.return") -> DeadLette
 class Archive:
     def __init__(self) -> None:
         self.letters: list[DeadLetter] = []
+        self.is_full = False
 
     def create(self) -> None:
         raise NotImplementedError
 
     def add(self, letters: Sequence[DeadLetter]) -> int:
+        if self.is_full:
+            raise StoreUnavailable("the disk is full")
         self.letters += letters
         return len(letters)
 
@@ -154,3 +157,16 @@ def test_a_missing_queue_is_tried_once_for_each_batch() -> None:
     publisher = Publisher(Unroutable())
     assert drive(letters, publisher) == letters
     assert publisher.calls == 2
+
+
+def test_an_outage_of_the_archive_repeats_no_publish() -> None:
+    archive, publisher = Archive(), Publisher()
+    redriver, refused = Redriver(archive, publisher), letter(Reason.REFUSED)
+    batch = [unroutable(ENVELOPE), refused]
+    archive.is_full = True
+    for _ in range(3):
+        with pytest.raises(StoreUnavailable):
+            redriver.add(batch)
+    archive.is_full = False
+    redriver.add(batch)
+    assert (len(publisher.messages), archive.letters) == (1, [refused])

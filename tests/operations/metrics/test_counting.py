@@ -122,6 +122,16 @@ def test_an_archive_that_is_away_is_seen_until_it_stores_again(
     assert value(shown(metrics), "notify_archive_oldest_waiting_seconds") == 0
 
 
+def test_an_outage_ends_when_its_letters_were_published_again(shelf, archive) -> None:
+    counted, metrics = archive
+    shelf.away = True
+    with pytest.raises(StoreUnavailable):
+        counted.add([letter()])
+    counted.add([])
+    assert value(shown(metrics), "notify_archive_up") == 1
+    assert value(shown(metrics), "notify_archive_oldest_waiting_seconds") == 0
+
+
 def test_heartbeats_are_no_letters(
     shelf: Shelf, archive: tuple[CountedArchive, ArchiverMetrics]
 ) -> None:

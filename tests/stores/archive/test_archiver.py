@@ -13,7 +13,9 @@ import pika.data
 import pytest
 
 from notify.archive import DeadLetterFilter, DeadLetterStore
+from notify.archiver.letters import CountedArchive
 from notify.core.message import Message
+from notify.telemetry.metrics import ArchiverMetrics
 from tests.stores.archive.rabbit import Rabbit
 from tests.stores.archive.running import FaultyStore, archiving
 from tests.stores.archive.waiting import ALL, letters, until_archived, until_empty
@@ -44,7 +46,8 @@ def test_a_letter_of_ours_is_archived_and_acknowledged(
     rabbit: Rabbit, store: DeadLetterStore, caplog: pytest.LogCaptureFixture
 ) -> None:
     rabbit.kill(letters(1))
-    with caplog.at_level(logging.INFO, "notify"), archiving(rabbit.url, store=store):
+    counted = CountedArchive(store, ArchiverMetrics())
+    with caplog.at_level(logging.INFO, "notify"), archiving(rabbit.url, store=counted):
         until_archived(store, 1)
     assert rabbit.ready() == 0
     (row,) = store.get("n-0")

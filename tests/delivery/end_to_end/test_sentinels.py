@@ -1,5 +1,6 @@
 """A worker whose Redis has sentinels, while the master is lost under load."""
 
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -15,6 +16,7 @@ from notify.local.servers import Servers
 from tests.support.deployment import Deployment, sms
 from tests.support.plugins.budgets import check_budget
 from tests.support.redis.sentinels import Watched
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
@@ -76,7 +78,10 @@ def test_workers_go_on_with_the_next_master_and_send_nothing_without_a_claim(
                 watched.kill(master)
             else:
                 paused.enter_context(watched.frozen(master))
-            deployment.until_logged(worker, '"event":"paused"')
+            # If all its slots are in mid-send, the worker tries no claim, and so does not pause.
+            stopped = re.compile('"event":"(paused|step not durable yet)"')
+            eventually(lambda: stopped.search(worker.text()), "the worker stops sending", WITHIN)
+            eventually(lambda: watched.master() != master, "a new master", WITHIN)
             before = len(deployment.sandbox.received())
             deployment.sandbox.wait_for(before + 1, 3 * WITHIN)
             check_budget(time.monotonic() - lost, WITHIN)

@@ -230,7 +230,11 @@ class Management:
         self._session.close()
 
     def _get(self, path: str) -> Any:
-        response = self._checked(self._request("GET", path))
+        response = self._request("GET", path)
+        # A node starts a cache for its first listing, and fails others that arrive at that moment.
+        if response.status_code == 500:
+            response = self._request("GET", path)
+        self._checked(response)
         try:
             return response.json()
         except ValueError as error:

@@ -1,0 +1,46 @@
+"""A node that has just started can respond to a listing with 500."""
+
+from contextlib import closing, contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from threading import Thread
+
+import pytest
+
+from notify.broker.management import Management
+from notify.config import BrokerSettings
+from notify.errors import ManagementUnavailable
+
+
+@contextmanager
+def responding(*statuses):
+    remaining = iter(statuses)
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(next(remaining))
+            self.end_headers()
+            self.wfile.write(b"[]")
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        address = f"notify:secret@127.0.0.1:{server.server_port}"
+        broker = BrokerSettings(
+            urls=(f"amqp://{address}/notify",), management_url=f"http://{address}"
+        )
+        try:
+            with closing(Management(broker)) as api:
+                yield api
+        finally:
+            server.shutdown()
+
+
+def test_a_listing_is_repeated_after_an_internal_error():
+    with responding(500, 200) as api:
+        assert api.queues() == {}
+
+
+@pytest.mark.parametrize("statuses", [(500, 500, 200), (503, 200)])
+def test_other_failures_are_reported(statuses):
+    failure = pytest.raises(ManagementUnavailable, match=f"HTTP {statuses[0]}")
+    with responding(*statuses) as api, failure:
+        api.queues()

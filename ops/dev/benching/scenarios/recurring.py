@@ -78,7 +78,7 @@ end
 
 
 def run(stage: Stage) -> Findings:
-    most, folder = stage.sizes.schedules, stage.new_file("recurring")
+    most, folder = stage.sizes.recurring, stage.new_file("recurring")
     folder.mkdir()
     with place(folder, stage.servers, stage.sizes.ahead) as at, ExitStack() as stack:
         # The fill writes so fast that Redis would rewrite its append-only file all the time.

@@ -8,6 +8,9 @@ import pytest
 
 from notify.archiver.letters import Redriver, envelope_for_redrive
 from notify.core.deadletter import DeadLetter, from_envelope, read
+from notify.core.endpoints import delivery_of
+from notify.core.kinds import CALLBACK_PREFIX, Kind
+from notify.core.labels import DIGEST_LABEL, RUN_LABEL
 from notify.core.message import (
     ALONE,
     HELD,
@@ -21,7 +24,10 @@ from notify.core.message import (
 )
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
+from notify.core.placeholders import address_of, callback_host
 from notify.errors import QueueFull, StoreUnavailable, Unroutable
+from notify.intake.broadcasts import addressed_to
+from notify.operations.heartbeat import heartbeat
 
 NOW = datetime(2026, 11, 30, tzinfo=UTC)
 ENVELOPE = Envelope(
@@ -31,6 +37,25 @@ ENVELOPE = Envelope(
     first_queued=NOW,
     trace="00-1-2-01",
 )
+RUN = Notification(channel="person", recipient="ada", template="news", data={"issue": 7})
+EVENT = Notification(
+    channel="webhook", recipient=address_of("a"), tenant="a", data={"type": "paid", "data": {}}
+)
+KINDS = {
+    Kind.PLAIN: ENVELOPE.notification,
+    Kind.RUN: RUN,
+    Kind.MESSAGE: ENVELOPE.notification.evolve(labels={RUN_LABEL: RUN.id}),
+    Kind.DIGEST: RUN.evolve(labels={DIGEST_LABEL: RUN.id}),
+    Kind.BROADCAST: RUN.evolve(**addressed_to(topics=["news"], exclude=["bob"])),
+    Kind.EVENT: EVENT,
+    Kind.DELIVERY: delivery_of(EVENT, "main"),
+    Kind.CALLBACK: Notification(
+        channel="webhook",
+        recipient=f"https://{callback_host('shop')}/",
+        id=f"{CALLBACK_PREFIX}a",
+        data={"state": "sent"},
+    ),
+}
 
 
 def letter(reason: Reason, **changes: Any) -> DeadLetter:
@@ -150,6 +175,18 @@ def test_an_unroutable_retry_keeps_its_state_and_its_queue(state) -> None:
     retry = ENVELOPE.evolve(**state)
     again = envelope_for_redrive(unroutable(retry))
     assert (encode_parts(again), again.queue) == (encode_parts(retry), retry.queue)
+
+
+@pytest.mark.parametrize("kind", [each for each in Kind if each is not Kind.HEARTBEAT])
+def test_an_unroutable_retry_of_each_kind_is_unchanged(kind) -> None:
+    retry = ENVELOPE.evolve(notification=KINDS[kind])
+    again = envelope_for_redrive(unroutable(retry))
+    assert again.kind is kind
+    assert (encode_parts(again), again.queue) == (encode_parts(retry), retry.queue)
+
+
+def test_an_unroutable_heartbeat_is_not_published_again() -> None:
+    assert envelope_for_redrive(unroutable(heartbeat("sms", "normal", NOW, 60))) is None
 
 
 def test_a_missing_queue_is_tried_once_for_each_batch() -> None:

@@ -23,7 +23,9 @@ from tests.tools.soak.accounts import MailAccount, Secret, SmsAccount
 from tests.tools.soak.traffic import Traffic
 from tests.tools.soak.usage import judge, usage
 
-SECONDS = 60 * float(os.environ.get("SOAK_MINUTES", "15"))
+# A round takes a second, or longer on a busy machine. Caches and pools fill with work, not with
+# time, so the warm-up and the measurement are counted in rounds.
+ROUNDS = round(60 * float(os.environ.get("SOAK_MINUTES", "15")))
 PROCESSES = ("archiver", "worker urgent", "worker normal", "api", "beat", "exporter")
 ROUNDS_PER_CYCLE = 30
 MAIL = """
@@ -132,16 +134,16 @@ def edit_and_reload(deployment, processes, number):
 @pytest.mark.redis
 @pytest.mark.drill
 @pytest.mark.soak
-@pytest.mark.timeout(SECONDS + 600)
+@pytest.mark.timeout(5 * ROUNDS + 600)
 @pytest.mark.filterwarnings("ignore:Session.login_data:DeprecationWarning")
 def test_memory_descriptors_and_threads_stay_flat(site, capsys):
     """The first third is the warm-up. After it, every other burst of large messages is refused."""
     shop, mails, texts = site
     deployment, traffic = shop.deployment, Traffic(shop)
     processes = {name: start(deployment, name) for name in PROCESSES}
-    warm_up, samples, began = defaultdict(list), defaultdict(list), time.monotonic()
-    while (elapsed := time.monotonic() - began) < SECONDS:
-        is_warm = elapsed > SECONDS / 3
+    warm_up, samples = defaultdict(list), defaultdict(list)
+    for number in range(ROUNDS):
+        began, is_warm = time.monotonic(), number >= ROUNDS / 3
         mails.emails_per_connection = 10 if is_warm else math.inf
         traffic.round()
         cycle, position = divmod(traffic.rounds, ROUNDS_PER_CYCLE)
@@ -153,14 +155,14 @@ def test_memory_descriptors_and_threads_stay_flat(site, capsys):
             traffic.large_dead_letters()
         elif position == 20:
             texts.token.rotate()
-            if elapsed > SECONDS / 2:  # Earlier, a failed rotation would hide a leak of emails.
+            if number > ROUNDS / 2:  # Earlier, a failed rotation would hide a leak of emails.
                 mails.password.rotate()
             deployment.sandbox.clear()
         for name, process in processes.items():
             assert process.poll() is None, f"{name} has ended"
             for resource, value in usage(process.pid).items():
                 (samples if is_warm else warm_up)[name, resource].append(value)
-        time.sleep(max(0, began + elapsed + 1 - time.monotonic()))
+        time.sleep(max(0, began + 1 - time.monotonic()))
 
     wanted, give_up = Counter(traffic.mailboxes), time.monotonic() + 60
     while mails.accepted != wanted and time.monotonic() < give_up:

@@ -213,6 +213,8 @@ def test_a_worker_whose_connections_are_cut_behind_its_back_delivers_again(host:
 def test_stopping_finishes_what_is_in_flight_and_hands_the_rest_back(host: Host) -> None:
     # One of its heartbeats would be counted with what is left in the queue.
     host.run("systemctl", "stop", "notify-exporter")
+    # At its low priority and beside other tests, the first send could end before the last begins.
+    host.shell(f"renice 0 -p $(ls /proc/{host.pid(NORMAL)}/task)")
     recipient = "+491701234571"
     host.slow(recipient, 8)
     ids = [f"drain-{number}" for number in range(40)]

@@ -283,7 +283,8 @@ def test_nothing_is_lost_when_every_container_is_replaced_during_traffic(stack):
         lambda: wanted <= {each["body"] for each in inbox().values()}, "every item", PATIENCE
     )
     assert earlier.items() <= inbox().items()
-    assert json.loads(stack.notify("dead", "list", "--json").stdout)["total"] == 0
+    dead = stack.notify("dead", "list", "--json").stdout
+    assert json.loads(dead)["total"] == 0, dead
 
 
 def test_a_backup_is_restored_into_empty_volumes(stack, tmp_path):

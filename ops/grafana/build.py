@@ -488,7 +488,7 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
                 unit="ops",
             ),
             Panel(
-                title="Receipts as a share of the last hour's messages, by provider",
+                title="Receipts per message in the last hour, by provider",
                 note="A long SMS can have a receipt for each part. Both priorities are counted.",
                 good="Undelivered below 10%, and complaints below 0.3%.",
                 queries=[

@@ -8,10 +8,13 @@ Layout, titles, queries, legends and units come from the dashboards' JSON.
 import json
 import random
 import re
+import secrets
+import shutil
 import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from datetime import UTC, datetime, timedelta
 from io import BytesIO
 from math import nan
 from pathlib import Path
@@ -24,9 +27,10 @@ from matplotlib.axes import Axes
 from PIL import Image
 from tenacity import Retrying, stop_after_delay, wait_fixed
 
-from notify import Client, Notification, load_settings
+from notify import load_settings
 from notify.local import processes
 from notify.local.servers import PrivateServers, ports
+from notify.operations.api_keys import create_key
 from notify.testing.sandbox import Answer, Sandbox
 
 HERE = Path(__file__).resolve().parent
@@ -38,28 +42,57 @@ OUTAGE = range(150, 350)
 VARIABLES = {"__rate_interval": "1m", "channel": "sms", "priority": ".*"}
 # A cell of Grafana's grid, which is 24 cells wide, in pixels.
 CELL_WIDTH, CELL_HEIGHT = 50, 21
-UNITS = {"short": "", "s": "s", "ops": "/s", "bytes": "B"}
+UNITS = {"short": "", "s": "s", "ops": "/s", "bytes": "B", "percentunit": "%"}
+
+
+def wait_until_ready(url: str) -> None:
+    for attempt in Retrying(stop=stop_after_delay(60), wait=wait_fixed(0.5)):
+        with attempt:
+            requests.get(url, timeout=5).raise_for_status()
 
 
 @contextmanager
 def prometheus() -> Iterator[str]:
     """Runs Prometheus, and yields its URL."""
     address = f"127.0.0.1:{ports.choose(['prometheus'])['prometheus']}"
+    shutil.copytree(ROOT / "ops/prometheus", DATA / "monitoring", dirs_exist_ok=True)
+    config = DATA / "monitoring/prometheus.yml"
+    # The simulated outage must not reach an Alertmanager on this host.
+    config.write_text(re.sub(r"(?m)^alerting:\n( .*\n)+", "", config.read_text()))
     command = [
         "prometheus",
-        f"--config.file={ROOT / 'ops/prometheus/prometheus.yml'}",
+        f"--config.file={config}",
         f"--storage.tsdb.path={DATA / 'prometheus'}",
         f"--web.listen-address={address}",
         "--log.level=error",
     ]
     with subprocess.Popen(command) as process:
         try:
-            for attempt in Retrying(stop=stop_after_delay(60), wait=wait_fixed(0.5)):
-                with attempt:
-                    requests.get(f"http://{address}/-/ready", timeout=5).raise_for_status()
+            wait_until_ready(f"http://{address}/-/ready")
             yield f"http://{address}"
         finally:
             process.terminate()
+
+
+def configure(address: str) -> tuple[dict[str, str], str]:
+    """Returns the variables for an API with receipts at this address, and a key for it."""
+    config = shutil.copytree(ROOT / "config", DATA / "config", dirs_exist_ok=True)
+    secret = DATA / "receipts-secret"
+    secret.write_text(secrets.token_hex(32))
+    _, key = create_key(
+        config,
+        name="shop",
+        scopes=["send"],
+        priorities=["urgent", "normal"],
+        expires=datetime.now(UTC) + timedelta(days=90),
+    )
+    variables = {
+        "NOTIFY_CONFIG": str(config),
+        "NOTIFY_API_LISTEN": address,
+        "NOTIFY_RECEIPTS_URL": f"http://{address}/receipts",
+        "NOTIFY_RECEIPTS_SECRET_FILE": str(secret),
+    }
+    return variables, key
 
 
 def play_outage() -> int:
@@ -67,16 +100,20 @@ def play_outage() -> int:
     with ExitStack() as stack:
         servers = stack.enter_context(PrivateServers(DATA / "servers", fresh=True))
         sandbox = stack.enter_context(Sandbox())
-        environ = processes.environment(servers, sandbox, DATA, "dashboards")
-        environ["NOTIFY_CONFIG"] = str(ROOT / "config")
+        api = f"127.0.0.1:{ports.choose(['api'])['api']}"
+        variables, key = configure(api)
+        environ = processes.environment(servers, sandbox, DATA, "dashboards") | variables
         settings = load_settings(environ=environ)
         stack.enter_context(processes.own_virtual_host(settings))
-        commands = processes.commands() | {"exporter": processes.notify("exporter")}
+        commands = processes.commands()
+        commands |= {name: processes.notify(name) for name in ("exporter", "api")}
         stack.enter_context(
             processes.Supervisor(commands, logs=DATA / "log", environ=environ, announce=print)
         )
         processes.wait_until_consumed(settings)
-        client = stack.enter_context(Client(settings))
+        wait_until_ready(f"http://{api}/ready")
+        session = stack.enter_context(requests.Session())
+        session.headers["Authorization"] = f"Bearer {key}"
 
         phone, refused, hook = "+491701234567", "+491701234400", f"{sandbox.http_url}/hook/orders"
         schedule = ("add", "report", "webhook", hook, "--data", "1", "--every", "1m")
@@ -93,7 +130,8 @@ def play_outage() -> int:
         while (second := int(time.time()) - began) <= DURATION:
             status = 500 if second in OUTAGE else 200
             sandbox.script(phone, then=Answer(status=status, delay=random.uniform(0.05, 0.3)))
-            client.send(Notification(**random.choices(traffic, weights=(36, 18, 1, 15, 30))[0]))
+            (body,) = random.choices(traffic, weights=(36, 18, 1, 15, 30))
+            session.post(f"http://{api}/v1/notifications", json=body, timeout=30).raise_for_status()
             time.sleep(random.expovariate(5))
         return began
 
@@ -124,12 +162,14 @@ def draw_panel(axes: Axes, panel: dict[str, Any], url: str, began: int) -> None:
         axes.set(xticks=[], yticks=[])
         return
     # The upper part is left free for the legend.
-    top = 2.3 * (max(0, axes.dataLim.y1) or 1)
+    top = 2.8 * (max(0, axes.dataLim.y1) or 1)
     axes.set(xlim=(0, DURATION / 60), ylim=(-top / 40, top))
     axes.xaxis.set_major_formatter("{x:g} min")
     axes.locator_params(nbins=4)
     if unit in ("s", "B"):
         axes.yaxis.set_major_formatter(ticker.EngFormatter(unit))
+    elif unit == "%":
+        axes.yaxis.set_major_formatter(ticker.PercentFormatter(1))
     else:
         axes.yaxis.set_major_formatter("{x:g}" + unit)
     columns = 2 if panel["gridPos"]["w"] >= 8 else 1

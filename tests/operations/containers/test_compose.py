@@ -257,13 +257,15 @@ def test_nothing_is_lost_when_every_container_is_replaced_during_traffic(stack):
             eventually(lambda: len(inbox()) >= 10 or sending.done(), "traffic", PATIENCE)
             assert call("POST", "people/u42/inbox/read", ids=["shop:0:inbox"])["changed"] == 1
             earlier = inbox()
-            # A worker is stopped in the middle of a send, and must finish it.
-            script = {"recipient": PHONE, "answers": [{"delay": 5}]}
+            # Every send is slow, so a worker is stopped during some, and must finish them.
+            script = {"recipient": PHONE, "answers": [], "then": {"delay": 5}}
             requests.put(f"{SANDBOX}/_sandbox/script", json=script, timeout=30).raise_for_status()
             count = len(accepted)
             eventually(lambda: len(accepted) > count + 2, "the slow send")
             stack.compose("stop", "worker-urgent", "worker-normal")
             assert inspect("worker-normal")["State"]["ExitCode"] == 0
+            log = log_of("worker-normal")
+            assert '"outcome":"unknown"' not in log, log
             count = len(accepted)
             eventually(lambda: len(accepted) > count + 10, "a backlog")
             stack.compose("down")

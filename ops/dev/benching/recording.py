@@ -24,65 +24,60 @@ from notify.stores import Stores
 _SECONDS: Final = 120.0
 
 
-class Recording:
-    """Runs the archiver on the archive at ``url``, which grows from round to round."""
+def record_backlog(stage: Stage, url: str) -> Run:
+    """Runs the archiver on the archive at ``url``, which must be empty.
 
-    def __init__(self, stage: Stage, url: str) -> None:
-        self._stage = stage
-        self._environ = stage.ours(concurrency=1).environ | {"NOTIFY_ARCHIVE_URL": url}
-        self._settings = load_settings(environ=self._environ)
-        self._stream = f"{self._settings.redis.prefix}:{STREAM}"
-        self._written = 0
+    Other contestants flush Redis. With a used archive, the archiver would notice that loss, and
+    restore the ledger while it is measured.
+    """
+    environ = stage.ours(concurrency=1).environ | {"NOTIFY_ARCHIVE_URL": url}
+    settings = load_settings(environ=environ)
+    count, stream = stage.sizes.recorded, f"{settings.redis.prefix}:{STREAM}"
+    with Stores(settings) as stores:
+        _fill(stage, stores, stream, count)
+        archiver = Child(python("notify", "archiver"), environ, stage.new_file("log"))
+        with ending([archiver]):
+            rate, cpu = _follow(archiver, lambda: count - stage.redis.xlen(stream), count)
+        with stores.database.reading() as connection:
+            found = connection.exec_driver_sql("SELECT count(*) FROM notifications").scalar()
+    if found != count:
+        raise Unlike(f"the archive has {found} records instead of {count}")
+    return Run(
+        figures=(
+            Figure(name="Rate", unit="per second", value=rate),
+            Figure(name="CPU", unit="µs each", value=cpu * 1e6),
+        )
+    )
 
-    def run(self, _number: int) -> Run:
-        count, redis = self._stage.sizes.recorded, self._stage.redis
-        with Stores(self._settings) as stores:
-            self._fill(stores, count)
-            archiver = Child(
-                python("notify", "archiver"), self._environ, self._stage.new_file("log")
-            )
-            with ending([archiver]):
-                rate, cpu = _follow(archiver, lambda: count - redis.xlen(self._stream), count)
-            self._written += count
-            with stores.database.reading() as connection:
-                found = connection.exec_driver_sql("SELECT count(*) FROM notifications").scalar()
-        if found != self._written:
-            raise Unlike(f"the archive has {found} of {self._written} records")
-        return Run(
-            figures=(
-                Figure(name="Rate", unit="per second", value=rate),
-                Figure(name="CPU", unit="µs each", value=cpu * 1e6),
-            )
-        )
 
-    def _fill(self, stores: Stores, count: int) -> None:
-        """Adds copies of a real entry, with random ids, recipients and providers' ids."""
-        redis, now = self._stage.redis, datetime.now(UTC)
-        sms = Notification(
-            channel="sms", recipient=RECIPIENT, body="x", template="code", labels={"team": "shop"}
-        )
-        envelope = Envelope(notification=sms, first_queued=now)
-        terms = ClaimTerms(lease=60, retention=60, resend_unknown=False, first_delay=1)
-        claim = stores.ledger.claim(envelope, "bench", terms)
-        assert isinstance(claim, Claimed)
-        receipt = Receipt(provider="gateway", provider_id="id")
-        stores.ledger.record_sent(
-            sms.id,
-            claim,
-            content_hash=sms.content_hash,
-            receipt=receipt,
-            retention=60,
-            envelope=envelope,
-        )
-        ((_, fields),) = redis.xrevrange(self._stream, count=1)
-        redis.delete(self._stream)
-        values = json.loads(fields[b"r"])
-        with closing(redis.pipeline(transaction=False)) as pipeline:
-            for _ in range(count):
-                values[0], values[6], values[12] = f"shop:{uuid4()}", uuid4().hex, uuid4().hex
-                values[7] += 0.0001
-                pipeline.xadd(self._stream, {"r": json.dumps(values), "h": ""})
-            pipeline.execute()
+def _fill(stage: Stage, stores: Stores, stream: str, count: int) -> None:
+    """Adds copies of a real entry, with random ids, recipients and providers' ids."""
+    redis, now = stage.redis, datetime.now(UTC)
+    sms = Notification(
+        channel="sms", recipient=RECIPIENT, body="x", template="code", labels={"team": "shop"}
+    )
+    envelope = Envelope(notification=sms, first_queued=now)
+    terms = ClaimTerms(lease=60, retention=60, resend_unknown=False, first_delay=1)
+    claim = stores.ledger.claim(envelope, "bench", terms)
+    assert isinstance(claim, Claimed)
+    receipt = Receipt(provider="gateway", provider_id="id")
+    stores.ledger.record_sent(
+        sms.id,
+        claim,
+        content_hash=sms.content_hash,
+        receipt=receipt,
+        retention=60,
+        envelope=envelope,
+    )
+    ((_, fields),) = redis.xrevrange(stream, count=1)
+    redis.delete(stream)
+    values = json.loads(fields[b"r"])
+    with closing(redis.pipeline(transaction=False)) as pipeline:
+        for _ in range(count):
+            values[0], values[6], values[12] = f"shop:{uuid4()}", uuid4().hex, uuid4().hex
+            values[7] += 0.0001
+            pipeline.xadd(stream, {"r": json.dumps(values), "h": ""})
+        pipeline.execute()
 
 
 def _follow(archiver: Child, moved: Callable[[], int], count: int) -> tuple[float, float]:

@@ -10,7 +10,7 @@ from benching.deliveries import Place, deliver, refill
 from benching.gateway import FAST, SLOW
 from benching.ours import READY
 from benching.peers.starting import Peers
-from benching.recording import Recording
+from benching.recording import record_backlog
 from benching.rounds import Contestant, alternate, shown
 from benching.saying import say
 from benching.stage import Stage
@@ -93,6 +93,15 @@ def _sender(name: str, measure: Callable[[], Run]) -> Contestant:
     return Contestant(name=name, run=run)
 
 
+def _record_in_sqlite(stage: Stage, _number: int) -> Run:
+    return record_backlog(stage, f"sqlite:///{stage.new_file('archive.sqlite3')}")
+
+
+def _record_in_postgresql(stage: Stage, server: PostgresServer, _number: int) -> Run:
+    with server.database(empty=True) as url:
+        return record_backlog(stage, url)
+
+
 def own(stage: Stage) -> list[Contestant]:
     return [_sender(OURS, partial(Deliveries(stage).ours, stage.sizes.concurrencies[-1]))]
 
@@ -103,9 +112,9 @@ def run(stage: Stage) -> Findings:
     celery = _best(CELERY, who.celery, sizes.baseline_threads)
     dramatiq = _best(DRAMATIQ, who.dramatiq, sizes.baseline_threads)
     with closing(PostgresServer()) as postgresql:
-        archives = {
-            SQLITE: f"sqlite:///{stage.new_file('archive.sqlite3')}",
-            POSTGRESQL: postgresql.url("postgres"),
+        archivers = {
+            SQLITE: partial(_record_in_sqlite, stage),
+            POSTGRESQL: partial(_record_in_postgresql, stage, postgresql),
         }
         contestants = [
             _sender(OURS, partial(who.ours, ours)),
@@ -113,10 +122,7 @@ def run(stage: Stage) -> Findings:
             _sender(DRAMATIQ, partial(who.dramatiq, dramatiq)),
             _sender(SLOW_GATEWAY, partial(who.ours, sizes.in_flight, SLOW)),
             _sender(REPLICA, partial(who.with_replica, ours)),
-            *(
-                Contestant(name=name, run=Recording(stage, url).run, compared=False)
-                for name, url in archives.items()
-            ),
+            *(Contestant(name=name, run=each, compared=False) for name, each in archivers.items()),
         ]
         runs = alternate(contestants, sizes.rounds)
     note = (

@@ -11,7 +11,7 @@ from uuid import uuid4
 from benching import stage as stages
 from benching.children import ending
 from benching.deliveries import SECONDS
-from benching.recording import Recording
+from benching.recording import record_backlog
 from benching.stage import Stage
 from benching.values import Aim, Figure, Findings, Run, Unlike
 from benching.waiting import until
@@ -48,7 +48,7 @@ def run(shared: Stage) -> Findings:
         for name, url in urls.items():
             with closing(DeadLetterStore(url)) as store:
                 store.create()
-                record = partial(Recording(stage, url).run, 0)
+                record = partial(record_backlog, stage, url)
                 sizes[f"Record, {name}"] = _growth(store, record) / stage.sizes.recorded
                 add = partial(_add_letters, store, stage.sizes.delivered)
                 sizes[f"Dead letter, {name}"] = _growth(store, add) / stage.sizes.delivered

@@ -117,7 +117,7 @@ def _listed(sheets: Sequence[str]) -> str:
 
 def _lines(book: CalamineWorkbook, name: str, survey: Survey) -> Iterator[GridLine]:
     """Rows and columns keep the positions that a spreadsheet program shows."""
-    sheet = book.get_sheet_by_name(name)
+    sheet = book.get_sheet_by_name(name, load_merged_cells=False)
     if sheet.start is None or sheet.end is None:
         return
     # calamine's rows begin at the top, but at the first column that has a value.

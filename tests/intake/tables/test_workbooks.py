@@ -138,6 +138,12 @@ def test_a_stray_cell_far_away_is_refused_before_the_sheet_is_loaded():
     )
 
 
+def test_a_merged_cell_has_its_value_only_in_its_first_row():
+    book = workbook(People=[*LIST, [PHONE]])
+    book["People"].merge_cells("B2:B3")
+    assert texts(saved(book)) == ROWS | {3: {"recipient": PHONE}}
+
+
 def test_formatting_far_away_does_not_count():
     book = workbook(People=LIST)
     book["People"]["CA1000000"].number_format = "0.00"

@@ -43,6 +43,21 @@ def lose(site, queue, count):
     return site.losses.recover("--lost-before", "now", "--queue", queue, "--yes")
 
 
+def start_serial_router(site):
+    """Starts a worker for runs that handles one message at a time.
+
+    A repeat that arrives during its run's evaluation waits for the lease to end, and this site's
+    only delay that is long enough takes an hour.
+    """
+    path = site.config / "channels/person.toml"
+    original = path.read_text()
+    path.write_text("[queues.normal]\nnice = 0\nconcurrency = 1\n")
+    try:
+        site.deployment.worker("person")
+    finally:
+        path.write_text(original)
+
+
 def received(site, who):
     return len(site.accepted(who.sms)), len(site.accepted(who.email))
 
@@ -183,7 +198,7 @@ def test_a_step_is_completed_while_its_run_waits_and_not_after_the_fallback(site
             body = {"id": who.run, "channel": "person", "recipient": who.id, "template": workflow}
             assert site.shop.call("POST", "notifications", body | {"variables": {"code": "7"}}).ok
 
-    site.deployment.worker("person")
+    start_serial_router(site)
     site.deployment.worker("email")
     send()
     site.until_archived(f"shop:{fell_back.run}:email", "sent")

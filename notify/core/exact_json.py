@@ -12,6 +12,7 @@ from typing import Any, Final, Self
 _STRING_OR_FLOAT: Final = re.compile(
     r'"(?:[^"\\]++|\\.)*+"|(-?[0-9]++[.e][-+.e0-9]++|NaN|-?Infinity)|[0-9]++'
 )
+_SLICE: Final = 65_536
 
 
 class ExactNumber(float):
@@ -75,3 +76,18 @@ parse_json: Final = json.JSONDecoder(parse_float=read_number).decode
 compact_json: Final = json_writer(ensure_ascii=False, separators=(",", ":"))
 ascii_json: Final = json_writer(separators=(",", ":"))
 readable_json: Final = json_writer(ensure_ascii=False)
+
+
+def readable_size(fields: dict[str, Any]) -> int:
+    """Returns the size of ``readable_json(fields)`` in bytes.
+
+    Long texts are measured in slices, because one long call of the encoder would hold the
+    interpreter lock and stall other threads.
+    """
+    rest, size = fields.copy(), 0
+    for name, value in fields.items():
+        if isinstance(value, str) and len(value) > _SLICE:
+            rest[name] = ""
+            for start in range(0, len(value), _SLICE):
+                size += len(readable_json(value[start : start + _SLICE]).encode()) - len('""')
+    return size + len(readable_json(rest).encode())

@@ -21,7 +21,7 @@ from notify.core.broadcasts import MAX_BROADCAST_ID, BroadcastOrigin, read_audie
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, PERSON_ID, PREFERENCE_CHANNELS
 from notify.core.clock import site_now
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
-from notify.core.exact_json import json_writer, readable_json
+from notify.core.exact_json import json_writer, readable_size
 from notify.core.kinds import Kind, kind_from_fields
 from notify.core.labels import (
     LabelRule,
@@ -433,7 +433,7 @@ class Notification:
     @property
     def size(self) -> int:
         """The size of the JSON form in bytes."""
-        return len(readable_json(self.to_dict()).encode())
+        return readable_size(self.to_dict())
 
     @property
     def size_at_most(self) -> int:

@@ -269,6 +269,15 @@ def test_no_character_exceeds_the_bound(character: str, length: int) -> None:
         assert full.size <= full.size_at_most
 
 
+@pytest.mark.parametrize("character", ["\x01", '"', "\\", "x", "ä", "👋"])
+@pytest.mark.parametrize("length", [1, 65_535, 65_536, 65_537, 131_072, 200_000])
+def test_the_size_is_exact_for_texts_of_any_length(character: str, length: int) -> None:
+    mail = make(
+        "email", subject="Hi", body="a" + character * length, html="ab" + character * length
+    )
+    assert mail.size == len(json.dumps(mail.to_dict(), ensure_ascii=False).encode())
+
+
 def test_a_redirected_copy_is_like_an_evolved_one() -> None:
     hook, url = make("webhook", data={"n": 1}, tenant="acme"), "https://example.com/other"
     before, redirected, evolved = hook.digest, hook.redirected(url), hook.evolve(recipient=url)

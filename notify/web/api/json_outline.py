@@ -14,6 +14,7 @@ from typing import Final
 _SLICE: Final = 8192
 _BRACKET: Final = re.compile(rb"[\[\]{}]")
 _NOT_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
+_NOT_BEFORE_VALUES: Final = bytes(set(range(256)) - set(b"[{,"))
 # Read as signed bytes, these are +1 and -1.
 _DEPTH_CHANGES: Final = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
 
@@ -33,14 +34,17 @@ def outline_of(text: bytes) -> bytearray:
 
 def count_values(outline: bytearray) -> int:
     """Counts the keys of all objects and the items of all arrays."""
-    containers = outline.count(b"[") + outline.count(b"{")
-    empty = outline.count(b"[]") + outline.count(b"{}")
-    return outline.count(b",") + containers - empty
+    count = 0
+    for start in range(0, len(outline), _SLICE):
+        end = start + _SLICE
+        if found := len(outline[start:end].translate(None, _NOT_BEFORE_VALUES)):
+            # An empty container can end in the next slice.
+            empty = outline.count(b"[]", start, end + 1) + outline.count(b"{}", start, end + 1)
+            count += found - empty
+    return count
 
 
 def is_deeper_than(outline: bytearray, limit: int) -> bool:
-    if outline.count(b"[") + outline.count(b"{") <= limit:
-        return False
     return any(max(depths) > limit for _, depths in _depths(outline))
 
 

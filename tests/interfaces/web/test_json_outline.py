@@ -50,6 +50,11 @@ def test_values_and_depth_are_counted_exactly(value, padding, ascii_only):
     assert is_deeper_than(outline, depth_of(value) - 1)
 
 
+@pytest.mark.parametrize("padding", range(8182, 8194))
+def test_an_empty_container_is_recognized_across_two_slices(padding):
+    assert count_values(outline_of(b" " * padding + b"[[],{},[]]")) == 3
+
+
 @given(st.lists(VALUES, max_size=4), PADDING, st.sampled_from([None, 1]))
 def test_rows_parsed_one_by_one_equal_the_whole(rows, padding, indent):
     text = json.dumps({"other": [{}], "rows": rows + FILLER}, indent=indent)

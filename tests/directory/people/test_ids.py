@@ -75,9 +75,8 @@ def test_each_id_is_a_person_of_its_own(client):
 def test_an_id_stays_encoded_under_a_prefix(site):
     with Client(f"{site.proxy}/notify", site.key) as client:
         assert client.put_person("p1/inbox").id == "p1/inbox"
-    assert (
-        httpx.get(f"{site.proxy}/notify/v1/openapi.json").json()["servers"][0]["url"] == "/notify"
-    )
+    document = httpx.get(f"{site.proxy}/notify/v1/openapi.json", timeout=60).json()
+    assert document["servers"][0]["url"] == "/notify"
     assert call(site, "GET", "/notify/v1/people/p1%2Finbox", source="127.0.0.2") == 403
 
 

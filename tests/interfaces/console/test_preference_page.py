@@ -182,7 +182,7 @@ def test_a_post_without_a_known_request_changes_nothing(site, url, people, key):
 def test_opting_in_is_limited_and_opting_out_never_is(url, people, key):
     on = {"action": "save", "news.email.was": "off", "news.email": "on"}
     off = {"action": "save", "news.email.was": "on"}
-    with httpx.Client() as client:
+    with httpx.Client(timeout=60) as client:
         statuses = [client.post(url, data=form).status_code for form in [on, off] * 32]
         assert statuses == [200, 200] * 30 + [429, 200] * 2
         both = client.post(url, data=on | {"comments.email.was": "on"})
@@ -192,7 +192,7 @@ def test_opting_in_is_limited_and_opting_out_never_is(url, people, key):
 
 def test_the_link_of_a_test_key_stores_nothing(site, people):
     url = site.settings.links.preferences_url(TEST_PERSON, "news")
-    assert httpx.post(url, data=ONE_CLICK).status_code == 200
+    assert httpx.post(url, data=ONE_CLICK, timeout=60).status_code == 200
     assert chosen(people, TEST_PERSON) == {}
 
 

@@ -386,7 +386,9 @@ def test_a_server_that_is_away_is_named_and_the_text_is_sent_once_afterwards(
 
 def test_odd_input_gets_a_page_that_says_so(site: Deployment) -> None:
     url = site.console_url
-    with httpx.Client(base_url=url, headers={"Origin": url}, follow_redirects=True) as client:
+    with httpx.Client(
+        base_url=url, headers={"Origin": url}, follow_redirects=True, timeout=60
+    ) as client:
         for path, status, text in (
             ("/nowhere", 404, "no such page"),
             ("/notifications/%00%ff", 404, "No notification has this id"),

@@ -53,7 +53,9 @@ def shop(applications):
 @pytest.fixture
 def console(site, applications):
     url = site.console_url
-    with httpx.Client(base_url=url, headers={"Origin": url}, follow_redirects=True) as client:
+    with httpx.Client(
+        base_url=url, headers={"Origin": url}, follow_redirects=True, timeout=60
+    ) as client:
         yield client
 
 

@@ -240,7 +240,7 @@ def test_an_occurrence_is_the_applications_own(site, schedules):
     put(site, recipient=who.sms, cron=just_now(), zone=None, start=None, labels=labels)
     fire(schedules)
     (fired,) = site.light.schedules.get("weekly").last_occurrences
-    site.until_archived(fired.id, "sent")
+    site.until_archived(fired.id, "delivered")
     (listed,) = site.light.notifications(labels=labels)
     assert (listed.id, listed.labels["schedule"]) == (fired.id, "shop.weekly")
     assert len(site.accepted(who.sms)) == 1
@@ -312,7 +312,7 @@ def test_the_rest_of_a_burst_moves_to_the_bulk_queue(site, schedules, monkeypatc
     normal, bulk = work_queue("sms", "normal"), work_queue("sms", "bulk")
     assert routed == {("crowd", normal): ALLOWANCE, ("crowd", bulk): 5, ("other", normal): 1}
     moved = schedules.get(f"crowd.{ALLOWANCE}").position.history[0].id
-    assert site.until_archived(moved, "sent").priority == "normal"
+    assert site.until_archived(moved, "delivered").priority == "normal"
 
 
 def test_revoking_with_cancel_pauses_the_applications_schedules(site, schedules):

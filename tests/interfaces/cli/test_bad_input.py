@@ -262,8 +262,13 @@ UNAVAILABLE = [
 
 @pytest.mark.parametrize(("arguments", "named"), UNAVAILABLE, ids=lambda value: str(value)[-60:])
 def test_a_service_that_does_not_answer_is_exit_code_4_in_one_line(
-    offline: Callable[..., Ran], arguments: tuple[str, ...], named: str
+    offline: Callable[..., Ran],
+    arguments: tuple[str, ...],
+    named: str,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    # If another process on this machine had the metrics port, a warning would add a line.
+    monkeypatch.setenv("NOTIFY_METRICS_FIRST_PORT", "0")
     ran = offline(*arguments)
     assert (ran.code, ran.out) == (4, "")
     assert ran.err.count("\n") == 1

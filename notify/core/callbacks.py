@@ -8,7 +8,7 @@ from typing import Any, Final, Literal
 from notify.core.consent import OPTED_OUT
 from notify.core.endpoints import endpoint_of
 from notify.core.kinds import CALLBACK_PREFIX
-from notify.core.labels import REPLY_FROM_LABEL
+from notify.core.labels import IN_REPLY_TO_LABEL, REPLY_FROM_LABEL
 from notify.core.notification import CALLBACK_NAME, Notification
 from notify.core.placeholders import callback_host
 from notify.core.record import NotificationRecord, Result, State
@@ -160,6 +160,7 @@ def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) ->
     }
     webhook = _webhook(reply, event, f"sms.{RECEIVED}", reply.at, data)
     labels = {**webhook.labels, REPLY_FROM_LABEL: reply.sender_key}
+    labels[IN_REPLY_TO_LABEL] = answered.id if answered else ""
     webhook = webhook.evolve(labels=labels, created_at=reply.received_at)
     return webhook.for_request(reply.identity[:16])
 

@@ -30,6 +30,9 @@ ENDPOINT_LABEL: Final = "notify.endpoint"
 EVENT_TYPE_LABEL: Final = "notify.event"
 REPLY_FROM_LABEL: Final = "notify.reply_from"
 """The hash of the number whose reply a callback carries. An erasure of the number covers it."""
+IN_REPLY_TO_LABEL: Final = "notify.in_reply_to"
+"""The id of the SMS that a callback's reply answers, or an empty text if it answers none. The
+callback's receiver does not get it, so it may name another application's SMS."""
 IN_BATCH: Final = "notify.batch"
 """The label that names a row's batch if the row has a label ``batch`` of its own."""
 
@@ -64,6 +67,7 @@ INTERNAL_LABELS: Final = {
     DIGEST_LABEL: LabelRule.NOT_ON_RUNS,
     ENDPOINT_LABEL: LabelRule.NONE,
     EVENT_TYPE_LABEL: LabelRule.NONE,
+    IN_REPLY_TO_LABEL: LabelRule.NONE,
 }
 
 
@@ -86,6 +90,10 @@ class InternalLabels:
     @property
     def reply_from(self) -> str | None:
         return self._labels.get(REPLY_FROM_LABEL)
+
+    @property
+    def in_reply_to(self) -> str | None:
+        return self._labels.get(IN_REPLY_TO_LABEL)
 
     @property
     def category(self) -> str | None:

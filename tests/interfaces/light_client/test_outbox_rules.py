@@ -173,7 +173,8 @@ def test_a_row_that_spoils_its_batch_fails_alone(shop, client, name):
 @on_both
 def test_only_independent_sends_pass_a_row_that_is_retried_for_an_hour(shop, client):
     client.problems["stuck"] = "misconfigured"
-    write(shop, "stuck", "passes")
+    write(shop, "stuck", channel="inbox", recipient=7)
+    write(shop, "passes")
     with shop.transaction() as outbox:
         outbox.put_person(7)
         outbox.cancel_labelled("trial", 7)
@@ -191,6 +192,34 @@ def test_only_independent_sends_pass_a_row_that_is_retried_for_an_hour(shop, cli
     assert shop.reasons() == {"stuck": "retries_exhausted"}
     rest = ["PUT", "DELETE", "changed labelled", "broadcast", "DELETE", "goodbye"]
     assert client.requests[4:] == rest
+
+
+@on_both
+def test_a_broken_template_holds_up_only_its_own_people(shop, client):
+    broken = [f"broken{person}" for person in range(12)]
+    client.problems = dict.fromkeys(broken, "misconfigured")
+    for person, id in [*enumerate(broken), (5, "same"), (20, "other")]:
+        with shop.transaction() as outbox:
+            outbox.put_person(person)
+            outbox.send_to(person, "news", id=id)
+    shop.drain(client)
+    assert (client.ids, client.requests.count("PUT")) == (["other"], 13)
+    shop.drain(client, after=HOUR)
+    assert shop.reasons() == dict.fromkeys(broken, "retries_exhausted")
+    assert (client.requests[-2:], shop.pending()) == (["PUT", "same"], [])
+
+
+@on_both
+def test_no_change_passes_a_broadcast(shop, client):
+    client.problems = dict.fromkeys(["first", "all"], "misconfigured")
+    write(shop, "first")
+    with shop.transaction() as outbox:
+        outbox.broadcast("news", topics=["all"], id="all")
+        outbox.put_person(7)
+    shop.drain(client)
+    client.problems.clear()
+    shop.drain(client, after=6)
+    assert client.requests == ["first", "all", "first", "all", "PUT"]
 
 
 def test_a_change_that_is_retried_holds_up_the_persons_sends(shop, client):

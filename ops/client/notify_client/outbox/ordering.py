@@ -24,33 +24,37 @@ def next_rows(pending: Iterable[PendingRow], now: float, limit: int) -> list[Pen
 
 
 def _sendable(pending: Iterable[PendingRow], now: float) -> Iterator[PendingRow]:
-    """Yields rows in order. Once a row has to wait, only independent sends follow."""
+    """Yields rows in order. Once a row has to wait, only independent sends and changes follow."""
     waiting = _WaitingRows()
-    for number, row in enumerate(pending):
+    for row in pending:
         if row.version > VERSION:
             return
         if row.retry_at > now or waiting.hold_up(row):
             waiting.add(row)
-        elif row.kind in SENDS or number == 0:
-            yield row
         else:
-            return
+            yield row
 
 
 class _WaitingRows:
     def __init__(self) -> None:
         self._kinds: set[str] = set()
         self._people: set[str] = set()
+        self._recipients: set[str] = set()
         self._handles: set[str] = set()
 
     def add(self, row: PendingRow) -> None:
         self._kinds.add(row.kind)
         if row.kind == RowKind.CANCELLATION:
             self._handles.update(row.handles.split())
-        elif row.kind not in SENDS:
+        elif row.kind in SENDS:
+            self._recipients.add(row.person)
+        else:
             self._people.add(row.person)
 
     def hold_up(self, row: PendingRow) -> bool:
+        if row.kind == RowKind.CHANGE:
+            is_awaited = row.person in self._people or row.person in self._recipients
+            return is_awaited or RowKind.BROADCAST in self._kinds
         if row.kind not in SENDS:
             return bool(self._kinds)
         if not self._handles.isdisjoint(row.handles.split()):

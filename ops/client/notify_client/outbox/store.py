@@ -96,15 +96,21 @@ class OutboxStore:
         return bool(self._select(f"{sql} ORDER BY id LIMIT 1", now=now))
 
     def pending(self, now: float, limit: int) -> list[PendingRow]:
-        """Returns the first pending rows, without the sends that wait for a retry.
+        """Returns the first pending rows, without most of the sends that wait for a retry.
 
-        The very first row is always included, because only sends may pass it. One statement reads
-        them all: a second could see the end of a transaction whose beginning the first did not.
+        It includes those that hold up another row: the very first, broadcasts, and sends to a
+        person who is changed later. One statement reads them all: a second could see the end of a
+        transaction whose beginning the first did not.
         """
         first = f"SELECT id FROM {self.rows} WHERE aside = FALSE ORDER BY id LIMIT 1"
+        later_change = (
+            f"SELECT 1 FROM {self.rows} later WHERE later.person = this.person"
+            f" AND later.id > this.id AND later.kind = '{RowKind.CHANGE}'"
+        )
         sql = (
-            f"SELECT {', '.join(_PENDING_COLUMNS)} FROM {self.rows} WHERE aside = FALSE"
-            f" AND (retry_at <= :now OR NOT {_IS_SEND} OR id = ({first}))"
+            f"SELECT {', '.join(_PENDING_COLUMNS)} FROM {self.rows} this WHERE aside = FALSE"
+            f" AND (retry_at <= :now OR NOT {_IS_SEND} OR kind = '{RowKind.BROADCAST}'"
+            f" OR id = ({first}) OR (person <> '' AND EXISTS ({later_change})))"
             f" ORDER BY id LIMIT {limit:d}"
         )
         found = self._select(sql, now=now)

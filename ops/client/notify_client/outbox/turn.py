@@ -99,8 +99,11 @@ class RelayTurn:
         for window in _WINDOWS:
             pending = store.pending(now, window)
             chosen = next_rows(pending, now, limit)
-            if _ends_early(chosen, pending) or len(chosen) == limit or len(pending) < window:
+            if len(chosen) == limit or len(pending) < window:
                 break
+            keys = {each.id for each in chosen}
+            if next_rows((each for each in pending if each.id not in keys), now, 1):
+                break  # That row ends the request.
         if not chosen and (newer := [each.id for each in pending if each.version > VERSION]):
             self.outage = newer[0], NotifyError("The row needs a newer release of notify-client")
         return chosen
@@ -108,14 +111,6 @@ class RelayTurn:
     def _withhold(self, store: OutboxStore, row: PendingRow, reason: AsideReason) -> None:
         store.update([row.id], **aside(reason), error_type="", error=_EXPLANATIONS[reason])
         self.set_aside[row.id] = reason
-
-
-def _ends_early(chosen: list[PendingRow], pending: list[PendingRow]) -> bool:
-    """Whether the request ends before the rows that were read, so that more would hardly help."""
-    if not chosen or chosen[-1] is pending[-1]:
-        return False
-    last, following = pending[pending.index(chosen[-1]) :][:2]
-    return chosen[0] is pending[0] or {last.kind, following.kind} != {RowKind.NOTIFICATION}
 
 
 def _after_success(store: OutboxStore, row: PendingRow) -> None:

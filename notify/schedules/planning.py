@@ -46,11 +46,6 @@ class FiringPlan:
     """When there is something to do again; None if the schedule has ended."""
 
 
-def plan(schedule: Schedule, watermark: datetime, now: datetime) -> FiringPlan:
-    """Plans the instants between the watermark and ``now``."""
-    return Backlog(schedule, Position(watermark=watermark), now).plan()
-
-
 class Backlog:
     """The instants up to ``now`` that a schedule has not dealt with."""
 

@@ -18,7 +18,7 @@ from notify.schedules.dispatch import Dispatcher
 from notify.schedules.entry import QUARANTINED, Occurrence, new_entry
 from notify.schedules.entry_store import CHUNK
 from notify.schedules.firing import Firing
-from notify.schedules.planning import plan
+from notify.schedules.planning import Backlog
 from notify.schedules.recipient_index import application_key
 from notify.schedules.retiming import Retimer
 from notify.schedules.schedule import Schedule
@@ -211,7 +211,7 @@ def test_a_new_zone_moves_the_next_occurrence_and_repeats_no_day(rig, settings, 
         entry = schedules.get("own")
         first = datetime(2035, 3, 1, 9, tzinfo=ZoneInfo("Europe/Berlin"))
         done = {first: Occurrence(planned=first, id="first")}
-        planned = plan(entry.schedule, entry.position.watermark, first)
+        planned = Backlog(entry.schedule, entry.position, first).plan()
         assert planned.fire == (first,)
         firing = Firing(entry=entry, schedule=entry.schedule, plan=planned, done=done)
         schedules.write([firing.advanced(entry, first)])

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from notify.schedules.entry import Occurrence, Position, new_entry
 from notify.schedules.firing import Firing
-from notify.schedules.planning import MOST_COUNTED, FiringPlan, plan
+from notify.schedules.planning import MOST_COUNTED, Backlog, FiringPlan
 from notify.schedules.schedule import ON_TIME, Schedule
 
 BERLIN = {"zone": "Europe/Berlin"}
@@ -22,6 +22,10 @@ LATEST: dict[str, Any] = {"policy": "run-latest", "grace": 86400}
 
 def schedule(**values: Any) -> Schedule:
     return Schedule.model_validate({"name": "standup", "recipient": "+491701234567"} | values)
+
+
+def plan(schedule: Schedule, watermark: datetime, now: datetime) -> FiringPlan:
+    return Backlog(schedule, Position(watermark=watermark), now).plan()
 
 
 def at(hour: int, minute: int = 0, second: int = 0, *, day: int = 1) -> datetime:

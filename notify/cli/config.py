@@ -18,7 +18,7 @@ from notify.operations.push_keys import push_key_problems
 from notify.operations.site_export import export_site
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
-from notify.templates import check_templates
+from notify.templates.directory import check_templates, condition_warnings
 from notify.templates.empty_values import empty_value_warnings
 from notify.worker.stopping import stop_problem
 from notify.workflows.checks import check_workflows, workflow_warnings
@@ -77,6 +77,7 @@ def check(context: Context) -> None:
         *provider_warnings(settings),
         *libcurl_problems(settings),
         *workflow_warnings(settings),
+        *condition_warnings(context.templates_directory),
         *empty_value_warnings(settings, context.templates),
     ):
         echo(f"warning: {problem}")

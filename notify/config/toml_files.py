@@ -3,7 +3,7 @@
 import codecs
 import re
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -29,17 +29,17 @@ def decode_text(content: bytes) -> str:
         raise ValueError(f"is not UTF-8 text (line {line}); {_REMEDY}") from None
 
 
-def parse_toml(text: str) -> dict[str, Any]:
+def parse_toml(text: str, parse_float: Callable[[str], Any] = float) -> dict[str, Any]:
     """Raises ``ValueError``, whose message can follow a file's name."""
     try:
-        return tomllib.loads(text)
+        return tomllib.loads(text, parse_float=parse_float)
     except RecursionError:
         raise ValueError("is nested too deeply") from None
-    except ValueError as error:
+    except (ValueError, ArithmeticError) as error:
         raise ValueError(f"is not valid TOML: {error}{_likely_cause(text, error)}") from None
 
 
-def _likely_cause(text: str, error: ValueError) -> str:
+def _likely_cause(text: str, error: Exception) -> str:
     """Names a character at the error's position that looks right, or cannot be seen."""
     position = re.search(r"at line (\d+), column (\d+)", str(error))
     if position is None:

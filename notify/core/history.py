@@ -37,6 +37,8 @@ class Cause(StrEnum):
     STEP_CHOSEN = "step_chosen"
     DIGEST_CHOSEN = "digest_chosen"
     NO_DIGEST = "no_digest"
+    CONDITION_ERROR = "condition_error"
+    """A condition could not be evaluated. It is also the cause of a run's failure."""
     # A step has reached the person.
     SENT = "sent"
     DELIVERED = "delivered"

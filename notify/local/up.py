@@ -42,7 +42,7 @@ from notify.local.servers.cluster import RABBITMQ_ADVANCED_SETTINGS
 from notify.local.servers.ports import LOOPBACK, reserve
 from notify.local.servers.private import lock_directory
 from notify.stores import provision
-from notify.templates import check_templates
+from notify.templates.directory import check_templates, condition_warnings
 from notify.testing.sandbox import Sandbox
 from notify.workflows.checks import check_workflows, workflow_warnings
 
@@ -133,6 +133,7 @@ def run_up(
             *check_workflows(running),
             *purpose_problems(running),
             *workflow_warnings(running),
+            *condition_warnings(running.templates),
             *provider_warnings(running, environ),
             *link_warnings(running, environ),
         ):

@@ -368,6 +368,11 @@ _CAUSES: Final[dict[tuple[str, str], Explanation]] = {
         "flood-capped",
     ),
     (Reason.INVALID, Cause.UNKNOWN_CATEGORY): UNKNOWN_CATEGORY,
+    (Reason.INVALID, Cause.CONDITION_ERROR): Explanation(
+        "a condition of its workflow could not be evaluated",
+        "correct the condition, or the property of the person or the tenant, then replay it",
+        _UNEXPECTED,
+    ),
     (Reason.INVALID, Cause.ITEMS_LOST): Explanation(
         "Redis no longer has the items of this digest",
         "run notify recover, and have the application repeat the items with their ids. A replay"

@@ -1,7 +1,8 @@
 """The comparisons of a workflow's conditions, which are stricter than those of a template's files.
 
-A missing value equals nothing, and has no order. Text that is compared with a number is an error,
-because a number that was stored as text would otherwise never match, and nobody would notice.
+A missing value equals nothing, and has no order. Texts that spell numbers are ordered as numbers.
+Any other comparison of text with a number is an error, because it would never match, and nobody
+would notice.
 """
 
 import operator
@@ -14,9 +15,11 @@ from typing import Any, Final
 from jinja2 import TemplateRuntimeError
 
 from notify.templates.links import unmark
+from notify.templates.text_numbers import for_ordering, resembles_number
 from notify.templates.variables import NotGiven
 
 _Comparison = Callable[[Any, Any], bool]
+_CONVERT: Final = "unless to_number converts it"
 _TYPE_NAMES: Final = (
     (bool, ""),  # a property may be false for some people, and text for others
     (str, "text"),
@@ -38,7 +41,9 @@ def _type_name(value: Any) -> str:
 
 
 def _is_quoted_boolean(value: Any, other: Any) -> bool:
-    return isinstance(other, bool) and isinstance(value, str) and value.lower() in ("true", "false")
+    if not (isinstance(other, bool) and isinstance(value, str)):
+        return False
+    return value.lower() in ("true", "false", *(("1", "yes") if other else ("0", "no")))
 
 
 def _checked(comparison: _Comparison) -> _Comparison:
@@ -47,10 +52,25 @@ def _checked(comparison: _Comparison) -> _Comparison:
             return False
         first, second = _type_name(left), _type_name(right)
         if first and second and first != second:
-            raise TemplateRuntimeError(f"{first} cannot be compared with {second}")
+            remedy = f" {_CONVERT}" if resembles_number(left) and resembles_number(right) else ""
+            raise TemplateRuntimeError(f"{first} cannot be compared with {second}{remedy}")
         if _is_quoted_boolean(left, right) or _is_quoted_boolean(right, left):
             raise TemplateRuntimeError("a boolean cannot be compared with its name as text")
         return comparison(unmark(left), unmark(right))
+
+    return apply
+
+
+def _ordering(comparison: _Comparison) -> _Comparison:
+    checked = _checked(comparison)
+
+    def apply(left: Any, right: Any) -> bool:
+        pair = for_ordering([left, right])
+        if all(isinstance(each, str) and resembles_number(each) for each in pair):
+            raise TemplateRuntimeError(
+                f"a number with separators or a unit has no order {_CONVERT}"
+            )
+        return checked(*pair)
 
     return apply
 
@@ -68,10 +88,10 @@ def _is_in(value: Any, container: Any) -> bool:
 _OPERATORS: Final[Mapping[str, _Comparison]] = {
     "eq": _equals,
     "ne": lambda left, right: not _equals(left, right),
-    "lt": _checked(operator.lt),
-    "lteq": _checked(operator.le),
-    "gt": _checked(operator.gt),
-    "gteq": _checked(operator.ge),
+    "lt": _ordering(operator.lt),
+    "lteq": _ordering(operator.le),
+    "gt": _ordering(operator.gt),
+    "gteq": _ordering(operator.ge),
     "in": _is_in,
     "notin": lambda value, container: not _is_in(value, container),
 }

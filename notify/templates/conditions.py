@@ -12,6 +12,7 @@ from notify.core.properties import PROPERTY_NAME
 from notify.core.tenant import Tenant
 from notify.errors import InvalidNotification
 from notify.templates.comparisons import COMPARISON_TESTS, compare
+from notify.templates.condition_mistakes import find_mistakes
 from notify.templates.environment import TemplateEnvironment
 from notify.templates.formats import FormatOptions
 from notify.templates.jinja2_internals import NodeTransformer
@@ -21,6 +22,10 @@ from notify.templates.variables import NotGiven
 from notify.templates.workflow import DigestRule, Step, Workflow
 
 _FIELDS: Final = {"person": [*vars(person_values(None))], "tenant": [*vars(tenant_values(None))]}
+
+
+class ConditionError(InvalidNotification):
+    """A condition cannot be evaluated. The problem names the condition, and no value."""
 
 
 class ConditionResult(NamedTuple):
@@ -55,13 +60,13 @@ class WorkflowConditions:
     def holds(
         self, condition: str, values: Mapping[str, Any], person: Person, tenant: Tenant | None
     ) -> bool:
-        """Evaluates a condition with checked variables. Raises ``InvalidNotification``."""
+        """Evaluates a condition with checked variables. Raises ``ConditionError``."""
         values = {"person": person_values(person), "tenant": tenant_values(tenant), **values}
         try:
             return bool(self._environment.render(self._files[condition], values, FormatOptions()))
         except ValueError as error:
             problem = f"{str(error).partition(': ')[2]}, in the condition {condition}"
-            raise InvalidNotification("template", problem) from None
+            raise ConditionError("template", problem) from None
 
     def results(
         self, values: Mapping[str, Any], person: Person, tenant: Tenant | None
@@ -71,13 +76,18 @@ class WorkflowConditions:
             condition = rule.condition or ""
             try:
                 yield ConditionResult(key, condition, self.holds(condition, values, person, tenant))
-            except InvalidNotification as error:
+            except ConditionError as error:
                 yield ConditionResult(key, condition, None, error.problem)
+
+    def warnings(self) -> Iterator[str]:
+        """Yields the mistakes that leave a condition valid, each with its key."""
+        for key, rule in self._rules.items():
+            yield from (f"{key}.if: {e}" for e in find_mistakes(self._environment, _source(rule)))
 
     def _compile(
         self, key: str, rule: Step | DigestRule, declared: Collection[str], has_digest: bool
     ) -> Iterator[str]:
-        source = f"{{% if {rule.condition} %}}1{{% endif %}}"
+        source = _source(rule)
         file = self._files[rule.condition] = f"{key}.txt"
         parsed = self._environment.add(file, source)
         if parsed.problems:
@@ -95,6 +105,10 @@ class WorkflowConditions:
                     f"cannot test the variable {min(used)!r}, because a digest has many items;"
                     " test it in the digest's condition"
                 )
+
+
+def _source(rule: Step | DigestRule) -> str:
+    return f"{{% if {rule.condition} %}}1{{% endif %}}"
 
 
 def _name_problems(tree: nodes.Template, declared: Collection[str]) -> Iterator[str]:
@@ -150,6 +164,7 @@ class _ConditionEnvironment(TemplateEnvironment):
 
     def __init__(self) -> None:
         super().__init__()
+        self.optimized = False  # Folding constants takes cubic time in a chain of operators.
         for name in self.filters.keys() - {"default", "length", "sum"}:
             self.filters[name] = _keeping_missing(self.filters[name])
         self.filters.update(_compare=compare, _decimal=Decimal, _list=list)
@@ -158,6 +173,10 @@ class _ConditionEnvironment(TemplateEnvironment):
     def rewrite(self, tree: nodes.Template) -> None:
         _Rewriter().visit(tree)
         super().rewrite(tree)
+
+    def variables_of(self, tree: nodes.Template) -> set[str]:
+        """An expression defines no names, and Jinja2's search always folds constants."""
+        return {each.name for each in tree.find_all(nodes.Name)}
 
 
 def _keeping_missing(apply: Callable[..., Any]) -> Callable[..., Any]:

@@ -136,6 +136,14 @@ def check_templates(directory: Path) -> list[str]:
     return problems
 
 
+def condition_warnings(directory: Path) -> Iterator[str]:
+    """Yields the likely mistakes in the conditions of the valid workflows."""
+    for path in sorted(directory.glob(f"*/{WORKFLOW}")):
+        with suppress(ConfigError):
+            if _NAME.fullmatch(path.parent.name):
+                yield from (f"{path}: {e}" for e in Template(path.parent).conditions.warnings())
+
+
 def _try_samples(template: Template) -> Iterator[str]:
     """Render each channel in each language with all samples, then with the required ones only."""
     required = {n: value for n, value in template.samples.items() if template.variables[n].required}

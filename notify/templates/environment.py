@@ -28,6 +28,8 @@ from notify.templates.variables import NotGiven, check_printable
 
 # A longer result means a mistake in the values, or an attack through them.
 _MAX_CHARACTERS: Final = 1_000_000
+# Python compiles no more nested parentheses, and Jinja2 takes seconds to get there.
+_MAX_DEPTH: Final = 200
 # Operators and filters raise these for values of the wrong type.
 _VALUE_ERRORS: Final = (
     ArithmeticError,
@@ -81,6 +83,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         problems: list[tuple[int, str]] = []
         try:
             tree = self.parse(mark_mentions(text) if name.endswith(".json") else text, name, name)
+            _check_depth(tree)
             problems.extend(_check_syntax(tree))
             problems.extend(check_positions(tree, name))
             attributes = {node.attr for node in tree.find_all(nodes.Getattr)}
@@ -88,7 +91,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             if not name.endswith(".json"):
                 _print_boolean_properties(tree)
             self.rewrite(tree)
-            variables = meta.find_undeclared_variables(tree)
+            variables = self.variables_of(tree)
             self._files.code[name] = self.compile(tree, name, name)
         except jinja2.TemplateSyntaxError as error:
             return ParsedFile(
@@ -112,6 +115,10 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
     def rewrite(self, tree: nodes.Template) -> None:
         """Adapts a checked file before it is compiled."""
         _Rewriter().visit(tree)
+
+    def variables_of(self, tree: nodes.Template) -> set[str]:
+        """Returns the names that a file uses without defining them."""
+        return meta.find_undeclared_variables(tree)
 
     def render(self, name: str, values: Mapping[str, Any], options: FormatOptions) -> str:
         """Render a file. Raises ``ValueError`` with line and reason, but never with a value."""
@@ -158,13 +165,13 @@ def _print_boolean_properties(tree: nodes.Template) -> None:
 
 
 class _Rewriter(NodeTransformer):
-    """Makes comparisons ignore the marks in values, and restricts ``[ ]`` to items."""
+    """Makes the operands of comparisons ``comparable``, and restricts ``[ ]`` to items."""
 
     def visit_Compare(self, node: nodes.Compare) -> nodes.Node:
         self.generic_visit(node)
-        node.expr = filtered(node.expr, "_unmark")
+        node.expr = filtered(node.expr, "_comparable")
         for operand in node.ops:
-            operand.expr = filtered(operand.expr, "_unmark")
+            operand.expr = filtered(operand.expr, "_comparable")
         return node
 
     def visit_Getitem(self, node: nodes.Getitem) -> nodes.Node:
@@ -217,6 +224,13 @@ def _to_json(value: Any) -> Any:
     if isinstance(value, NotGiven):
         return None
     return value.isoformat() if isinstance(value, date) else _to_json(vars(value))
+
+
+def _check_depth(node: nodes.Node, depth: int = 0) -> None:
+    if depth > _MAX_DEPTH:
+        raise jinja2.TemplateSyntaxError("has too many operators in one expression", node.lineno)
+    for child in node.iter_child_nodes():
+        _check_depth(child, depth + isinstance(child, nodes.BinExpr))
 
 
 def _check_syntax(tree: nodes.Template) -> Iterator[tuple[int, str]]:

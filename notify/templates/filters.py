@@ -23,6 +23,7 @@ from markupsafe import Markup, escape
 from notify.templates.formats import FORMAT_FILTERS
 from notify.templates.links import mark, unmark
 from notify.templates.positions import GUARDS
+from notify.templates.text_numbers import comparable, for_ordering, to_number
 from notify.templates.variables import check_printable
 
 # The source of Jinja2's own filters and tests.
@@ -46,12 +47,14 @@ def _sort(
     case_sensitive: bool = False,
     attribute: str | int | None = None,
 ) -> list[Any]:
-    def comparable(item: Any, path: list[str | int]) -> Any:
-        key = unmark(reduce(environment.getitem, path, item))
-        return key.lower() if isinstance(key, str) and not case_sensitive else key
+    def key(item: Any, path: list[str | int]) -> Any:
+        found = unmark(reduce(environment.getitem, path, item))
+        return found.lower() if isinstance(found, str) and not case_sensitive else found
 
-    paths = _paths(attribute)
-    return sorted(value, key=lambda item: [comparable(item, p) for p in paths], reverse=reverse)
+    items = list(value)
+    columns = [for_ordering([key(each, path) for each in items]) for path in _paths(attribute)]
+    rows = sorted(zip(items, *columns, strict=True), key=lambda row: row[1:], reverse=reverse)
+    return [row[0] for row in rows]
 
 
 def _paths(attribute: str | int | None) -> list[list[str | int]]:
@@ -113,7 +116,7 @@ def _item(value: Any, key: Any) -> Any:
 def _on_unmarked(test: Callable[..., bool]) -> Callable[..., bool]:
     @wraps(test)
     def apply(*arguments: Any, **keywords: Any) -> bool:
-        return test(*unmark(arguments), **unmark(keywords))
+        return test(*map(comparable, arguments), **unmark(keywords))
 
     return apply
 
@@ -125,11 +128,12 @@ FILTERS: Final[Mapping[str, Any]] = {
     "nl2br": _nl2br,
     "slack_escape": _slack,
     "sort": _sort,
+    "to_number": to_number,
     "trim": _trim,
     "urlencode": _urlencode,
     "_boolean_as_text": lambda value: str(value).lower() if isinstance(value, bool) else value,
+    "_comparable": comparable,
     "_item": _item,
-    "_unmark": unmark,
 }
 """Those that begin with "_" are added to a file when it is compiled; authors cannot use them."""
 TESTS: Final[Mapping[str, Any]] = {

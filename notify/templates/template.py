@@ -1,7 +1,6 @@
 """Loads and checks a template, and renders the content of notifications from it."""
 
 import re
-import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta, tzinfo
@@ -13,6 +12,7 @@ from typing import Any, Final, TypeVar
 from pydantic import Field, StrictBool, TypeAdapter, ValidationError, field_validator
 
 from notify.config import zonenames
+from notify.config.toml_files import parse_toml
 from notify.config.types import Duration, Strict, describe_error, root_causes
 from notify.core.fitting import largest_fitting
 from notify.core.person import Person
@@ -495,10 +495,13 @@ def _format_language(requested: str | None, written_in: str | None) -> str | Non
 def _read_toml(model: type[_Model], path: Path, text: str) -> _Model:
     """Parse and validate ``template.toml`` or ``workflow.toml``. Raises ``ConfigError``."""
     try:
-        number = Decimal if model is TemplateDeclaration else float
-        return model.model_validate(tomllib.loads(text, parse_float=number))
-    except (tomllib.TOMLDecodeError, RecursionError, ArithmeticError) as error:
-        raise ConfigError([f"{path}: is not valid TOML: {error}"]) from None
+        values = parse_toml(text, Decimal if model is TemplateDeclaration else float)
+    except ValueError as error:
+        raise ConfigError([f"{path}: {error}"]) from None
+    try:
+        return model.model_validate(values)
+    except (RecursionError, ArithmeticError) as error:
+        raise ConfigError([f"{path}: has a value that cannot be read: {error}"]) from None
     except ValidationError as error:
         problems = [
             f"{path}: {_key(item['loc'])}: {describe_error(item)}" for item in error.errors()

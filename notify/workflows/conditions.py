@@ -11,6 +11,7 @@ from notify.core.history import Cause, HistoryEvent
 from notify.core.runs import HistoryKind
 from notify.ledger.runs import NO_DIGEST, Runs
 from notify.templates import Template
+from notify.templates.conditions import ConditionError
 from notify.templates.workflow import DigestRule, Step
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.rendering import Renderer
@@ -31,12 +32,13 @@ def exclusions(evaluation: Evaluation) -> dict[str, Reach]:
 
 
 def undecided_steps(evaluation: Evaluation) -> list[int]:
-    """The indexes of the steps that could send or wait, and whose conditions have no answer."""
+    """The indexes of the steps that could send or wait, and whose conditions are untried."""
     return [
         number
         for number, step in enumerate(evaluation.workflow.steps)
         if step.condition
         and answer_of(evaluation, step) is None
+        and number not in evaluation.condition_errors
         and (step.until == "read" or evaluation.may_use(step.send))
     ]
 
@@ -48,17 +50,26 @@ def answer_of(evaluation: Evaluation, step: Step) -> bool | None:
 
 
 def decide_step(evaluation: Evaluation, number: int, renderer: Renderer) -> None:
-    """Evaluates a step's condition. Raises ``InvalidNotification``."""
+    """Evaluates a step's condition, and keeps its answer or its error.
+
+    Raises ``InvalidNotification`` if the run's variables are invalid.
+    """
     step = evaluation.workflow.steps[number]
-    evaluation.answers[_step_key(step)] = renderer.holds(evaluation, step)
+    try:
+        evaluation.answers[_step_key(step)] = renderer.holds(evaluation, step)
+    except ConditionError as error:
+        evaluation.condition_errors[number] = error.problem
+        evaluation.note(_step_event(number, step, error.problem, Cause.CONDITION_ERROR))
 
 
 def step_taken(number: int, step: Step) -> HistoryEvent:
     """The event of a step that is taken because its condition is true."""
-    detail = f"{' and '.join(step.send)}: the condition {step.condition} is true"
-    return HistoryEvent(
-        HistoryKind.CONDITION, detail, ",".join(step.send), Cause.STEP_CHOSEN, number
-    )
+    return _step_event(number, step, f"the condition {step.condition} is true", Cause.STEP_CHOSEN)
+
+
+def _step_event(number: int, step: Step, text: str, cause: Cause) -> HistoryEvent:
+    detail = f"{' and '.join(step.send)}: {text}"
+    return HistoryEvent(HistoryKind.CONDITION, detail, ",".join(step.send), cause, number)
 
 
 def matching_digest(evaluation: Evaluation, renderer: Renderer) -> DigestRule | None:

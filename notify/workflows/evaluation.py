@@ -62,6 +62,8 @@ class Evaluation:
     """The earlier version from which ``workflow`` has its steps, if the newest does not fit."""
     answers: dict[str, bool] = field(default_factory=dict)
     """The results of the steps' conditions that this evaluation has worked out."""
+    condition_errors: dict[int, str] = field(default_factory=dict)
+    """Why conditions have no answer, by the step's index. The next evaluation tries them again."""
     restoring: bool = False
     """Whether Redis may lack properties for now, so that conditions have to wait."""
     _noted: set[tuple[str, ...]] = field(init=False, repr=False)

@@ -9,6 +9,7 @@ from notify.core.quiet_hours import quiet_period
 from notify.core.times import duration_text
 from notify.recipients import mask
 from notify.stores import Stores
+from notify.templates.conditions import ConditionError
 from notify.templates.template import CONTENT_FIELDS
 from notify.templates.workflow import DigestRule
 from notify.workflows.conditions import answer_of, matching_digest
@@ -26,10 +27,17 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
     plan = router.preview(run)
     evaluation, workflow = plan.evaluation, plan.evaluation.workflow
     quiet = quiet_period(evaluation.quiet, evaluation.zone, evaluation.now)
-    steps = []
-    for step in workflow.steps:
+    steps, is_fallback = [], False
+    for number, step in enumerate(workflow.steps):
         watching = {"until": step.until, "wait": duration_text(step.wait)} if step.wait else {}
-        steps.append({"send": _messages(plan, step.send), **watching})
+        is_usable = any(plan.reach[channel].recipients for channel in step.send)
+        if not (is_usable and (error := evaluation.condition_errors.get(number))):
+            steps.append({"send": _messages(plan, step.send), **watching})
+        elif is_fallback:
+            steps.append({"send": [], "error": error})
+        else:
+            raise ConditionError("template", error)
+        is_fallback = is_fallback or is_usable
     rule = matching_digest(evaluation, router.renderer) if evaluation.may_be_digested else None
     return {
         "workflow": evaluation.template.name,

@@ -45,9 +45,11 @@ from notify.ledger.runs import NO_DIGEST, FixedStep, RunState
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import Command
 from notify.stores import Stores
+from notify.templates.conditions import ConditionError
 from notify.workflows.audiences import PeopleAudience
 from notify.workflows.children import Continuing, event_entry
 from notify.workflows.conditions import (
+    answer_of,
     decide_step,
     exclusions,
     lacks_tested_variables,
@@ -66,6 +68,7 @@ from notify.workflows.routing import (
     Reach,
     Send,
     Situation,
+    condition_failure,
     passed_over,
     route,
     untried,
@@ -206,6 +209,8 @@ class Router:
             if evaluation.state.digest == NO_DIGEST:
                 _apply_lifetime(evaluation)
             outcome = outcome or self._take_steps(evaluation)
+        except ConditionError as error:  # that of a digest
+            return condition_failure(error.problem), events
         except (ConfigError, InvalidNotification) as error:
             return PermanentFailure(Reason.INVALID, _first_line(error)), events
         unreachable = isinstance(outcome, PermanentFailure) and outcome.reason == Reason.UNREACHABLE
@@ -398,6 +403,7 @@ class Router:
                     zone=evaluation.zone,
                     expires_at=evaluation.run.expires_at,
                     undecided=undecided_steps(evaluation) if has_conditions else (),
+                    condition_errors=evaluation.condition_errors,
                 )
             )
             if isinstance(action, Ask):
@@ -412,7 +418,7 @@ class Router:
             if evaluation.left_out:
                 events = [*events, *left_out_notes(evaluation.left_out)]
             planned = evaluation.workflow.steps[action.number]
-            if planned.condition:
+            if planned.condition and answer_of(evaluation, planned):
                 events = [*events, step_taken(action.number, planned)]
             channels = untried(planned.send, evaluation.state)
             step = _new_step(evaluation, action.number, channels, reach, events)
@@ -425,6 +431,7 @@ class Router:
                     self._publish_step(evaluation, step, built)
                 else:  # a receipt has just arrived, or an earlier try has fixed the step
                     evaluation.answers.clear()
+                    evaluation.condition_errors.clear()
                     (states, flooded), reach = self._resume(evaluation), self._reach(evaluation)
             else:
                 reach = self._reach(evaluation)

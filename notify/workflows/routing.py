@@ -65,6 +65,8 @@ class Situation:
     expires_at: datetime | None = None
     undecided: Sequence[int] = ()
     """The steps whose conditions have no answer yet. ``reach`` reflects the false ones."""
+    condition_errors: Mapping[int, str] = field(default_factory=dict)
+    """The steps whose conditions cannot be evaluated, and why."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -159,6 +161,11 @@ def held(until: datetime, zone: tzinfo, now: datetime) -> HistoryEvent:
     )
 
 
+def condition_failure(problem: str) -> PermanentFailure:
+    """The end of a run that has come to a condition which cannot be evaluated."""
+    return PermanentFailure(Reason.INVALID, problem, cause=Cause.CONDITION_ERROR)
+
+
 def _message_state(situation: Situation, id: str) -> State:
     delivered = situation.state.receipts.get(id)
     if delivered is None:
@@ -200,12 +207,16 @@ def _next_step(situation: Situation, events: list[HistoryEvent]) -> Decision:
         return Decision(expired, events)
     if not usable:
         return Decision(_without_a_step(situation), events)
+    errors = situation.condition_errors
+    if usable[0] in errors:
+        return Decision(condition_failure(errors[usable[0]]), events)
     if period := quiet_period(situation.quiet, situation.zone, now):
         until = min(period[1], situation.expires_at or period[1])
         return Decision(Waiting(until), [*events, held(period[1], situation.zone, now)])
     if situation.undecided and (ask := _first_question(situation, left, usable[1:2])):
         return Decision(ask)
-    return Decision(Send(number=usable[0], expires=len(usable) > 1), events)
+    has_fallback = len(usable) > 1 and usable[1] not in errors
+    return Decision(Send(number=usable[0], expires=has_fallback), events)
 
 
 def _first_question(

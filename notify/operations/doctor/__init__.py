@@ -43,7 +43,7 @@ from notify.operations.doctor.checks import (
 )
 from notify.operations.libcurl import libcurl_problems
 from notify.operations.push_keys import push_key_problems
-from notify.templates import check_templates
+from notify.templates.directory import check_templates, condition_warnings
 from notify.workflows.checks import check_workflows
 
 _Facts = TypeVar("_Facts")
@@ -198,7 +198,8 @@ def check_servers(settings: Settings, go_live: bool = False) -> Iterator[Finding
 
 def _check_templates(directory: Path, of_workflows: Sequence[str] = ()) -> list[Finding]:
     problems = [*check_templates(directory), *of_workflows] if directory.is_dir() else []
-    findings = (critical("config-templates", problem) for problem in problems)
+    findings = [critical("config-templates", problem) for problem in problems]
+    findings += (warning("config-templates", each) for each in condition_warnings(directory))
     return unless_fine("config-templates", findings, "every template can be rendered")
 
 

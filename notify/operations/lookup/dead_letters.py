@@ -129,7 +129,11 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
     explained = explain_letter(letter)
     history = explain_attempts(letter.attempts, letter.channel, stores.settings, letter.kind)
     attempts = without_holds(history, letter.channel)
-    is_same = attempts and attempts[-1]["reason"] == letter.reason == Reason.EXPIRED
+    # For these reasons, the last attempt's explanation can be more precise.
+    is_same = attempts and attempts[-1]["reason"] == letter.reason in (
+        Reason.EXPIRED,
+        Reason.INVALID,
+    )
     content, ledger, unsuppressed = letter.notification or {}, None, False
     obstacle = "it was a test of a disabled endpoint" if is_probe(letter) else None
     now, cancelled = site_now(), False
@@ -248,12 +252,16 @@ def explain_attempt(
     reason = "" if facts["outcome"] == EVENT else str(facts["reason"] or "")
     answer = f"{facts['detail']} {facts['answer']}"
     enhanced = enhanced_code(answer) if channel == "email" else ""
+    cause = failure_cause(attempt)
+    means = explain_for(kind, reason, cause, channel).means if reason else ""
+    if means and cause == Cause.CONDITION_ERROR:  # Its detail names the condition, and no value.
+        means += f": {facts['detail']}"
     return facts | {
         "enhanced": enhanced,
         "enhanced_means": enhanced_meaning(enhanced),
         "code": code,
         "code_means": meaning(settings, channel, str(facts["provider"]), code) if code else "",
-        "means": explain_for(kind, reason, failure_cause(attempt), channel).means if reason else "",
+        "means": means,
     }
 
 

@@ -222,7 +222,9 @@ def _attempt(attempt: Mapping[str, Any]) -> Event:
         attempt["means"] and f"{attempt['means']} ({attempt['reason']})",
         _code(attempt["code"], attempt["code_means"]),
         _code(attempt["enhanced"], attempt["enhanced_means"]),
-        attempt["detail"] != attempt["code_means"] and attempt["detail"],
+        attempt["detail"] != attempt["code_means"]
+        and not attempt["means"].endswith(f": {attempt['detail']}")
+        and attempt["detail"],
     )
     return Event(
         at=read_time(attempt["at"]),

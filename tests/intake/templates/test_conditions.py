@@ -9,8 +9,12 @@ from notify.batches.recipient_file import FileFormat, open_recipient_file
 from notify.errors import InvalidInput
 from notify.intake import SendRequest, build
 from notify.templates import Templates, check_templates
+from notify.templates.directory import condition_warnings
 from notify.workflows.checks import longest_run
+from tests.support.cli.running import offline
 from tests.support.workflows.people_site import write_workflow
+
+__all__ = ["offline"]
 
 FILES = {
     "template.toml": """description = "Test"
@@ -54,7 +58,16 @@ def templates_with(directory, workflow, files=FILES):
         ("$no == $other or $no in [$other] or $no is eq($other)", "false"),
         ("$no > 1 or $no <= 1 or $no in 'text' or 'a' in $no", "false"),
         ("$no != 'a' and $no not in ['a'] and $no is undefined and $no|default(3) == 3", "true"),
-        ("$zip > 5", "text cannot be compared with a number"),
+        ("$zip > 5 and 100 > $zip > '5' and $zip is gt(5) and $zip <= 42.0", "true"),
+        ("$zip == '042' or $zip == '42.0' or $zip in ['+42']", "false"),
+        ("$zip|to_number == 42 and $seats|to_number + $zip|to_number * 0.5 == 26", "true"),
+        ("$no|to_number == 0 or $no|to_number < 1", "false"),
+        ("$site > 5", "text cannot be compared with a number,"),
+        ("$site|to_number", "to_number: the value is not a number"),
+        ("day|date('%Y-%m-%d') >= '2027' and '09:30' < '10:00' and '9' < 'a'", "true"),
+        *((f"'{e}' < '999'", "a number with separators") for e in ("1,000", "99,90", "€ 5", "5%")),
+        *((e, "a boolean cannot be") for e in ("'1' == true", "'Yes' != true", "$paid == 'no'")),
+        ("'1' == false", "false"),
         ("$zip == 42", "text cannot be compared with a number"),
         ("$zip not in [42]", "text cannot be compared with a number"),
         ("$seats is ne('5')", "a number cannot be compared with text"),
@@ -86,11 +99,13 @@ def test_a_condition_is_true_or_false_or_an_error(tmp_path, condition, expected)
         (step_if("code.lower()"), "cannot call a function"),
         (step_if("code|safe"), "unknown filter"),
         (step_if("code = 'a'"), "steps.1.if: expected token"),
-        (step_if("code > 1"), "steps.1.if: with the samples, text cannot be compared"),
+        (step_if("code == 1"), "steps.1.if: with the samples, text cannot be compared"),
         (step_if("code or " * 70 + "code"), "at most 500 characters"),
         *((step_if(e), "must be an expression") for e in (" ", True, "{{ code }}", "1 %}{% else")),
         (step_if("code") + 'digest = { wait = "1m" }', "cannot test the variable 'code'"),
         (step_if("count > 1") + 'digest = { wait = "1m" }', "'count' is not declared"),
+        (EMAIL + "quiet =\u00a0[]", "remove the invisible character U+00A0"),
+        (step_if("+".join("1" * 246)), "has too many operators"),
         (EMAIL + "digest = []", "digest: is an empty list"),
         (EMAIL + 'digest = [{ wait = "1m" }, { wait = "2m" }]', "digest.2: is never used"),
         (EMAIL + 'digest = [{ if = "code" }]', "digest.1: needs exactly one of wait and cron"),
@@ -102,6 +117,126 @@ def test_a_check_names_the_key_and_the_problem(tmp_path, workflow, problem):
     templates_with(tmp_path, workflow)
     (found,) = check_templates(tmp_path / "templates")
     assert problem in found.partition("workflow.toml: ")[2]
+
+
+MISTAKES = {
+    "write a number as 1000": (
+        *("total > 1,000", "total >= 99,90", "total > 1,", "$a, $b", "$b and (total > 1,000)"),
+        *("$a in 'pro', 'team'", "$a == 'pro', 'team'", "not (total < 1,5)"),
+    ),
+    "compare it too": (
+        *("$a == 'pro' or 'team'", "$a != 'pro' and 'team'", "$a == ('pro' or 'team')"),
+        *("'pro' or 'team' in tags", "total == 1 or 2", "total == 1 or -1.5", "not 'muted'"),
+        *("$b and ($a == 'x' or '')", "($a if 'x' else $b)"),
+    ),
+    "remove the inner quotation marks": ("\"$a == 'pro'\"", "'false'", "('total > 1')"),
+    "write a comparison": ("1", "0", "[]"),
+    "a list is always true": ("[total > 1]", "$a == 'x' or ['y']", "{'plan': $a}"),
+    "~ joins": ("$a ~ 'pro'",),
+    "names without quotes": ("'$a' == 'pro'", "$b and 'plan' in ['a']", "'total' is defined"),
+    "with itself": ("$a == $a", "total > total"),
+    "any part of it": ("$a in ('professional')", "$a not in 'pro, team'"),
+    "two texts in a row": ("$a in ['free' 'pro']",),
+    "never a list": ("$a == ['pro', 'team']", "$a != ('pro', 'team')"),
+    "comparison is always false": ("10 < total < 5", "$a in []", "$a|lower == 'Pro'"),
+    "comparison is always true": ("tags|length >= 0", "$a|upper != 'de'"),
+    'join them by "and"': (
+        "$a != 'x' or $b or $a != 'y'",
+        "total > 5 or total < 9",
+        "$a or not $a",
+    ),
+    'join them by "or"': (
+        *("$a == 'x' and $a == 'y'", "total < 5 and 10 < total", "$a in ['x'] and $a in ['y']"),
+    ),
+    "remove it, or the rest": ("$a == 'yes' or true", "$a and false"),
+}
+CORRECT = (
+    *("true", "false", "False", "not true", "$a and true", "tenant", "total > 1000"),
+    *("$a in ('pro', 'team')", "$a in ('pro',)", "($a or 'free') == 'pro'", "$a == ($b or 'x')"),
+    *("'a' in tags and 'b' in tags", "'a' in $a or 'b' not in $a", "tags == ['a']", "$a ~ $b"),
+    *("$a != 'x' and $a != 'y'", "$a == 'x' or $a == 'y'", "$a == 'x' and $b == 'y'"),
+    *("total > 5 and total < 5.1", "total < 5 or total > 5", "5 <= total <= 5", "total < -1"),
+    *("tags|length > 0", "tags|length == 0", "$a|lower == 'pro'", "$a|default('1,000')"),
+    *("$a > 'a' and $a < 'b'", "(1 if $a else 0)", "$a == true or $a == false", "$a in ['x', 5]"),
+    *("{'a': true, 'b': false}[$a|default('a')]", "total > 2 * 500", "$a == ''", "$a != 0"),
+)
+
+
+def warnings_of(directory, workflow):
+    templates_with(directory, workflow.replace("$", "person.properties.")).get("w")
+    return [*condition_warnings(directory / "templates")]
+
+
+@pytest.mark.parametrize(("remedy", "condition"), [(k, e) for k in MISTAKES for e in MISTAKES[k]])
+def test_a_mistaken_form_stays_valid_and_gets_a_warning(tmp_path, remedy, condition):
+    found = warnings_of(tmp_path, step_if(condition))
+    assert remedy in found[0].partition("workflow.toml: steps.1.if: ")[2]
+
+
+@pytest.mark.parametrize("condition", CORRECT)
+def test_a_correct_form_gets_no_warning(tmp_path, condition):
+    assert warnings_of(tmp_path, step_if(condition)) == []
+
+
+def test_config_check_and_the_doctor_warn_also_of_a_digests_condition(offline, tmp_path):
+    (found,) = warnings_of(tmp_path, EMAIL + 'digest = [{ wait = "1m", if = "total > 1,000" }]')
+    assert "digest.1.if: a comma" in found
+    checked = offline("config", "check")
+    assert (checked.code, f"warning: {found}" in checked.out) == (0, True)
+    assert found in offline("doctor").out
+
+
+def rendered(directory, text, condition="true", **properties):
+    files = {"sms.txt": "{{ code[:0] }}" + text.replace("$", "person.properties.")}
+    workflow = step_if(condition.replace("$", "person.properties."))
+    template, person = (
+        templates_with(directory, workflow, files).get("w"),
+        {"properties": properties},
+    )
+    assert template.preview_conditions(person=person)[0].text == "true"
+    return template.preview("sms", person=person).body
+
+
+@pytest.mark.parametrize(
+    ("less", "more"),
+    [
+        *(("9", "10"), ("20", "100"), (0, "10"), ("9", 10), ("99.5", "100"), ("-10", "-9")),
+        *(("\u22125", 0.0), ("9", "010"), ("4", "+5"), ("0.4", ".5"), ("999", "1.5E+03")),
+        *(("\uff19", "10"), ("9" * 30, "1" + "0" * 30), (19.98, "19.99"), ("Infinity", "NaN")),
+        *(("2027-09-30", "2027-10-01"), ("1_000", "9")),
+    ],
+)
+def test_conditions_and_files_order_numbers_in_text_alike(tmp_path, less, more):
+    test = "$a < $b and $a <= $b and $b > $a and not $a >= $b and $b is gt($a)"
+    test += " and [$b, $a]|sort|first == $a and [$a, $b]|sort(true)|first == $b"
+    assert rendered(tmp_path, f"{{{{ 'yes' if {test} else 'no' }}}}", test, a=less, b=more) == "yes"
+
+
+@pytest.mark.parametrize(
+    ("value", "expression", "expected"),
+    [
+        ("019.90", "$a|to_number", "19.90"),
+        ("1E+03", "$a|to_number + 1", "1001"),
+        ("1,234.5", "$a|to_number('.')|number(2)", "1234.50"),
+        ("-1.234,5", "$a|to_number(',')", "-1234.5"),
+        ("1\u00a0000", "$a|to_number(',')", "1000"),
+        ("€12,34,567", "$a|trim('€')|to_number('.')", "1234567"),
+        (0, "$a|to_number(',') + $b|to_number|default(2)", "2"),
+        ("19.99", "'same' if 19.99 <= $a <= 19.99 and $a != '19.990'", "same"),
+        ("x", "['9', $a, '10']|sort|join(' ')", "10 9 x"),
+    ],
+)
+def test_numbers_in_a_file(tmp_path, value, expression, expected):
+    assert rendered(tmp_path, f"{{{{ {expression} }}}}", a=value) == expected
+
+
+@pytest.mark.parametrize(
+    ("value", "point"),
+    [*((e, "") for e in ("1,000", "NaN", "1e999", True)), ("9,90", "'.'"), ("9.9", "','"), (1, 2)],
+)
+def test_to_number_guesses_nothing(tmp_path, value, point):
+    with pytest.raises(InvalidNotification, match="to_number: "):
+        rendered(tmp_path, f"{{{{ $a|to_number({point}) }}}}", a=value)
 
 
 def test_a_variable_may_be_used_only_by_a_condition(tmp_path):

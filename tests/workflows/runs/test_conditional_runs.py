@@ -16,6 +16,7 @@ from notify.directory.watch import ConsentWatch
 from notify.operations.doctor import old_workers
 from notify.operations.old_workers import OldWorkerGuard
 from notify.schedules.schedule import notification
+from notify.workflows.preview import preview_run
 from notify.workflows.router import Router
 from tests.support.workflows.families_site import families_site
 from tests.support.workflows.people_site import CONTENT, write_workflow
@@ -46,13 +47,17 @@ REACHED, EXCLUDED = "routed reached None", "skipped not_wanted excluded"
 CASES = {
     "true": (steps(sms=YES, email=""), None, "sms", REACHED),
     "false": (steps(sms=NO, email=""), None, "email", REACHED),
+    "always true": (steps(sms="code == '1' or '2'", email=""), None, "sms", REACHED),
     "tenant": (steps(sms="tenant.properties.plan == 'pro'", email=""), None, "sms", REACHED),
     "all false": (steps(sms=NO, email=NO), None, "", EXCLUDED),
     "false, no address": (steps(webhook=NO), None, "", EXCLUDED),
     "the rest has no address": (steps(sms=NO, webhook=""), None, "", "failed missed no_address"),
     "always remains": (INBOX + steps(sms=NO), None, "inbox", REACHED),
     "error": (steps(sms=ERROR, email=""), None, "", "failed missed invalid"),
-    "error in the fallback": (steps(sms="", email=ERROR), None, "", "failed missed invalid"),
+    "error in the fallback": (steps(sms="", email=ERROR), None, "sms", REACHED),
+    "error, no address": (steps(webhook=ERROR, email=""), None, "email", REACHED),
+    "error after no address": (steps(webhook="", email=ERROR), None, "", "failed missed invalid"),
+    "digest, error in the fallback": (DIGEST + steps(sms="", email=ERROR), None, "sms", REACHED),
     "error not needed": (steps(sms="", email="", inbox=ERROR), None, "sms", REACHED),
     "narrowed": (INBOX + steps(sms=ERROR, email=""), ["email", "push"], "email", REACHED),
     "narrowed to always": (INBOX + BOTH, ["inbox"], "inbox", REACHED),
@@ -124,6 +129,7 @@ def test_what_arrives_and_the_result(site, notify, name):
     assert whole["results"][status["result"]] == 1
     assert status["needs_attention"] == whole["needs_attention"] == ("missed" in outcome)
     assert "private" not in json.dumps(status)
+    assert (ERROR in status["explanation"]) == ("invalid" in outcome)
 
 
 @pytest.mark.promise
@@ -134,6 +140,23 @@ def test_the_fallbacks_answer_is_final_and_decides_the_expiry(site, notify, paid
     (sms,) = work(notify, 0)
     set_properties(site, who, paid=not paid)
     assert (bool(sms.expires_at), channels_of([sms, *work(notify)])) == (paid, arriving)
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(("later", "arriving"), [("many", ""), ("12", "email"), (0, "inbox")])
+def test_an_error_in_the_fallback_matters_only_at_its_step(site, notify, later, arriving):
+    who = site.someone(properties={"summary": "many"})
+    workflow = site.workflow(steps("delivered", sms="", email=ERROR, inbox=""), files=FILES)
+    id = send(notify, who, workflow)
+    shown = preview_run(notify.queues.waiting[0][1].notification, site.settings, notify.stores)
+    assert [ERROR in each.get("error", "") for each in shown["steps"]] == [False, True, False]
+    (sms,) = work(notify, 0)
+    set_properties(site, who, summary=later)
+    assert (sms.expires_at, channels_of(work(notify)[:1])) == (None, arriving)
+    status = site.shop.get(id).json()
+    assert status["state"] == ("routed" if arriving else "failed")
+    assert (f"in the condition {ERROR}" in status["explanation"]) == (not arriving)
+    assert [each["cause"] for each in status["timeline"]].count("condition_error") == 1
 
 
 def test_a_condition_beyond_the_fallback_is_evaluated_later(site, notify):

@@ -1,0 +1,83 @@
+"""Reads and orders texts that spell numbers, as CSV files and the command line store them."""
+
+import operator
+import re
+from collections.abc import Callable, Sequence
+from decimal import Decimal
+from typing import Any, Final
+
+from jinja2 import TemplateRuntimeError, Undefined
+
+from notify.templates.links import unmark
+from notify.templates.variables import PlainDecimal
+
+_MAX_LENGTH: Final = 256
+_PLAIN: Final = re.compile(r"[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d\d?)?")
+# By the decimal separator. Groups of two digits are Indian, as in 12,34,567.
+_GROUPED: Final = {
+    point: re.compile(
+        rf"([-+]?)(\d+|\d{{1,3}}(?:,\d\d)*(?:[{group}'’\s]\d{{3}})+)(?:[{point}](\d+))?"
+    )
+    for point, group in (".,", ",.")
+}
+_UNITS: Final = "$€£¥₹% \u00a0\u202f"
+
+
+def number_of(value: Any) -> Decimal | None:
+    """Returns the value of a number, or of a text such as "-12.50". Otherwise returns None."""
+    if isinstance(value, str):
+        return PlainDecimal(text) if _PLAIN.fullmatch(text := _cleaned(value)) else None
+    is_number = isinstance(value, int | float | Decimal) and not isinstance(value, bool)
+    return PlainDecimal(str(value)) if is_number else None
+
+
+def resembles_number(value: Any) -> bool:
+    """Whether ``number_of`` reads a value, or it is a text such as "1,000", "9,90" or "$5"."""
+    text = _cleaned(value).strip(_UNITS) if isinstance(value, str) else ""
+    return number_of(value) is not None or any(each.fullmatch(text) for each in _GROUPED.values())
+
+
+def to_number(value: Any, point: str | None = None) -> Decimal | Undefined:
+    """The filter ``to_number``. With the decimal separator ``point``, digits may be grouped."""
+    if isinstance(value, Undefined):
+        return value
+    if point is not None and unmark(point) not in _GROUPED:
+        raise TemplateRuntimeError("to_number: the decimal separator must be '.' or ','")
+    if point and isinstance(value, str):
+        if not (match := _GROUPED[unmark(point)].fullmatch(_cleaned(value))):
+            raise TemplateRuntimeError("to_number: the text is not a number with that separator")
+        sign, whole, fraction = match.groups("")
+        value = f"{sign}{''.join(filter(str.isdecimal, whole))}.{fraction}"
+    if (number := number_of(value)) is None:
+        raise TemplateRuntimeError("to_number: the value is not a number such as 1234.50")
+    return number
+
+
+def for_ordering(values: Sequence[Any]) -> Sequence[Any]:
+    """Converts the values to numbers if all of them are or spell numbers."""
+    numbers = [*map(number_of, values)]
+    return values if any(each is None for each in numbers) else numbers
+
+
+def comparable(value: Any) -> Any:
+    """Prepares an operand in a template's file, so that "9" is less than "10" and than 10."""
+    value = unmark(value)
+    return _NumberText(value) if isinstance(value, str) and number_of(value) is not None else value
+
+
+def _cleaned(text: str) -> str:
+    return str(unmark(text)).strip().replace("\u2212", "-") if len(text) <= _MAX_LENGTH else ""
+
+
+def _ordering(comparison: Callable[[Any, Any], bool]) -> Callable[[str, Any], bool]:
+    return lambda text, other: comparison(*for_ordering([str(text), other]))
+
+
+class _NumberText(str):
+    """A text that is ordered as its number, but equals only the same text."""
+
+    __slots__ = ()
+    __lt__ = _ordering(operator.lt)
+    __le__ = _ordering(operator.le)
+    __gt__ = _ordering(operator.gt)
+    __ge__ = _ordering(operator.ge)

@@ -385,9 +385,9 @@ def _encode_or_error(notification: Notification) -> Encoded | NotifyError:
 
 def _path(id: str, kind: str = "notifications") -> str:
     # These would address the list of notifications, or its parent.
-    if id in ("", ".", ".."):
+    if id in (None, "", ".", ".."):
         raise InvalidRequest("id: must not be empty or only full stops", id=id)
-    return f"/{kind}/{quote(id, safe=':')}"
+    return f"/{kind}/{quote(str(id), safe=':')}"
 
 
 def _pages(fetch: Callable[[dict[str, Any]], Any]) -> Iterator[Status]:

@@ -80,8 +80,13 @@ class EmailBackend(BaseEmailBackend):
         if self._client is not None or self._outbox:
             return False
         limits = {"timeout": self._timeout, "retry_for": self._timeout} if self._timeout else {}
-        self._client = client_from_settings(**limits)
-        return True
+        try:
+            self._client = client_from_settings(**limits)
+        except ValueError as error:
+            if not self.fail_silently:
+                raise
+            log.warning("emails cannot be submitted: %s", error)
+        return self._client is not None
 
     def close(self) -> None:
         if self._client is not None:
@@ -91,6 +96,8 @@ class EmailBackend(BaseEmailBackend):
     def send_messages(self, email_messages: Sequence[EmailMessage]) -> int:
         """Returns how many were accepted. Raises the first error, unless ``fail_silently``."""
         opened = self.open()
+        if self._client is None and not self._outbox:
+            return 0
         try:
             return sum(self._send(each) for each in email_messages if each.recipients())
         finally:

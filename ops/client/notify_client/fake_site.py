@@ -33,12 +33,14 @@ class ExportedSite:
         self.address_channels: list[str] = self._site["address_channels"]
 
     def check_request(self, method: str, path: str, content: Mapping[str, Any]) -> None:
-        """For all requests but notifications, which a batch refuses one by one."""
+        """Checks a body or a query, except notifications, which a batch refuses one by one."""
         match method, path.split("/")[1:]:
             case ("POST", ["broadcasts"]) | ("PUT", ["schedules", _]):
                 self.check_send(content, recurring=method == "PUT")
-            case "POST", ["suppressions", *_]:
-                self._check_suppression(content.get("channel"))
+            case "GET" | "POST", ["suppressions", *_] | ["notifications", "search"]:
+                self._check_channel(content.get("channel"))
+            case "GET", ["notifications"]:
+                self._check_channel(content.get("channel"))
             case "PATCH", ["people", _, "preferences"]:
                 self._check_preferences(content)
             case "PUT" | "PATCH", ["tenants", _]:
@@ -74,8 +76,8 @@ class ExportedSite:
         if name is not None and name not in self._site["callbacks"]:
             raise NotAllowed(f"callback: the site has no callback {name}", type="not-allowed")
 
-    def _check_suppression(self, channel: str | None) -> None:
-        """A channel need not be configured to have suppressions."""
+    def _check_channel(self, channel: str | None) -> None:
+        """A channel need not be configured to have suppressions or records."""
         if channel is not None:
             _require_known("channel", channel, [*self._site["preference_channels"], "person"])
 

@@ -1,6 +1,7 @@
 """What an application sends, and its JSON form."""
 
 import json
+import sys
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -105,4 +106,7 @@ def _to_json(value: Any) -> Any:
             return str(value)
         case Mapping():
             return dict(value)
+    django = sys.modules.get("django.utils.functional")
+    if django and isinstance(value, django.Promise):  # such as the result of gettext_lazy
+        return str(value)
     raise TypeError(f"it has a value of the type {type(value).__name__}")

@@ -216,7 +216,7 @@ class _FakeServer(Transport):
         tenant = str((query or {}).get("tenant") or "")
         check_tenant_id(tenant or None, "tenant")
         if self.site:
-            self.site.check_request(method, path, content)
+            self.site.check_request(method, path, (query or {}) if method == "GET" else content)
         match method, path.split("/")[1:]:
             case "POST", ["notifications"]:
                 result = self._accept(content)

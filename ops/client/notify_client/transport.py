@@ -125,7 +125,7 @@ def _read(response: requests.Response) -> Reply:
     message = f"The response (HTTP {status}) is not from Notify; check the URL and the proxy"
     if status >= 500 or status in (408, 429):
         raise Unavailable(message, retry_after=retry_after, foreign=True)
-    raise NotifyError(message, foreign=True)
+    raise NotifyError(message, type="too-large" if status == 413 else None, foreign=True)
 
 
 def _delay(state: tenacity.RetryCallState) -> float:

@@ -118,6 +118,14 @@ def test_nothing_is_dropped_silently(fields, error, cause, caplog):
     assert cause in caplog.text
 
 
+def test_a_missing_key_is_silent_only_on_request(monkeypatch, caplog):
+    monkeypatch.delenv("NOTIFY_API_KEY")
+    with pytest.raises(ValueError, match="NOTIFY_API_KEY"):
+        mail.send_mail("Hello", "Text", None, ["a@example.com"])
+    assert mail.send_mail("Hello", "Text", None, ["a@example.com"], fail_silently=True) == 0
+    assert "NOTIFY_API_KEY" in caplog.text
+
+
 def test_a_message_overrides_the_default_fields():
     defaults = {"priority": "bulk", "reply_to": "a@example.com", "labels": {"a": "1", "b": "1"}}
     message = mail.EmailMessage("Hello", "Text", to=["a@example.com"])

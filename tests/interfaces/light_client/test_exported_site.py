@@ -167,6 +167,8 @@ def test_preferences(clients, choices, expected):
         (lambda client: client.update_person(WHO, addresses={"smss": NUMBER}), "smss"),
         (lambda client: client.update_person(WHO, addresses={"sms": None}), None),
         (lambda client: client.suppress("smss", NUMBER, reason="asked"), "channel"),
+        (lambda client: [*client.notifications(channel="smss")], "channel"),
+        (lambda client: [*client.search("smss", NUMBER)], "channel"),
         (lambda client: client.send_event(WHO, "paid", {}, lables={}), "lables"),
     ],
 )

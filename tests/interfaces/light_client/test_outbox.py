@@ -209,6 +209,18 @@ def test_rows_wait_while_notify_is_stopped(shops, database, client, site):
         check_arrivals(site, number, names)
 
 
+def test_rows_wait_while_the_urls_path_is_wrong(shop, client, site):
+    id = client.send("sms", new_number(), body="Later", send_at=tomorrow()).id
+    with shop.transaction() as outbox:
+        outbox.cancel(id)
+        outbox.put_person(uuid4().hex, language="de")
+    with Client(f"{site.api_url}/api") as wrong:
+        for _ in range(2):
+            assert "not at this URL" in str(shop.drain(wrong, after=30 * 86400).waiting_for)
+    drain(shop, client)
+    assert (client.status(id).state, shop.reasons()) == ("cancelled", {})
+
+
 def test_rows_wait_for_a_valid_key_and_for_its_rate(shop, site):
     number = new_number()
     with shop.transaction() as outbox:

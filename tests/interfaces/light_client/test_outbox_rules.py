@@ -4,16 +4,19 @@ import inspect
 import json
 import threading
 from datetime import datetime, timedelta
+from io import BytesIO
 from pathlib import Path
 
 import pytest
+import requests
 import sqlalchemy as sa
+from django.utils.functional import lazystr
 from notify_client import Client, InvalidRequest, NotFound, NotifyError, Unavailable
 from notify_client.errors import from_problem
 from notify_client.outbox.verdicts import judge
 from notify_client.outbox.writing import OutboxWriter
 from notify_client.testing import FakeClient
-from notify_client.transport import Reply
+from notify_client.transport import Reply, _read
 from sqlalchemy.orm import scoped_session, sessionmaker
 
 from notify.web.api.problems import PROBLEM_TYPES
@@ -45,6 +48,8 @@ class Scripted(FakeClient):
         return [each["id"] for each in self.sent]
 
     def _request(self, method, path, *, body=None, query=None):
+        if method == "GET":
+            return self._respond(method, path, query=query)
         content = json.loads(body or "{}")
         items = content.get("notifications", [content])
         self.requests.append(" ".join(each.get("id", method) for each in items))
@@ -121,8 +126,9 @@ def test_each_problem_of_the_api_has_its_verdict():
 
     assert with_verdict("WAIT") == {
         *("no-key", "too-fast", "too-many-streams", "unconfirmed"),
-        *("broker-unavailable", "ledger-unavailable", "archive-unavailable"),
+        *("broker-unavailable", "ledger-unavailable"),
     }
+    assert with_verdict("POSTPONE") == {"archive-unavailable"}
     assert with_verdict("RETRY") == {"internal", "misconfigured", "not-declared", "queue-full"}
     assert with_verdict("DONE") == set()
     assert with_verdict("DONE", "cancellation") == {"not-found", "too-late"}
@@ -222,6 +228,34 @@ def test_no_change_passes_a_broadcast(shop, client):
     assert client.requests == ["first", "all", "first", "all", "PUT"]
 
 
+def test_sends_pass_a_row_that_needs_the_archive_however_long_that_is_down(shop, client):
+    client.problems["DELETE"] = "archive-unavailable"
+    with shop.transaction() as outbox:
+        outbox.cancel_labelled("trial", 7)
+    write(shop, "a")
+    for seconds in (0, DAY):
+        shop.drain(client, after=seconds)
+    assert (client.ids, shop.pending()) == (["a"], ["cancellation"])
+    client.problems["DELETE"] = "not-allowed"
+    shop.drain(client, after=6)
+    assert "trial=7" in next(shop.aside.list()).target
+
+
+def test_a_row_that_is_too_large_for_a_proxy_fails_alone(shop, client):
+    response = requests.Response()
+    response.status_code, response.raw = 413, BytesIO(b"<h1>Too large</h1>")
+    write(shop, *"abc")
+    client.during = lambda: "b" in client.requests[-1] and _read(response)
+    shop.drain(client)
+    assert (client.ids, shop.reasons()) == (["a", "c"], {"b": "refused"})
+
+
+def test_a_lazy_text_is_stored_as_text(shop, client):
+    write(shop, "a", body=lazystr("Hallo"))
+    shop.drain(client)
+    assert client.sent[0]["body"] == "Hallo"
+
+
 def test_a_change_that_is_retried_holds_up_the_persons_sends(shop, client):
     client.problems["PUT"] = "internal"
     with shop.transaction() as outbox:
@@ -267,6 +301,7 @@ def test_a_refused_change_sets_sends_aside_until_a_newer_one_succeeds(shop, clie
         ("a", lambda outbox: outbox.cancel("a")),
         ("a", lambda outbox: outbox.cancel("shop:a")),
         ("shop:a", lambda outbox: outbox.cancel("a")),
+        ("8", lambda outbox: outbox.cancel(8)),
         ("order:7", lambda outbox: outbox.cancel("order:7")),
         ("a", lambda outbox: outbox.cancel_labelled("trial", 7)),
     ],

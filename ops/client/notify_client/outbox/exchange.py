@@ -4,7 +4,7 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from notify_client.errors import NotifyError, from_problem
+from notify_client.errors import NotFound, NotifyError, from_problem
 from notify_client.outbox.rows import RowKind, StoredRequest
 from notify_client.transport import Transport
 
@@ -19,10 +19,25 @@ def exchange(
         [only] = requests
         body, query = only.body.encode() or None, json.loads(only.query or "{}")
         _confirm(kind, transport.request(only.method, only.path, body=body, query=query).json)
+    except NotFound:
+        _check_url(transport)
+        raise
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         message = "The response is not from Notify; check the URL and the proxy"
         raise NotifyError(message, foreign=True) from error
     return [None]
+
+
+def _check_url(transport: Transport) -> None:
+    """Raises unless the API is at the URL. Notify answers an unknown route like an unknown id."""
+    try:
+        transport.request("GET", "/notifications", query={"limit": 1})
+    except NotFound:
+        message = "Notify's API is not at this URL; check its path and the proxy"
+        raise NotifyError(message, type="not-found", foreign=True) from None
+    except NotifyError as error:
+        if error.foreign or error.type is None:
+            raise
 
 
 def _send_batch(

@@ -75,8 +75,8 @@ def send_handles(id: str, labels: Mapping[str, object]) -> str:
     return " ".join([by_id, *(label_handle(*each) for each in labels.items())])
 
 
-def id_handles(id: str) -> str:
-    return _hashes(f"id {id}", f"rest {_without_prefix(id)}")
+def id_handles(id: object) -> str:
+    return _hashes(f"id {id}", f"rest {_without_prefix(str(id))}")
 
 
 def label_handle(name: str, value: object) -> str:

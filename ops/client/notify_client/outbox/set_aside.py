@@ -20,6 +20,8 @@ class SetAsideRow:
     id: str | None
     """The id of a send."""
     person: str | None
+    target: str
+    """The request's path and query, which name what a cancellation covers."""
     created_at: datetime
     reason: str
     """One of "refused", "retries_exhausted", "person_not_changed" and "unconfirmed"."""
@@ -44,6 +46,7 @@ class SetAside:
                     kind=row["kind"],
                     id=row["send_id"] or None,
                     person=row["person"] or None,
+                    target=f"{row['path']} {row['query']}".strip(),
                     created_at=datetime.fromtimestamp(row["created_at"], UTC),
                     reason=row["reason"],
                     error_type=row["error_type"] or None,

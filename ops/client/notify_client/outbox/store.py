@@ -24,7 +24,7 @@ _IS_FAILED_CHANGE: Final = f"aside AND NOT superseded AND kind IN {tuple(map(str
 _PENDING_COLUMNS: Final = tuple(each.name for each in fields(PendingRow))
 _ASIDE_COLUMNS: Final = (
     *("id", "kind", "send_id", "person", "handles", "created_at"),
-    *("reason", "error_type", "error", "superseded"),
+    *("reason", "error_type", "error", "superseded", "path", "query"),
 )
 PENDING: Final[Mapping[str, Any]] = {
     "aside": False,

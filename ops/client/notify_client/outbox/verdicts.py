@@ -29,14 +29,20 @@ class RowVerdict(Enum):
     """No row can be sent now."""
     RETRY = auto()
     """This row cannot be sent now."""
+    POSTPONE = auto()
+    """An outage stops this row, but not those that only send."""
     REFUSED = auto()
 
 
 def judge(kind: str, error: NotifyError | None) -> RowVerdict:
     if error is None:
         return RowVerdict.DONE
+    if error.type == "too-large":  # also from a proxy
+        return RowVerdict.REFUSED
     if error.foreign or error.type == "no-key":
         return RowVerdict.WAIT
+    if error.type == "archive-unavailable":
+        return RowVerdict.POSTPONE
     if error.retryable:
         return RowVerdict.RETRY if error.type in (*_NOT_QUEUED, "internal") else RowVerdict.WAIT
     if kind == RowKind.CANCELLATION and isinstance(error, NotFound | TooLate):
@@ -56,6 +62,8 @@ def after_failure(
         changes["attempted_at"] = row.attempted_at
     if verdict is RowVerdict.WAIT:
         return changes
+    if verdict is RowVerdict.POSTPONE:
+        return changes | {"retry_at": now + _SHORTEST_DELAY}
     if verdict is RowVerdict.REFUSED:
         return changes | aside(AsideReason.REFUSED)
     since = now if row.failing_since is None else row.failing_since
@@ -75,4 +83,5 @@ def _may_be_accepted(error: NotifyError) -> bool:
         if isinstance(cause, _NOT_CONNECTED):
             return False
         cause = cause.__cause__ or cause.__context__
-    return error.foreign or (error.retryable and error.type not in (*_NOT_QUEUED, "too-fast"))
+    is_refusal = error.type in (*_NOT_QUEUED, "too-fast", "too-large", "not-found")
+    return (error.foreign or error.retryable) and not is_refusal

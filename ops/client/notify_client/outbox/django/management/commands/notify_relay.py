@@ -46,7 +46,7 @@ class Command(BaseCommand):
         if options["list"]:
             for row in outbox.set_aside().list():
                 at, subject = row.created_at.isoformat(timespec="seconds"), row.id or row.person
-                columns = (str(row.key), at, row.kind, subject or "-", row.reason, row.error)
+                columns = (str(row.key), at, row.kind, subject or row.target, row.reason, row.error)
                 self.stdout.write("\t".join(columns))
         elif options["retry"]:
             self._apply(outbox.set_aside().retry, options["retry"], "will be retried")

@@ -4,7 +4,6 @@ import hashlib
 import hmac
 import re
 import secrets
-import unicodedata
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
@@ -15,6 +14,7 @@ from notify.config.entries import CONSOLE_USERS
 from notify.config.toml_files import read_toml
 from notify.config.types import Strict, describe_error
 from notify.config.web import Role
+from notify.core.normal_forms import normalized
 from notify.errors import ConfigError
 
 USERS_FILE: Final = CONSOLE_USERS.file
@@ -38,7 +38,7 @@ class ConsoleUser(Strict):
 def hash_password(password: str, salt: bytes | None = None) -> str:
     """Hashes with the cost that OWASP's Password Storage Cheat Sheet gives for 16 MiB."""
     salt = salt or secrets.token_bytes(16)
-    typed = unicodedata.normalize("NFKC", password).encode(errors="replace")
+    typed = normalized("NFKC", password).encode(errors="replace")
     hashed = hashlib.scrypt(typed, salt=salt, n=1 << 14, r=8, p=5, dklen=32)
     return f"scrypt:{salt.hex()}:{hashed.hex()}"
 

@@ -5,6 +5,8 @@ import unicodedata
 from collections.abc import Collection
 from typing import Final
 
+from notify.core.normal_forms import normalized
+
 # "Please cancel" is more likely about an appointment than about all SMS.
 _ONLY_ALONE: Final = ("CANCEL", "END")
 _COURTESY: Final = (
@@ -27,10 +29,10 @@ def keyword_form(text: str) -> str:
     """
     letters = (
         each if unicodedata.category(each)[0] in "LMN" else " "
-        for each in unicodedata.normalize("NFKD", text)
+        for each in normalized("NFKD", text)
         if not "\u0300" <= each <= "\u036f" and not "\ufe00" <= each <= "\ufe0f"
     )
-    words = unicodedata.normalize("NFC", "".join(letters)).split() or text.split()
+    words = normalized("NFC", "".join(letters)).split() or text.split()
     return " ".join(words).upper()
 
 

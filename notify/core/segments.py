@@ -12,6 +12,8 @@ import unicodedata
 from dataclasses import dataclass
 from typing import Final, Literal
 
+from notify.core.normal_forms import normalized
+
 # TS 23.038, 6.2.1, without code 0x1b, which is the escape to the extension table (6.2.1.1).
 _BASIC: Final = frozenset(
     "@£$¥èéùìòÇ\nØø\rÅåΔ_ΦΓΛΩΠΨΣΘΞÆæßÉ !\"#¤%&'()*+,-./0123456789:;<=>?"
@@ -136,9 +138,6 @@ TRANSLITERATIONS: Final = {c: text for text, characters in _REPLACES.items() for
 """Replacements for characters that GSM 7-bit lacks."""
 # NFC would replace these ideographs by others that look different, also in people's names.
 _LOOKALIKES: Final = re.compile("([\uf900-\ufaff\U0002f800-\U0002fa1f]+)")
-# NFC sorts a letter's marks in quadratic time, so it gets short pieces. If it can, a piece ends
-# before ASCII or a space, which are never composed with what precedes them.
-_PIECE: Final = re.compile(r".{1,128}[^\x00-\x7f\s]{0,128}", re.DOTALL)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -180,7 +179,7 @@ def prepare_text(text: str, *, transliterate: bool) -> PreparedText:
 def _composed(text: str) -> PreparedText:
     """The text in NFC if that form is cheaper to send, or else unchanged."""
     parts = _LOOKALIKES.split(text)
-    parts[::2] = map(_in_nfc, parts[::2])
+    parts[::2] = [normalized("NFC", each) for each in parts[::2]]
     given = PreparedText(text=text, segments=count(text))
     joined = "".join(parts)
     if joined == text:
@@ -190,12 +189,6 @@ def _composed(text: str) -> PreparedText:
     became_gsm = before.forced_by and not after.forced_by
     shorter = (after.segments, after.units) < (before.segments, before.units)
     return composed if became_gsm or shorter else given
-
-
-def _in_nfc(text: str) -> str:
-    if text.isascii():
-        return text
-    return "".join(unicodedata.normalize("NFC", piece[0]) for piece in _PIECE.finditer(text))
 
 
 def character_name(character: str) -> str:

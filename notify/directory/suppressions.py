@@ -9,7 +9,7 @@ Every change goes through the change log (``changes``).
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import islice
 from typing import Any, Final, Literal, NamedTuple, cast
@@ -35,7 +35,7 @@ from notify.directory import suppression_scripts as scripts
 from notify.directory.changes import log_key, state_key
 from notify.directory.erasures import mark_key, read_mark
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
-from notify.recipients import hash_recipient, mask
+from notify.recipients import all_forms, hash_recipient, mask, other_forms
 from notify.redis_client.connection import Command, Replication, Script, SharedRedis, translated
 
 # The reason for an endpoint that was given up after nothing but failures.
@@ -388,7 +388,14 @@ class SuppressionList:
 
         Replies may be repeated and out of order: each works once, and the latest one decides. A
         START raises ``LedgerUnavailable`` while the STOP may exist only in the archive.
+
+        Each form of the number gets its own entry, so that a send still needs only one lookup.
         """
+        forms = all_forms(reply.channel, reply.sender)
+        changed = [self._apply_to_form(replace(reply, sender=each)) for each in forms]
+        return any(changed)
+
+    def _apply_to_form(self, reply: Reply) -> bool:
         name = hash_recipient(reply.channel, reply.sender)
         done, started = (f"{self._prefix}:reply:{name}:{end}" for end in (reply.identity, "start"))
         keys = (*self._keys(reply.channel, name), done, started)
@@ -403,7 +410,7 @@ class SuppressionList:
             command = scripts.START.command(keys, (*common, _since(found), int(bool(own))))
         self._replication.confirm(self._prefix, command)
         if command.reply == scripts.CHANGED_MEANWHILE:
-            return self.apply_reply(reply)
+            return self._apply_to_form(reply)
         return _changed(command.reply)
 
     # What operators and applications do.
@@ -457,14 +464,24 @@ class SuppressionList:
         return added
 
     def remove(self, channel: str, recipient: str, *, by: str = "") -> bool:
-        """Ends a suppression and forgets the failures. Returns False if there was none."""
-        return self.remove_by_key(channel, hash_recipient(channel, recipient), by=by)
+        """Ends the suppression of each form of a recipient, and forgets the failures.
+
+        Returns False if there was none.
+        """
+        keys = [hash_recipient(channel, each) for each in all_forms(channel, recipient)]
+        return self._remove(channel, keys, by)
 
     def remove_by_key(self, channel: str, key: str, *, by: str = "") -> bool:
-        """Like ``remove``, for a recipient of whom only the hash is known."""
-        removed: Command[int] = scripts.REMOVE.command(self._keys(channel, key), ("", key, by))
-        self._replication.confirm(self._prefix, removed)
-        return _changed(removed.reply)
+        """Like ``remove``, by the hash. Other forms are found only if the entry has the number."""
+        return self._remove(channel, [key, *_other_keys(self.get_by_key(channel, key))], by)
+
+    def _remove(self, channel: str, keys: Sequence[str], by: str) -> bool:
+        commands: list[Command[int]] = [
+            scripts.REMOVE.command(self._keys(channel, key), ("", key, by)) for key in keys
+        ]
+        self._replication.confirm(self._prefix, *commands)
+        removed = [_changed(each.reply) for each in commands]
+        return any(removed)
 
     def remove_unprotected(
         self, channel: str, key: str, *, by: str
@@ -478,7 +495,11 @@ class SuppressionList:
         self._replication.confirm(self._prefix, removed)
         if removed.reply == scripts.CHANGED_MEANWHILE:
             return self.remove_unprotected(channel, key, by=by)
-        return "removed" if _changed(removed.reply) else "absent"
+        if not _changed(removed.reply):
+            return "absent"
+        for other in _other_keys(found):
+            self.remove_unprotected(channel, other, by=by)
+        return "removed"
 
     def erase(self, channel: str, recipient: str, *, by: str = "") -> bool:
         """Forgets the recipient's address and failures. Returns False if it is not suppressed.
@@ -486,10 +507,12 @@ class SuppressionList:
         The suppression itself stays, under the hash: a person who opted out remains opted out.
         The archive deletes the recipient's history when it gets this change.
         """
-        return self.erase_by_key(channel, hash_recipient(channel, recipient), by=by)
+        keys = (hash_recipient(channel, each) for each in all_forms(channel, recipient))
+        suppressed = [self.erase_by_key(channel, key, by=by) for key in keys]
+        return any(suppressed)
 
     def erase_by_key(self, channel: str, key: str, *, by: str = "") -> bool:
-        """Like ``erase``, for a recipient of whom only the hash is known."""
+        """Like ``erase``, for one form of a recipient, of which only the hash is known."""
         found = self.get_by_key(channel, key)
         # The comment is erased, and may be all that shows an opt-out.
         in_comment = found and found.protected and not is_opt_out(found.reason, found.source, "")
@@ -611,6 +634,12 @@ def check_scope(channel: str, scope: str) -> None:
 def _scope(scope: Scope, reason: str, source: str, by: str) -> tuple[str, str]:
     """Returns the last two arguments of the scripts' function ``suppress``."""
     return scope, "now" if scope == "all" and is_opt_out(reason, source, by) else ""
+
+
+def _other_keys(found: Suppression | None) -> list[str]:
+    if found is None:
+        return []
+    return [hash_recipient(found.channel, e) for e in other_forms(found.channel, found.recipient)]
 
 
 def _changed(reply: int) -> bool:

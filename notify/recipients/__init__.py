@@ -6,6 +6,7 @@ syntax, with ``core.recipient_syntax``.
 
 from notify.recipients.identity import canonical, destination, hash_recipient
 from notify.recipients.masking import mask
+from notify.recipients.number_forms import all_forms, other_forms
 from notify.recipients.phones import (
     Phone,
     country_of,
@@ -18,6 +19,7 @@ from notify.recipients.reading import channel_of, read_recipient
 
 __all__ = [
     "Phone",
+    "all_forms",
     "canonical",
     "channel_of",
     "country_of",
@@ -28,5 +30,6 @@ __all__ = [
     "mask",
     "national_digits",
     "normalise_phone",
+    "other_forms",
     "read_recipient",
 ]

@@ -105,12 +105,13 @@ class PeopleData:
             recipients += [(PERSON, id), ("inbox", id)] if id else []
             found |= {hash_recipient(*each): subject_for(*each) for each in recipients}
             former |= self._stores.erasures.former(person.key)
-        others = tuple(
-            each
-            for key, each in found.items()
-            if key != subject.key and not self._is_shared((each.channel, key), keys)
-        )
-        return replace(subject, others=others, people=keys, former=former)
+        others = {each.key: each for each in subject.other_forms}
+        for address in found.values():
+            forms = {each.key: each for each in (address, *address.other_forms)}
+            if not any(self._is_shared((address.channel, key), keys) for key in forms):
+                others |= forms
+        others.pop(subject.key, None)
+        return replace(subject, others=(*others.values(),), people=keys, former=former)
 
     def _people_at(
         self, address: DataSubject, labels: Iterable[Labels]
@@ -223,5 +224,5 @@ def _without_address(person: Person, subject: DataSubject) -> PersonUpdate:
 
 
 def _has_address(person: Person, subject: DataSubject) -> bool:
-    channel = subject.channel
-    return any(hash_recipient(channel, each) == subject.key for each in person.recipients(channel))
+    channel, keys = subject.channel, [each.key for each in (subject, *subject.other_forms)]
+    return any(hash_recipient(channel, each) in keys for each in person.recipients(channel))

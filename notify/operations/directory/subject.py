@@ -1,10 +1,9 @@
 """The subject of a privacy request, and how to recognise them in a text, in any spelling. Pure."""
 
 import re
-import unicodedata
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
 from typing import Final
@@ -18,6 +17,7 @@ from notify.core.channels import (
     URL,
     recipient_kind,
 )
+from notify.core.normal_forms import normalized
 from notify.core.runs import PERSON
 from notify.errors import InvalidInput, InvalidNotification
 from notify.recipients import (
@@ -26,6 +26,7 @@ from notify.recipients import (
     destination,
     hash_recipient,
     national_digits,
+    other_forms,
     read_recipient,
 )
 
@@ -69,6 +70,12 @@ class DataSubject:
         return (self, *self.others)
 
     @cached_property
+    def other_forms(self) -> tuple["DataSubject", ...]:
+        """The other numbers that stand for the same phone."""
+        forms = other_forms(self.channel, self.recipient)
+        return tuple(subject_for(self.channel, each) for each in forms)
+
+    @cached_property
     def keys(self) -> list[str]:
         """The hashes of all parts and people, and those for letters whose channel is not known."""
         unknown = (hash_recipient("", each.recipient) for each in self.parts if each.patterns)
@@ -80,7 +87,7 @@ class DataSubject:
 
     def is_in(self, text: str) -> bool:
         """Whether a text names them, in any spelling."""
-        folded = text if text.isascii() else unicodedata.normalize("NFC", text)
+        folded = normalized("NFC", text)
         return self._matches(folded) or any(each._matches(folded) for each in self.others)
 
     def _matches(self, folded: str) -> bool:
@@ -91,7 +98,7 @@ class DataSubject:
 
     def without(self, text: str) -> str:
         """The text with each mention of them replaced."""
-        folded = unicodedata.normalize("NFC", text)
+        folded = normalized("NFC", text)
         for pattern in (pattern for part in self.parts for pattern in part.patterns):
             folded = pattern.sub(ERASED, folded)
         return folded
@@ -110,16 +117,18 @@ def parse_person(
     try:
         recipient = read_recipient(channel, recipient, region)
     except InvalidNotification as error:
-        raise InvalidInput(f"recipient: {error.problem}") from None
+        if not other_forms(channel, recipient):  # a reply may come from a form that is out of use
+            raise InvalidInput(f"recipient: {error.problem}") from None
     if channel != "push":  # the canonical form of a browser's address lacks its keys
         recipient = canonical(channel, recipient)
     if problem := RECIPIENT_CHECKS[channel](recipient):
         raise InvalidInput(f"recipient: {problem}")
-    return subject_for(channel, recipient)
+    subject = subject_for(channel, recipient)
+    return replace(subject, others=subject.other_forms)
 
 
 def subject_for(channel: str, recipient: str) -> DataSubject:
-    """Like ``parse_person``, for a recipient that was checked when it was stored."""
+    """Like ``parse_person``, for one form of a recipient that was checked when it was stored."""
     kind, recipient = recipient_kind(channel), canonical(channel, recipient)
     if kind is PERSON_ID:
         # An id such as 42 appears in many texts that have nothing to do with the person.

@@ -1,0 +1,33 @@
+"""The two forms in which networks write a Mexican, Argentine or Brazilian mobile number.
+
+The forms have different hashes, so whatever concerns the phone as a whole is done for each.
+"""
+
+import re
+from typing import Final
+
+from notify.core.channels import PHONE_NUMBER, recipient_kind
+
+# Each pattern has what precedes the optional digit, that digit, and what follows it.
+_OPTIONAL_DIGITS: Final = (
+    # In Mexico and Argentina, ten digits identify a line of either type. Service numbers, such as
+    # 800, have one form.
+    ("1", re.compile(r"(\+52)(1?)([2-9](?!00)[0-9]{9})")),
+    ("9", re.compile(r"(\+54)(9?)((?:11|[23][0-9])[0-9]{8})")),
+    # In Brazil, eight digits that begin with 2 to 5 are somebody else's landline.
+    ("9", re.compile(r"(\+55[1-9]{2})(9?)([6-9][0-9]{7})")),
+)
+
+
+def other_forms(channel: str, recipient: str) -> tuple[str, ...]:
+    """Returns the other numbers in E.164 that stand for the same phone. Usually there are none."""
+    if recipient_kind(channel) is PHONE_NUMBER:
+        for digit, pattern in _OPTIONAL_DIGITS:
+            if found := pattern.fullmatch(recipient):
+                return (found[1] + ("" if found[2] else digit) + found[3],)
+    return ()
+
+
+def all_forms(channel: str, recipient: str) -> tuple[str, ...]:
+    """Returns the recipient, followed by its ``other_forms``."""
+    return recipient, *other_forms(channel, recipient)

@@ -1,0 +1,106 @@
+"""STOP, START, removal and erasure cover both forms of a mobile number, and nobody else."""
+
+from datetime import UTC, datetime, timedelta
+from uuid import uuid4
+
+import pytest
+
+from notify.core.consent import ERASED
+from notify.core.replies import Reply
+from notify.directory.people import PersonUpdate
+from notify.operations.directory.privacy import PersonalData
+from notify.operations.directory.subject import parse_person
+from notify.recipients import hash_recipient, other_forms
+from tests.support.archive.dead_letters import record_sent, sms
+
+pytestmark = pytest.mark.redis
+
+PAIRS = [
+    ("+525512345678", "+5215512345678"),
+    ("+529981234567", "+5219981234567"),
+    ("+5491123456789", "+541123456789"),
+    ("+5493514567890", "+543514567890"),
+    ("+5511987654321", "+551187654321"),
+    ("+5521999654321", "+552199654321"),
+    ("+5511961234567", "+551161234567"),
+]
+BOTH_WAYS = [*PAIRS, *(each[::-1] for each in PAIRS)]
+
+
+def reply(site, sender, keyword, minute):
+    at = datetime.now(UTC) + timedelta(minutes=minute)
+    fields = {"keyword": keyword, "stop": keyword == "STOP", "at": at, "identity": uuid4().hex}
+    made = Reply(channel="sms", provider="texts", sender=sender, **fields)
+    site.suppressions.apply_reply(made)
+    return made
+
+
+def store(site, id, number):
+    key = hash_recipient("person", id)
+    site.people.update(PersonUpdate(key=key, id=id, fields={"sms": number}), by="ann")
+    return key
+
+
+def erase(site, recipient):
+    with PersonalData(site.settings) as data:
+        return data.erase(data.find(parse_person(recipient), search=False), actor="ann").counts
+
+
+def test_landlines_service_numbers_and_other_countries_have_one_form():
+    landlines = [f"+5511{nine}{first}2654321" for first in "2345" for nine in ("", "9")]
+    services = ["+528001234567", "+548001234567", "+546001234567", "+558001234567"]
+    for each in (*landlines, *services, "+52551234567", "+56912345678", "+491701234567", ""):
+        assert other_forms("sms", each) == ()
+    assert other_forms("person", PAIRS[0][0]) == ()
+
+
+def test_stop_start_and_removal(site):
+    listed = site.suppressions
+    for hour, (one, other) in enumerate(BOTH_WAYS):
+        minute = hour * 60
+        reply(site, one, "STOP", minute)
+        assert listed.stopping(sms("1", recipient=other))
+        assert listed.remove_unprotected("sms", hash_recipient("sms", other), by="a") == "protected"
+        assert listed.count("sms") == 2
+        reply(site, other, "START", minute + 20)
+        reply(site, one, "STOP", minute + 10)
+        assert listed.count("sms") == 0
+
+        stop = reply(site, one, "STOP", minute + 30)
+        assert listed.remove("sms", other)
+        assert not listed.apply_reply(stop)
+        assert listed.count("sms") == 0
+        reply(site, one, "STOP", minute + 40)
+        assert listed.remove_by_key("sms", hash_recipient("sms", other))
+        assert listed.count("sms") == 0
+
+
+@pytest.mark.parametrize(("reason", "left"), [("manual", 0), ("opted_out", 1)])
+def test_an_application_removes_no_stop_through_the_other_form(site, reason, left):
+    listed, (one, other) = site.suppressions, PAIRS[0]
+    listed.add("sms", one, reason="manual", source="api")
+    listed.add("sms", other, reason=reason, source="texts")
+    assert listed.remove_unprotected("sms", hash_recipient("sms", one), by="a") == "removed"
+    assert listed.count("sms") == left
+
+
+@pytest.mark.parametrize("named", [*PAIRS[0], "person:ada"])
+def test_erasure(site, named):
+    forms = PAIRS[0]
+    key = store(site, "ada", forms[0])
+    reply(site, forms[1], "STOP", 0)
+    for id, each in zip("ab", forms, strict=True):
+        record_sent(site.ledger, sms(id, recipient=each))
+    assert erase(site, named)["notifications"] == 2
+    assert not site.people.get_whole(key).addresses
+    assert [each.recipient for each in site.suppressions.page("sms")] == [ERASED] * 2
+    assert len(site.erasures.times({hash_recipient("sms", each) for each in forms})) == 2
+
+
+def test_people_with_different_forms_share_the_number(site):
+    one, other = PAIRS[2]
+    store(site, "ada", one)
+    key = store(site, "bo", other)
+    record_sent(site.ledger, sms("a", recipient=other))
+    assert erase(site, "person:ada")["notifications"] == 0
+    assert site.people.get_whole(key).addresses == {"sms": other}

@@ -10,7 +10,7 @@ from notify.core.record import NotificationRecord, State
 from notify.core.replies import Reply, ReplyText
 from notify.directory.suppressions import SuppressionList
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.recipients import hash_recipient, mask
+from notify.recipients import all_forms, hash_recipient, mask
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
@@ -40,10 +40,11 @@ def answered_sms(reply: Reply | ReplyText, records: RecordStore) -> Notification
 
     The time of sending decides, because a reminder may have been created weeks earlier.
     """
-    key = hash_recipient(reply.channel, reply.sender)
-    wanted = RecordFilter(recipient_key=key, channel=reply.channel, limit=_SEARCHED)
+    keys = (hash_recipient(reply.channel, each) for each in all_forms(reply.channel, reply.sender))
+    filters = (RecordFilter(recipient_key=e, channel=reply.channel, limit=_SEARCHED) for e in keys)
     earlier = {
         at: record
+        for wanted in filters
         for record in records.find(wanted).records
         if record.provider == reply.provider
         and (at := _sending_time(record))
@@ -53,6 +54,11 @@ def answered_sms(reply: Reply | ReplyText, records: RecordStore) -> Notification
 
 
 def _sending_time(record: NotificationRecord) -> datetime | None:
-    """An SMS that the provider never confirmed has no ``sent_at``, but may have been answered."""
+    """Returns when an SMS was sent, or None if it cannot have been answered.
+
+    An SMS that the provider never confirmed has no ``sent_at``, but may have arrived.
+    """
+    if record.state is State.UNDELIVERED:
+        return None
     may_have_arrived = record.state in (State.UNKNOWN, State.DELIVERED)
     return record.sent_at or (record.changed_at if may_have_arrived else None)

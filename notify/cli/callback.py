@@ -95,6 +95,7 @@ def _reply_to(example: NotificationRecord) -> ReplyText:
         callback=example.callback or "",
         sender=fictional_number,
         sender_key=hash_recipient("sms", fictional_number),
+        to="+12025550199",
         text="YES",
         partial=False,
         keyword=None,

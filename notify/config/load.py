@@ -353,6 +353,11 @@ class _Loader:
             if name not in known and name != self.draft_callback:
                 problem = f"is missing, but is the replies_callback of the provider {provider}"
                 self._add_problem(path, f"{name}: {problem}")
+        for each in sms.providers:
+            for name in each.replies_routed_to if isinstance(each, ProfileProvider) else ():
+                if name not in known and name != self.draft_callback:
+                    problem = f"is missing, but is in replies_routed_to of the provider {each.name}"
+                    self._add_problem(path, f"{name}: {problem}")
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""

@@ -514,6 +514,8 @@ class ReceiptSpec(Strict):
     url_suffix: str = Field(default="", pattern=r"^([&#][!-~]+)?$")
     # Where the events are in a body; "*" stands for every item of a list.
     events: Paths = ()
+    # Fields beside a list of events, which are added to each of them.
+    shared: Paths = ()
     # Lists with one item for each recipient. The event is read once for each item.
     per_recipient: Paths = ()
     id: Paths = ()
@@ -566,12 +568,27 @@ class ReplySpec(Strict):
     """Where a recipient's reply is in an event. Format and signature are those of the receipts."""
 
     source: Page | None = None
-    # An event is a reply if it has these values and a text.
+    # An event is a reply if it has these values, and a text or media.
     when: dict[str, Scalar] = Field(default_factory=dict)
     sender: Paths = Field(min_length=1)
-    # How a sender without "+" is read. National numbers are those of texts.default_region.
-    numbers: Literal["international", "national"] = "international"
+    # The sender's country code, if it has a field of its own.
+    country_code: Paths = ()
+    to: Paths = ()
+    # How a number without "+" is read. "either" tries the national form first.
+    numbers: Literal["international", "national", "either"] = "international"
+    # The country of national numbers, instead of texts.default_region.
+    region: str | None = Field(default=None, pattern=r"^[A-Z]{2}$")
+    # A message that names another service than SMS, MMS or RCS here is dropped.
+    service: Paths = ()
     text: Paths = Field(min_length=1)
+    # The field of a query or form that names the text's encoding.
+    charset: Paths = ()
+    # A count of attached files, such a file, or a list of them.
+    media: Paths = ()
+    # For a long SMS whose parts are posted separately.
+    part_reference: Paths = ()
+    part_number: Paths = ()
+    part_count: Paths = ()
     # The keyword that the vendor has recognized. It is judged instead of the text.
     keyword: Paths = ()
     # What the vendor's repeats of a reply share.
@@ -581,6 +598,10 @@ class ReplySpec(Strict):
     zone: Zone = "UTC"
     # Replies with these values are never a keyword, such as one part of a long SMS.
     ignored: tuple[EventValues, ...] = ()
+    # Replies are read only for a provider with a replies_callback.
+    needs_callback: bool = False
+    # The response at the provider's URL, instead of receipts.answer.
+    xml_answer: str = ""
 
 
 class MailProfile(Strict):
@@ -773,6 +794,9 @@ class Profile(Strict):
             raise ValueError("replies: needs [receipts], whose URL, format and signature it uses")
         if self.replies is not None and self.channels != ("sms",):
             raise ValueError('replies: needs channels = ["sms"]')
+        has_fields = self.receipts is not None and self.receipts.format in ("form", "query")
+        if self.replies is not None and self.replies.charset and not has_fields:
+            raise ValueError("replies.charset: needs the format form or query")
         return self
 
     @cached_property

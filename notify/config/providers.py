@@ -284,6 +284,9 @@ class ProfileProvider(AnyProvider):
     replies_callback: str | None = None
     """For SMS: the name in callbacks.toml that gets every reply, as the event "sms.received".
     Without it, no reply's text is stored."""
+    replies_routed_to: tuple[str, ...] = ()
+    """For SMS: names in callbacks.toml. Each gets the replies to the SMS that named it, and
+    replies_callback gets only the others."""
     url_file: SecretFile | None = None
     """A file with the URL to which requests go, instead of the recipient's URL."""
     allow: Networks = ()
@@ -392,7 +395,11 @@ class ProfileProvider(AnyProvider):
 
     @model_validator(mode="after")
     def _check_replies(self) -> Self:
+        if not all(map(CALLBACK_NAME.fullmatch, self.replies_routed_to)):
+            raise ValueError(f"replies_routed_to: must have names of {CALLBACK_NAME_RULE}")
         if self.replies_callback is None:
+            if self.replies_routed_to:
+                raise ValueError("replies_routed_to: needs replies_callback, for all other replies")
             return self
         if self.profile.replies is None:
             raise ValueError(f"replies_callback: the profile {self.profile.name} reads no replies")

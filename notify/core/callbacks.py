@@ -1,7 +1,7 @@
 """Callbacks: webhooks that tell an application what became of its notifications."""
 
 import hashlib
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any, Final, Literal
 
@@ -141,6 +141,8 @@ def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) ->
 
     A vendor's repeat is a duplicate, even if it has another time or follows another SMS.
     """
+    if answered and answered.callback and answered.callback in reply.routed_to:
+        reply = replace(reply, callback=answered.callback)
     own = answered if answered and answered.callback == reply.callback else None
     event = f"{RECEIVED} {reply.identity}"
     data = {
@@ -152,8 +154,13 @@ def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) ->
         "provider": reply.provider,
         "reason": None,
         "sender": reply.sender,
+        "to": reply.to,
         "text": reply.text,
+        "has_media": reply.has_media,
         "partial": reply.partial,
+        "part_reference": reply.part_reference,
+        "part_number": reply.part_number,
+        "part_count": reply.part_count,
         "keyword": reply.keyword,
         "in_reply_to": own.id if own else None,
         "labels": dict(own.labels) if own else {},

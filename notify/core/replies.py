@@ -56,6 +56,14 @@ class ReplyText:
     """When Notify received the reply, by the site's clock, for comparison with an erasure."""
     identity: str
     """A hash that the vendor's repeats of this event share."""
+    # The messages of 0.6 lack the following fields, and its archivers ignore them.
+    to: str | None = None
+    has_media: bool = False
+    part_reference: str | None = None
+    part_number: int | None = None
+    part_count: int | None = None
+    routed_to: tuple[str, ...] = ()
+    """The callbacks that get the reply instead of ``callback``, if it answers their own SMS."""
 
 
 _Value = TypeVar("_Value", Reply, ReplyText)
@@ -87,13 +95,15 @@ def decode_reply_text(body: bytes) -> ReplyText:
 
 
 def _decode(body: bytes, cls: type[_Value]) -> _Value:
-    types = _FIELD_TYPES[cls]
     try:
         values = read_json(body)
+        types = {name: kind for name, kind in _FIELD_TYPES[cls].items() if name in values}
         for name, kind in types.items():
             if kind is datetime:
                 values[name] = datetime.fromisoformat(values[name]).astimezone(UTC)
-            if not isinstance(values[name], kind):
+            elif kind == tuple[str, ...] and isinstance(values[name], list):
+                values[name] = tuple(map(str, values[name]))
+            elif not isinstance(values[name], kind):
                 raise TypeError
             if kind is str and name != "text" and not values[name].isprintable():
                 raise ValueError

@@ -256,6 +256,12 @@ class WebMetrics(ProcessMetrics):
             "provider",
             "state",
         )
+        self.unreadable_replies = self._counter(
+            "notify_unreadable_replies",
+            "Requests and events that look like an SMS reply, but cannot be read",
+            "provider",
+            "why",
+        )
         self.inbox_streams = self._gauge(
             "notify_inbox_streams", "Event streams that browsers hold open for their inboxes"
         )

@@ -377,6 +377,21 @@ groups:
             missed. The archiver's log shows the status.
           runbook_url: "{{ $externalURL }}/user/notify/receipt-status-unknown.md"
 
+      # The series appears with the first such reply, which increase() alone would miss.
+      - alert: NotifyReplyUnreadable
+        expr: >-
+          sum by (provider) (
+            increase(notify_unreadable_replies_total[1h]) > 0
+            or (notify_unreadable_replies_total unless notify_unreadable_replies_total offset 1h)
+          )
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.provider }} posts replies that Notify cannot read"
+          description: >-
+            A STOP among them suppresses nobody, and no application gets them. The API's log shows
+            the cause.
+          runbook_url: "{{ $externalURL }}/user/notify/reply-unreadable.md"
+
       # A callback is normally published within a second.
       - alert: NotifyCallbacksWait
         expr: max(notify_callbacks_oldest_waiting_seconds) > 900

@@ -94,6 +94,8 @@ def _receipts(profile: Profile) -> Iterator[str]:
         yield f"Their signatures are verified if `secrets.{spec.secret}_file` is set."
     if profile.replies:
         yield f"For [STOP and START]({_GUIDES}/opt-outs.md), {enter} for incoming messages."
+        if profile.replies.needs_callback:
+            yield "Replies are read only if the provider has a `replies_callback`."
 
 
 def _code_row(rule: CodeRule) -> tuple[str, ...]:

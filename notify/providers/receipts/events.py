@@ -15,7 +15,7 @@ def split_events(content: Any, spec: ReceiptSpec) -> list[dict[str, Any]]:
     """Returns the events in a decoded body, one for each recipient. Raises ``InvalidInput``."""
     found = content if isinstance(content, list) else [content]
     if spec.events and all(isinstance(each, dict) for each in found):
-        found = [event for each in found for path in spec.events for event in _at(each, path)]
+        found = [e for each in found for path in spec.events for e in _at(each, path, spec.shared)]
     if all(isinstance(event, dict) for event in found):
         single = (each for event in found for each in _per_recipient(event, spec))
         events = list(islice(single, _MAX_EVENTS + 1))
@@ -29,16 +29,21 @@ def has_values(event: Any, values: Mapping[str, bool | int | float | str]) -> bo
     return all(same_code(find(event, path), value) for path, value in values.items())
 
 
-def _at(value: Any, path: str) -> Iterator[Any]:
-    """Yields the values at a path in which ``*`` stands for every item of a list."""
+def _at(value: Any, path: str, shared: tuple[str, ...]) -> Iterator[Any]:
+    """Yields the values at a path in which ``*`` stands for every item of a list.
+
+    Each item also gets the ``shared`` fields that are beside its list.
+    """
     before, star, after = (part.strip(".") for part in path.partition("*"))
     found = find(value, before) if before else value
     if not star:
         if found is not None:
             yield found
     elif isinstance(found, list):
+        parent = "".join(before.rpartition(".")[:2])
+        beside = {name: each for name in shared if (each := find(value, parent + name))}
         for item in found:
-            yield from _at(item, after)
+            yield from _at(beside | item if isinstance(item, dict) else item, after, shared)
 
 
 def _per_recipient(event: dict[str, Any], spec: ReceiptSpec) -> Iterator[dict[str, Any]]:

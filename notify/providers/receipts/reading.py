@@ -16,7 +16,7 @@ from typing import Any, Final
 from urllib.parse import parse_qsl
 
 from notify.config import AnyProvider, ProfileProvider, Settings, SmtpProvider
-from notify.config.profiles import REASONS, ReceiptSpec
+from notify.config.profiles import REASONS, ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
 from notify.config.zonenames import zone
 from notify.core.channels import CHANNELS
@@ -33,6 +33,7 @@ from notify.providers.http.answers import (
     same_code,
 )
 from notify.providers.receipts.events import has_values, split_events
+from notify.providers.receipts.reply_fields import decode_text, read_field
 from notify.providers.receipts.signatures import CHECKS, VendorRequest
 from notify.providers.receipts.smtp_reports import judge_report
 from notify.recipients import hash_recipient
@@ -107,7 +108,16 @@ def read_events(request: VendorRequest, provider: AnyProvider, spec: ReceiptSpec
 
         event = open_message(content, provider, request.received_at)
         content = [event] if isinstance(event, dict) else []
+    if (replies := reply_spec(provider)) and replies.charset:
+        raw, charset = request.content(spec.format, "latin-1"), read_field(content, replies.charset)
+        for name in raw.keys() & replies.text:
+            content[name] = decode_text(raw[name].encode("latin-1"), charset)
     return split_events(content, spec)
+
+
+def reply_spec(provider: AnyProvider) -> ReplySpec | None:
+    """Returns how the provider's replies are read, if it can post any."""
+    return provider.profile.replies if isinstance(provider, ProfileProvider) else None
 
 
 def answer_handshake(
@@ -139,7 +149,7 @@ def read_receipt(
 ) -> DeliveryReceipt | IgnoredEvent:
     """Translates one event, which may be any JSON value."""
     word = first(event, spec.state)
-    if _is_listed(event, word, spec.ignored):
+    if is_listed(event, word, spec.ignored):
         return IgnoredEvent.IGNORED
     states = (s for s, words in spec.states.items() if any(same_code(word, w) for w in words))
     state = next(states, ReceiptState.UNLISTED)
@@ -185,7 +195,7 @@ def read_receipt(
         reason=failure.reason.value if undelivered else "",
         detail=failure.detail,
         suppress=suppress,
-        unsubscribe=suppress and _is_listed(event, word, spec.unsubscribes),
+        unsubscribe=suppress and is_listed(event, word, spec.unsubscribes),
         recipient_key=hash_recipient(scope.channel, address) if address else "",
         part=_text(event, spec.part, PROVIDER_ID),
         parts=read_parts(event, spec.parts),
@@ -198,7 +208,7 @@ def bare_address(text: str) -> str:
     return address if "@" in address else ""
 
 
-def _is_listed(event: Any, word: Any, listed: Iterable[Any]) -> bool:
+def is_listed(event: Any, word: Any, listed: Iterable[Any]) -> bool:
     """Whether the list has the event's status ``word``, or a table of values that the event has."""
     return any(
         has_values(event, each) if isinstance(each, dict) else same_code(word, each)

@@ -4,50 +4,99 @@ A reply's text is never logged, and is kept only for a provider with a ``replies
 """
 
 import hashlib
-from contextlib import suppress
 from datetime import datetime
+from enum import StrEnum
 from typing import Any, Final
 
 from notify.config import AnyProvider, ProfileProvider, Settings
-from notify.config.profiles import ReplySpec
+from notify.config.profiles import ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
-from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.clock import site_now
 from notify.core.keywords import find_keyword
 from notify.core.replies import Reply, ReplyText
-from notify.errors import InvalidNotification
 from notify.providers.http.answers import first
+from notify.providers.receipts import reply_fields as fields
 from notify.providers.receipts.events import has_values
-from notify.providers.receipts.reading import IgnoredEvent, read_time
-from notify.recipients import hash_recipient, read_recipient
+from notify.providers.receipts.reading import IgnoredEvent, is_listed, read_time
+from notify.recipients import hash_recipient
 
 # Characters. This is more than 30 segments, and fits into a webhook.
 _MAX_TEXT: Final = 5000
+# A STOP in a chat service says nothing about SMS.
+_SERVICES: Final = ("", "sms", "mms", "rcs")
+
+
+class UnreadableReply(StrEnum):
+    """Why something that looks like a reply has no effect. It may have been a STOP."""
+
+    SENDER = "sender"
+    TEXT = "text"
+    FORMAT = "format"
+    SIGNATURE = "signature"
+    URL = "url"
+    """It came to the URL of one notification, which must not be enough to speak for any number."""
+
+
+ReplyResult = Reply | ReplyText | IgnoredEvent | UnreadableReply
 
 
 def read_reply(
     event: Any, provider: AnyProvider, scope: ReceiptScope, settings: Settings, now: datetime
-) -> list[Reply | ReplyText | IgnoredEvent]:
+) -> list[ReplyResult]:
     """Translates one event into its effect on consent, followed by its text if that is wanted.
 
     The list is empty if the event is no reply, and so may be a receipt.
     """
-    if not isinstance(provider, ProfileProvider) or (spec := provider.profile.replies) is None:
+    if not isinstance(provider, ProfileProvider):
         return []
-    # The URL of one notification must not be enough to speak for any number.
-    if scope.id or not has_values(event, spec.when):
+    spec, receipts = provider.profile.replies, provider.profile.receipts
+    if spec is None or receipts is None:
         return []
-    text = first(event, spec.text)
-    judged = first(event, spec.keyword) or text
-    if not isinstance(judged, str):
+    fits = has_values(event, spec.when)
+    has_text = fits and fields.read_text(event, (*spec.keyword, *spec.text)) is not None
+    if scope.id:
+        return [UnreadableReply.URL] if has_text and not _is_receipt(event, spec, receipts) else []
+    if not has_text and (not event or _is_receipt(event, spec, receipts)):
         return []
-    text = text if isinstance(text, str) else ""
-    words, partial = settings.suppressions, any(has_values(event, each) for each in spec.ignored)
+    if fields.read_field(event, spec.service).lower() not in _SERVICES:
+        return [IgnoredEvent.IGNORED]
+    if spec.needs_callback and not provider.replies_callback:
+        return [IgnoredEvent.IGNORED]
+    if has_text or (fits and fields.has_media(event, spec)):
+        return _translate(event, provider, spec, scope, settings, now)
+    return [UnreadableReply.TEXT if fits and first(event, spec.sender) else UnreadableReply.FORMAT]
+
+
+def _is_receipt(event: Any, spec: ReplySpec, receipts: ReceiptSpec) -> bool:
+    """Whether ``[receipts]`` accounts for the event, if only as one with an unknown status."""
+    status = first(event, receipts.state)
+    if spec.when and has_values(event, spec.when):
+        return any(is_listed(event, status, each) for each in receipts.states.values())
+    if status is not None or is_listed(event, status, receipts.ignored):
+        return True
+    has_id = first(event, (*receipts.id, *receipts.provider_id)) is not None
+    return has_id and first(event, spec.sender) is None
+
+
+def _translate(
+    event: Any,
+    provider: ProfileProvider,
+    spec: ReplySpec,
+    scope: ReceiptScope,
+    settings: Settings,
+    now: datetime,
+) -> list[ReplyResult]:
+    words, region = settings.suppressions, settings.texts.default_region
+    text = fields.read_text(event, spec.text) or ""
+    judged = (fields.read_text(event, spec.keyword) or text)[:_MAX_TEXT]
+    position, count = (fields.read_count(event, e) for e in (spec.part_number, spec.part_count))
+    is_marked = any(has_values(event, each) for each in spec.ignored)
+    partial = is_marked or (count or 1) > 1
     keyword = None if partial else find_keyword(judged, words.stop_words, words.start_words)
-    if not keyword and not provider.replies_callback:
-        return [IgnoredEvent.OTHER_REPLY]
-    sender = _read_sender(first(event, spec.sender), spec, settings.texts.default_region)
+    sender = fields.read_sender(event, spec, region)
     if sender is None:
+        if keyword or not fields.is_from_no_phone(event, spec):
+            return [UnreadableReply.SENDER]
         return [IgnoredEvent.UNIDENTIFIED]
     id, at = first(event, spec.id), read_time(first(event, spec.at), spec.zone, now)
     effect: Reply | IgnoredEvent = IgnoredEvent.OTHER_REPLY
@@ -65,14 +114,22 @@ def read_reply(
         return [effect]
     # Two replies may share a time, and the parts of a long one may share an id.
     distinction = text if partial or not id else ""
+    if partial and not is_marked:  # a marked part has the identity that 0.6 gives it
+        distinction += f" {position}"
     forwarded = ReplyText(
         channel=scope.channel,
         provider=scope.provider,
         callback=provider.replies_callback,
+        routed_to=provider.replies_routed_to,
         sender=sender,
         sender_key=hash_recipient(scope.channel, sender),
+        to=fields.read_destination(event, spec, region),
         text=text[:_MAX_TEXT].encode(errors="replace").decode(),  # a part may end in half an emoji
+        has_media=fields.has_media(event, spec),
         partial=partial or len(text) > _MAX_TEXT,
+        part_reference=fields.read_field(event, spec.part_reference) or None,
+        part_number=position,
+        part_count=count,
         keyword=keyword and ("stop" if keyword in words.stop_words else "start"),
         at=at,
         received_at=site_now(),
@@ -83,14 +140,3 @@ def read_reply(
 
 def _identity(*parts: object) -> str:
     return hashlib.sha256(ascii(parts).encode()).hexdigest()[:32]
-
-
-def _read_sender(value: Any, spec: ReplySpec, region: str | None) -> str | None:
-    """Returns the number in E.164 form, or None for a short code, a name or anything else."""
-    number = str(value).strip() if type(value) in (str, int) else ""
-    if spec.numbers == "international" and not number.startswith("+"):
-        number = "+" + number.removeprefix("00")
-    # Whoever can send an SMS has a number, even one that our numbering plans do not know yet.
-    with suppress(InvalidNotification):
-        number = read_recipient("sms", number, region)
-    return None if RECIPIENT_CHECKS["sms"](number) else number

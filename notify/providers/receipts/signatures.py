@@ -7,7 +7,7 @@ receipt that is replayed changes nothing.
 import hashlib
 import hmac
 import re
-from base64 import b64decode, b64encode
+from base64 import b64decode, b64encode, urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
@@ -33,20 +33,23 @@ class VendorRequest:
     body: bytes
     received_at: datetime
 
-    def content(self, format: str) -> Any:
-        """Decodes the request in one of the formats of ``ReceiptSpec``. Raises ``ValueError``."""
+    def content(self, format: str, encoding: str = "utf-8") -> Any:
+        """Decodes the request in one of the formats of ``ReceiptSpec``. Raises ``ValueError``.
+
+        ``encoding`` is that of a form or a query. A form that is sent with GET is in the query.
+        """
         if format == "any":
             start = self.body.lstrip()[:1]
             format = {b"": "query", b"{": "json", b"[": "json"}.get(start, "form")
-        if format == "query":
-            return dict(_fields(urlsplit(self.url).query))
+        if format == "query" or (format == "form" and not self.body):
+            return dict(_fields(urlsplit(self.url).query, encoding))
         if format == "form":
-            return dict(_fields(self.body.decode()))
+            return dict(_fields(self.body.decode(encoding), encoding))
         return read_json(self.body)
 
 
-def _fields(text: str) -> list[tuple[str, str]]:
-    return parse_qsl(text, keep_blank_values=True, max_num_fields=_MAX_FIELDS)
+def _fields(text: str, encoding: str = "utf-8") -> list[tuple[str, str]]:
+    return parse_qsl(text, keep_blank_values=True, encoding=encoding, max_num_fields=_MAX_FIELDS)
 
 
 def _same(expected: str, given: Any) -> bool:
@@ -78,6 +81,8 @@ def _vonage(request: VendorRequest, key: str) -> bool:
     fields = request.content("any")
     if not isinstance(fields, dict):
         return False
+    if "sig" not in fields:
+        return _vonage_token(request, key)
     given = str(fields.pop("sig", "")).lower()
     text = "".join(f"&{name}={re.sub('[&=]', '_', str(fields[name]))}" for name in sorted(fields))
     macs = [hashlib.md5((text + key).encode()).digest()] + [
@@ -85,6 +90,16 @@ def _vonage(request: VendorRequest, key: str) -> bool:
         for method in ("md5", "sha1", "sha256", "sha512")
     ]
     return any(_same(mac.hex(), given) for mac in macs)
+
+
+def _vonage_token(request: VendorRequest, key: str) -> bool:
+    """Checks the JWT of the Messages API, which is always HS256, and its hash of the body."""
+    text, _, given = request.headers.get("authorization", "").rpartition(" ")[2].rpartition(".")
+    mac = hmac.digest(key.encode(), text.encode(), "sha256")
+    if not _same(urlsafe_b64encode(mac).decode().rstrip("="), given):
+        return False
+    signed = find(read_json(urlsafe_b64decode(text.partition(".")[2] + "==")), "payload_hash")
+    return _same(hashlib.sha256(request.body).hexdigest(), signed)
 
 
 def _mailgun(request: VendorRequest, key: str) -> bool:

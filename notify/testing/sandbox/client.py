@@ -51,9 +51,12 @@ class SandboxClient:
         posted = (PostedReceipt(**each) for each in self._call("GET", "receipts"))
         return [each for each in posted if id in (None, each.id)]
 
-    def reply(self, sender: str, text: str) -> None:
-        """Answer an SMS as the number ``sender``. Returns when Notify has taken the reply."""
-        self._call("POST", "reply", {"from": sender, "text": text})
+    def reply(self, sender: str, text: str, **fields: str | int) -> None:
+        """Answer an SMS as the number ``sender``. Returns when Notify has taken the reply.
+
+        ``fields`` are further fields of the event, such as ``to`` and ``has_media``.
+        """
+        self._call("POST", "reply", {"from": sender, "text": text, **fields})
 
     def wait_for(
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True

@@ -74,7 +74,7 @@ class ReceiptSender:
         self.replies_urls: tuple[str, ...] = ()
         self._latest_urls: dict[str, str] = {}
 
-    def reply(self, sender: str, text: str) -> None:
+    def reply(self, sender: str, text: str, fields: Mapping[str, object]) -> None:
         """Post a reply through the provider of the number's latest SMS, or else through the first.
 
         Raises ``InvalidInput`` unless it is taken.
@@ -84,7 +84,7 @@ class ReceiptSender:
             url = next(iter(self.replies_urls), "")
         if not url.startswith("http://"):
             raise InvalidInput("no URL for replies is set; notify up sets it for its SMS provider")
-        body = {"type": "reply", "id": uuid4().hex, "from": sender, "text": text}
+        body = {"type": "reply", "id": uuid4().hex, "from": sender, "text": text, **fields}
         if (status := _post_json(url, body)) != 200:
             raise InvalidInput(f"the reply was not taken: {status or 'no response'}")
 
@@ -138,7 +138,7 @@ class ReceiptSender:
         return answered
 
 
-def _post_json(url: str, body: Mapping[str, str], *, forged: bool = False) -> int | None:
+def _post_json(url: str, body: Mapping[str, object], *, forged: bool = False) -> int | None:
     """Return the HTTP status, or None without a response. ``forged`` spoils the URL's secret."""
     try:
         parts = urlsplit(url)

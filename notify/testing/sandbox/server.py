@@ -82,9 +82,12 @@ class Sandbox:
         """
         self._gateway.receipts.replies_urls = (url, *others)
 
-    def reply(self, sender: str, text: str) -> None:
-        """Answer an SMS as the number ``sender``. Returns when Notify has taken the reply."""
-        self._gateway.receipts.reply(sender, text)
+    def reply(self, sender: str, text: str, **fields: str | int) -> None:
+        """Answer an SMS as the number ``sender``. Returns when Notify has taken the reply.
+
+        ``fields`` are further fields of the event, such as ``to`` and ``has_media``.
+        """
+        self._gateway.receipts.reply(sender, text, fields)
 
     def wait_for(
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True

@@ -197,9 +197,20 @@ class SmsReply(BaseModel):
     keyword: Literal["stop", "start"] | None
     """Set if Notify has taken the reply as an opt-out or an opt-in."""
     in_reply_to: str | None
-    """The id of the latest SMS to the number through this provider, if it named this callback."""
+    """The id of the latest SMS to the number through this provider, if it named this callback.
+    An undelivered SMS does not count."""
     labels: dict[str, str]
     """The labels of the SMS `in_reply_to`."""
+    to: str | None = None
+    """The number, short code or RCS agent that was written to, if the provider names it."""
+    has_media: bool = False
+    """Whether the reply had pictures or other attachments, which are not passed on."""
+    part_reference: str | None = None
+    """What the parts of one long SMS from this sender share, if they are posted separately."""
+    part_number: int | None = None
+    """The position of this part, from 1."""
+    part_count: int | None = None
+    """The number of parts."""
 
 
 class SmsReplyBody(BaseModel):

@@ -22,7 +22,7 @@ from notify.broker import Outgoing
 from notify.broker.publisher import publish_outcome
 from notify.broker.topology import RECEIPTS, REPLIES
 from notify.config import AnyProvider, Settings
-from notify.config.profiles import ReceiptSpec
+from notify.config.profiles import ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, encode_receipt
 from notify.core.replies import Reply, ReplyText, encode_reply
@@ -40,8 +40,9 @@ from notify.providers.receipts.reading import (
     authorize,
     read_events,
     read_receipt,
+    reply_spec,
 )
-from notify.providers.receipts.replies import read_reply
+from notify.providers.receipts.replies import ReplyResult, UnreadableReply, read_reply
 from notify.providers.receipts.signatures import VendorRequest
 from notify.telemetry.logs import recurring
 from notify.web.api.body_limits import RECEIPT_LIMITS
@@ -57,6 +58,11 @@ _CONFIRM_TIMEOUT: Final = 4.0
 _CHALLENGE: Final = {"WWW-Authenticate": "URL-Token"}
 # A body up to this many bytes is read on the event loop, which is quicker than passing it on.
 _SMALL_BODY: Final = 4096
+# At the URL for replies, a request with one of these results may have been a STOP.
+_REFUSED_REPLIES: Final = {
+    "unreadable": UnreadableReply.FORMAT,
+    "wrong_signature": UnreadableReply.SIGNATURE,
+}
 _Queued = DeliveryReceipt | Reply | ReplyText
 
 
@@ -81,14 +87,18 @@ async def take_receipts(request: Request) -> Response:
     # A stranger must not be able to invent labels, or to write into the log.
     names = {each.name for channel in settings.channels.values() for each in channel.providers}
     label = name if name in names else ""
+    replies: ReplySpec | None = None
 
     def refuse(result: str, error: Exception, response: Response) -> Response:
         services.metrics.receipt_requests.labels(label, result).inc()
         log.warning("receipt not taken", extra=recurring(provider=label, error=str(error)))
+        if replies and result in _REFUSED_REPLIES:
+            _report_unreadable(services, label, _REFUSED_REPLIES[result])
         return response
 
     try:
         scope, provider, spec = authorize(settings, name, token, query)
+        replies = None if scope.id else reply_spec(provider)
         sent = VendorRequest(
             url=f"{settings.receipts.url}/{name}/{token}{'?' if query else ''}{query}",
             headers=request.headers,
@@ -112,6 +122,8 @@ async def take_receipts(request: Request) -> Response:
     except (Unavailable, PublishError, ConfigError) as error:
         return refuse("unavailable", error, Response(None, 503, {"Retry-After": "5"}))
     services.metrics.receipt_requests.labels(label, "taken").inc()
+    if replies and replies.xml_answer:
+        return Response(replies.xml_answer, media_type="text/xml")
     return (PlainTextResponse if isinstance(spec.answer, str) else JSONResponse)(spec.answer)
 
 
@@ -145,6 +157,9 @@ async def _take(
             continue
         if isinstance(result, Reply):
             state = "stop" if result.stop else "start"
+        elif isinstance(result, UnreadableReply):
+            _report_unreadable(services, scope.provider, result)
+            state = IgnoredEvent.UNIDENTIFIED
         else:
             state = result.state if isinstance(result, DeliveryReceipt) else result
         services.metrics.receipt_events.labels(scope.channel, scope.provider, state).inc()
@@ -157,15 +172,20 @@ def _read(
     scope: ReceiptScope,
     provider: AnyProvider,
     spec: ReceiptSpec,
-) -> list[_Queued | IgnoredEvent]:
+) -> list[DeliveryReceipt | ReplyResult]:
     if exceeded := RECEIPT_LIMITS.exceeded_by(outline_of(request.body)):
         raise ProblemError("too-large", f"the body has more than {exceeded}")
     now = request.received_at
-    results: list[_Queued | IgnoredEvent] = []
+    results: list[DeliveryReceipt | ReplyResult] = []
     for event in read_events(request, provider, spec):
         reply = read_reply(event, provider, scope, settings, now)
         results += reply or [read_receipt(event, spec, scope, now)]
     return results
+
+
+def _report_unreadable(services: Services, provider: str, cause: UnreadableReply) -> None:
+    services.metrics.unreadable_replies.labels(provider, cause).inc()
+    log.warning("reply cannot be read", extra=recurring(provider=provider, cause=cause.value))
 
 
 def _apply_replies(services: Services, replies: Iterable[Reply]) -> None:

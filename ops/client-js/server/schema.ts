@@ -3454,6 +3454,7 @@ export interface components {
             /**
              * In Reply To
              * @description The id of the latest SMS to the number through this provider, if it named this callback.
+             *     An undelivered SMS does not count.
              */
             in_reply_to: string | null;
             /**
@@ -3463,6 +3464,32 @@ export interface components {
             labels: {
                 [key: string]: string;
             };
+            /**
+             * To
+             * @description The number, short code or RCS agent that was written to, if the provider names it.
+             */
+            to?: string | null;
+            /**
+             * Has Media
+             * @description Whether the reply had pictures or other attachments, which are not passed on.
+             * @default false
+             */
+            has_media?: boolean;
+            /**
+             * Part Reference
+             * @description What the parts of one long SMS from this sender share, if they are posted separately.
+             */
+            part_reference?: string | null;
+            /**
+             * Part Number
+             * @description The position of this part, from 1.
+             */
+            part_number?: number | null;
+            /**
+             * Part Count
+             * @description The number of parts.
+             */
+            part_count?: number | null;
         };
         /**
          * SmsReplyBody

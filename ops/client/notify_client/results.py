@@ -136,6 +136,16 @@ class ReplyEvent(CallbackEvent):
     """Set if Notify has taken the reply as an opt-out or an opt-in."""
     in_reply_to: str | None = None
     """The id of the latest SMS to the number, if it named this callback. ``labels`` are its own."""
+    to: str | None = None
+    """The number, short code or RCS agent that was written to, if the provider names it."""
+    has_media: bool = False
+    """Whether the reply had pictures or other attachments, which are not passed on."""
+    part_reference: str | None = None
+    """What the parts of one long SMS from this sender share, if they are posted separately."""
+    part_number: int | None = None
+    """The position of this part, from 1."""
+    part_count: int | None = None
+    """The number of parts."""
 
 
 @dataclass(frozen=True, kw_only=True)

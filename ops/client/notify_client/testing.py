@@ -143,6 +143,11 @@ class FakeClient(Client):
         *,
         in_reply_to: str | None = None,
         keyword: Literal["stop", "start"] | None = None,
+        to: str | None = None,
+        has_media: bool = False,
+        part_reference: str | None = None,
+        part_number: int | None = None,
+        part_count: int | None = None,
     ) -> tuple[bytes, dict[str, str]]:
         """Like ``callback``, for an SMS reply. It suppresses nobody, whatever its ``keyword``."""
         answered = self._server.find(in_reply_to) if in_reply_to else {}
@@ -156,7 +161,12 @@ class FakeClient(Client):
             "reason": None,
             "sender": sender,
             "text": text,
-            "partial": False,
+            "to": to,
+            "has_media": has_media,
+            "partial": (part_count or 1) > 1,
+            "part_reference": part_reference,
+            "part_number": part_number,
+            "part_count": part_count,
             "keyword": keyword,
             "in_reply_to": answered.get("id"),
             "labels": answered.get("labels", {}),

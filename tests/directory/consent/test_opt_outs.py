@@ -205,8 +205,10 @@ def test_punctuation_and_accents_do_not_matter_and_a_sentence_is_no_keyword(
 def test_replies_that_a_vendors_own_package_has_signed(site, number, vendor):
     def suppressed_after(text, status=200, **values):
         response = vendor(site, number, text, **values)
-        # Twilio would send a body to the recipient as an SMS.
-        assert (response.status_code, response.text) == (status, "")
+        # Twilio would send plain text to the recipient as an SMS.
+        is_twiml = vendor is twilio and status == 200
+        assert (response.status_code, response.text) == (status, "<Response/>" if is_twiml else "")
+        assert response.headers.get("Content-Type", "").startswith("text/xml") is is_twiml
         return site.stores.suppressions.get("sms", number) is not None
 
     assert not suppressed_after("STOP", 403, secret="forged")

@@ -18,14 +18,13 @@ from notify.broker.queues import count_queues
 from notify.broker.topology import RECEIPTS, REPLIES
 from notify.config import load_settings
 from notify.config.load import load_before_adding_callback
-from notify.config.profiles import shipped, shipped_names
 from notify.core.callbacks import reply_callback_for
 from notify.core.receipts import encode_receipt
 from notify.core.replies import ReplyText, encode_reply
 from notify.operations.doctor import rabbitmq
 from notify.recipients import hash_recipient
 from notify.stores import Stores
-from notify.testing.sandbox import Answer, Sandbox
+from notify.testing.sandbox import Answer, Sandbox, SandboxClient
 from notify.web.api.callback_schema import SmsReply, SmsReplyBody
 from tests.support.deployment import ROOT, Deployment, sms
 from tests.support.providers.receipt_values import receipt
@@ -66,7 +65,8 @@ def site(tmp_path_factory, servers):
         closing(Deployment(directory, sandbox, servers, vhost.url, uuid4().hex)) as site,
     ):
         (directory / "config/secrets").mkdir(exist_ok=True)
-        providers = SETTING + VENDORS.replace("countries", SETTING + "countries")
+        providers = SETTING + 'replies_routed_to = ["clinic"]\n'
+        providers += VENDORS.replace("countries", SETTING + "countries")
         for name, status in FAILING.items():
             providers += GATEWAY.format(name) + SETTING.replace("desk", name)
             sandbox.script(f"/hook/{name}", *[Answer(status=status, body="what is gout?")] * 50)
@@ -78,7 +78,7 @@ def site(tmp_path_factory, servers):
             "callbacks.toml": "".join(
                 f'[{name}]\nurl = "{sandbox.http_url}/hook/{name}"\nsecret_file = "secret"\n'
                 "events = []\n"
-                for name in ("desk", *FAILING)
+                for name in ("desk", "clinic", *FAILING)
             ),
         }.items():
             with (directory / "config" / name).open("a") as file:
@@ -137,7 +137,7 @@ def without_archiver(site):
         site.archiving = site.archiver()
 
 
-# How each profile's vendor posts a reply, and the field with its id.
+# How a vendor posts a reply, and the field with its id. test_reply_formats.py has all profiles.
 POSTERS = {
     "generic-http": (gateway, "id"),
     "plivo": (plivo, "MessageUUID"),
@@ -147,13 +147,16 @@ POSTERS = {
 }
 
 
-@pytest.mark.parametrize("profile", sorted(e for e in shipped_names() if shipped(e).replies))
+@pytest.mark.parametrize("profile", POSTERS)
 def test_a_reply_arrives_once_with_its_text_and_its_effect(site, number, profile):
     (post, id), other = POSTERS[profile], f"+{next(_numbers)}"
     text = "Ja, Grüße & <b>1+1=2</b>\n{{ 😎 }}"
     for sender in (number, number, other):
         response = post(site, sender, text, **{id: "same"})
-        assert (response.status_code, response.text) == (200, "")
+        assert (response.status_code, response.text) == (
+            200,
+            "<Response/>" if post is twilio else "",
+        )
     first = events(site, number)[0]
     assert isinstance(first, ReplyEvent)
     assert first.id != events(site, other)[0].id
@@ -207,6 +210,18 @@ def test_only_the_last_sms_through_the_provider_is_named_and_only_to_its_own_cal
     for callback in ("busy", None):
         sent(site, number, callback=callback, labels={"visit": "8"})
         assert answered(gateway) == (None, {})
+
+
+def test_a_routed_reply_reaches_only_its_application_with_all_fields(site, number):
+    id = sent(site, number, callback="clinic")
+    fields = {"to": "+12025550100", "has_media": True}
+    fields |= {"part_reference": "7", "part_number": 2, "part_count": 3}
+    site.sandbox.post_replies_to(url_of(site, "texts"))
+    SandboxClient(site.sandbox.http_url).reply(number, "No", **fields)
+    (event,) = events(site, number, callback="clinic")
+    assert (event.in_reply_to, event.partial) == (id, True)
+    assert {name: getattr(event, name) for name in fields} == fields
+    assert events(site, number, at_least=0) == []
 
 
 def test_texts_wait_on_their_own_queue_where_an_erasure_overtakes_them(site, number):
@@ -317,3 +332,18 @@ def test_a_setting_that_cannot_work_is_an_error(tmp_path, channel, name, problem
     assert problem in settings.problems[0]
     assert (channel in settings.channels) is usable
     assert bool(load_before_adding_callback(config, {}, "desk").problems) is not usable
+
+
+@pytest.mark.parametrize(
+    ("keys", "problem"),
+    [
+        ('replies_routed_to = ["clinic"]', "needs replies_callback"),
+        (f'{SETTING}replies_routed_to = ["A b"]', "replies_routed_to: must have names"),
+        (f'{SETTING}replies_routed_to = ["clinic"]', "clinic: is missing"),
+    ],
+)
+def test_routing_that_cannot_work_is_an_error(tmp_path, keys, problem):
+    config = shutil.copytree(ROOT / "config", tmp_path / "config")
+    file, kind = config / "channels/sms.toml", '\ntype = "profile"\n'
+    file.write_text(file.read_text().replace(kind, f"{kind}{keys}\n", 1))
+    assert problem in str(load_settings(config, {}).problems)

@@ -31,6 +31,7 @@ from tests.support.ports import first_of, port_of
 from tests.support.providers.values import mail
 from tests.support.rabbitmq.amqp_client import connect, drop
 from tests.support.rabbitmq.vhosts import new_vhost
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
@@ -99,7 +100,7 @@ def site(servers: Servers, tmp_path_factory: pytest.TempPathFactory) -> Iterator
             with pytest.MonkeyPatch.context() as patch:
                 patch.setitem(site.environ, "NOTIFY_REDIS_URL", f"redis://{NOWHERE}")
                 patch.setitem(site.environ, "NOTIFY_ARCHIVE_URL", f"postgresql://n@{NOWHERE}/n")
-                api = site.api()
+                api = site.api_process = site.api()
             yield site
             assert url_of(site, "sms", "texts").rpartition("/")[2] not in api.text()
 
@@ -208,6 +209,25 @@ def test_providers_of_one_name_each_have_their_url_and_their_answer(site: Deploy
     assert found == [("sms", "a"), ("sms", "b"), ("email", "c")]
     assert counted(site, "events", channel="sms", provider="cloud", state="unlisted") == 1
     assert counted(site, "events", channel="sms", provider="cloud", state="unidentified") == 1
+
+
+def test_an_unreadable_reply_is_counted_and_logged_without_its_content(site: Deployment) -> None:
+    def count(provider: str, cause: str) -> float:
+        shown = samples(port_of(site.options["metrics"], "api"))
+        return value(shown, "notify_unreadable_replies_total", provider=provider, why=cause) or 0
+
+    for provider, cause, status, body in (
+        ("vonage", "sender", 200, "msisdn=0170555&text=gout"),
+        ("vonage", "text", 200, "msisdn=49170555&data=gout"),
+        ("cloud", "format", 400, "<sms>gout</sms>"),
+        ("twilio", "signature", 403, "From=49170555&Body=gout"),
+    ):
+        before = count(provider, cause)
+        assert post(url_of(site, "sms", provider), data=body).status_code == status
+        assert count(provider, cause) == before + 1
+    eventually(lambda: "reply cannot be read" in site.api_process.text(), "the log line")
+    assert "gout" not in site.api_process.text()
+    assert queued(site) == []
 
 
 def test_hostile_bodies_are_refused(site: Deployment) -> None:

@@ -26,6 +26,7 @@ from notify.broker import Publisher
 from notify.broker.topology import RECEIPTS
 from notify.client import Client
 from notify.config import load_settings
+from notify.config.receipts import ReceiptScope
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
@@ -215,6 +216,7 @@ def stage(tmp_path: Path) -> Iterator[Stage]:
 
 def test_each_alert_is_seen_firing(stage: Stage) -> None:
     stage.deployment.environ["NOTIFY_API_LISTEN"] = urlsplit(stage.deployment.api_url).netloc
+    replies_url = accept_replies(stage.deployment)
     for name in OFFSETS:
         stage.start(name)
     healthy(stage)
@@ -224,6 +226,7 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     one_sender_is_in_trouble(stage)
     a_worker_stalls(stage)
     somebody_opts_out(stage)
+    a_reply_has_no_sender(stage, replies_url)
     the_last_receipts_come(stage)
     a_callback_has_no_application(stage)
     stage.see(a_stranger_joins, a_schedule_breaks, gateways_fail, letters_die)
@@ -329,6 +332,23 @@ def somebody_opts_out(stage: Stage) -> None:
     added = stage.deployment.run("suppression", "add", "sms", "+491700000999")
     assert added.returncode == 0, added.stderr
     eventually(lambda: stage.deployment.ledger.consent.state().position, "the archived change")
+
+
+def accept_replies(deployment: Deployment) -> str:
+    """Returns the URL for replies. Without ``receipts.url``, no SMS asks for a receipt."""
+    config = deployment.directory / "config"
+    (config / "secrets").mkdir(exist_ok=True)
+    (config / "secrets/receipts").write_text("k" * 44)
+    with (config / "notify.toml").open("a") as file:
+        file.write('[receipts]\nsecret_file = "receipts"\n')
+    receipts = load_settings(environ=deployment.environ).receipts
+    token = receipts.address(ReceiptScope("sms", "texts")).token
+    return f"{deployment.api_url}/receipts/texts/{token}"
+
+
+def a_reply_has_no_sender(stage: Stage, url: str) -> None:
+    requests.post(url, json={"type": "reply", "text": "STOP"}, timeout=30).raise_for_status()
+    stage.witness.until("NotifyReplyUnreadable", seconds=90)
 
 
 def the_last_receipts_come(stage: Stage) -> None:

@@ -1,11 +1,12 @@
 """The profile kannel against Debian's Kannel, which sends to a small SMSC that speaks SMPP."""
 
 import os
+import re
 import shutil
 import socket
 import struct
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
@@ -17,11 +18,16 @@ from notify.config.receipts import ReceiptScope
 from notify.local.servers.ports import choose
 from notify.providers.receipts.reading import read_receipt
 from notify.providers.receipts.signatures import VendorRequest
+from tests.support.deployment import ROOT
 from tests.support.ports import is_listening
 from tests.support.providers.peers import Peer
+from tests.support.providers.receipt_examples import settings
+from tests.support.providers.reply_reading import read_replies
 from tests.support.providers.values import failure, sms
 from tests.support.providers.vendor_api import RECEIPTS_TO, Vendor, running_vendor
 from tests.support.waiting import eventually
+
+__all__ = ["settings"]
 
 CONFIG = """
 group = core
@@ -71,11 +77,13 @@ class Smsc:
     """Accepts each submit_sm of SMPP 3.4, and sends the delivery report that its number selects."""
 
     submitted: list[Submitted] = field(default_factory=list)
+    send: Callable[..., None] | None = None
 
     def __call__(self, connection: socket.socket) -> None:
         def send(command: int, sequence: int, body: bytes = b"", status: int = 0) -> None:
             connection.sendall(struct.pack(">4I", 16 + len(body), command, status, sequence) + body)
 
+        self.send = send
         with connection.makefile("rb") as stream:
             while len(head := stream.read(16)) == 16:
                 size, command, _, sequence = struct.unpack(">4I", head)
@@ -101,6 +109,13 @@ class Smsc:
         self.submitted.append(Submitted(to.decode(), coding, validity, content))
         return to.decode(), bool(wants_report)
 
+    def reply(self, sender: str, coding: int, parts: list[bytes]) -> None:
+        for number, part in enumerate(parts, 1):
+            header = bytes([5, 0, 3, 7, len(parts), number]) if len(parts) > 1 else b""
+            addresses = b"\0\1\1%s\0\1\1%s\0" % (sender.encode(), b"4915112345678")
+            flags = bytes([0x40 if header else 0, *bytes(6), coding, 0, len(header + part)])
+            self.send(DELIVER, number, addresses + flags + header + part)
+
     def texts(self, to: str, count: int = 1) -> list[Submitted]:
         def found() -> list[Submitted]:
             parts = [each for each in self.submitted if each.to == to]
@@ -120,6 +135,7 @@ def report(id: int, to: str) -> bytes:
 class Kannel:
     url: str
     smsc: Smsc
+    replies: Vendor
 
     def provider(self, **secrets: str):
         return Vendor(url=self.url).provider("kannel", secrets=secrets)
@@ -134,7 +150,11 @@ def kannel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kannel]:
     )
     with ExitStack() as stack:
         peer = stack.enter_context(Peer(smsc))
-        (folder / "kannel.conf").write_text(CONFIG.format(smsc=peer.port, **ports))
+        replies = stack.enter_context(running_vendor())
+        replies.answers(200, "", Content_Type="text/plain")
+        guide = (ROOT / "ops/guides/opt-outs.md").read_text()
+        service = re.search("group = sms-service[^`]+", guide)[0].replace("URL", f"{replies.url}/r")
+        (folder / "kannel.conf").write_text(f"{CONFIG.format(smsc=peer.port, **ports)}\n{service}")
         for name, port in (("bearerbox", "box"), ("smsbox", "sendsms")):
             program = shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
             assert program, "Kannel is not installed: run ops/setup --tests"
@@ -143,7 +163,7 @@ def kannel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kannel]:
             process = stack.enter_context(subprocess.Popen(command, cwd=folder, stderr=log))
             stack.callback(process.kill)
             eventually(lambda port=port: is_listening(ports[port]), f"the port of {name}")
-        running = Kannel(f"http://127.0.0.1:{ports['sendsms']}", smsc)
+        running = Kannel(f"http://127.0.0.1:{ports['sendsms']}", smsc, replies)
 
         def ready() -> bool:
             first = running.provider().attempt(sms(recipient="+491709999999"), deadline=30)
@@ -191,6 +211,42 @@ def test_a_delivery_report_becomes_a_receipt(kannel: Kannel, to: str, state: str
     event = VendorRequest(url=seen.target, headers={}, body=b"", received_at=now).content("query")
     receipt = read_receipt(event, spec, ReceiptScope("sms", "k", "shop:7", "2"), now)
     assert (receipt.id, receipt.state, receipt.suppress) == ("shop:7", state, False)
+
+
+def ucs2(*parts: str) -> tuple[int, list[bytes], str]:
+    return 8, [each.encode("utf-16-be") for each in parts], "".join(parts)
+
+
+REPLIES = [
+    (0, [b"STOP"], "STOP", "stop"),
+    (0, [b"Gr\x7c\x1ee  & 5 \x1b\x65\n+1 %d"], "Größe  & 5 €\n+1 %d", None),
+    (0, [b"See you at the bus ", b"stop"], "See you at the bus stop", None),
+    (0, [b""], "", None),
+    (3, [b"Arr\xeat"], "Arrêt", "stop"),
+    (4, [b"Start"], "Start", "start"),
+    (*ucs2("STOP"), "stop"),
+    (*ucs2("Arrêt 🛑"), "stop"),
+    (*ucs2("不 上午 “Да” नहीं"), None),  # with bytes that are white space in ASCII
+    (*ucs2("ж" * 67, " 🎉"), None),
+]
+
+
+def test_replies_arrive_whole_with_the_guides_configuration(kannel: Kannel, settings) -> None:
+    identities = set()
+    for coding, parts, text, keyword in REPLIES:
+        kannel.smsc.reply("491700000200", coding, parts)
+        seen = eventually(lambda: kannel.replies.seen, "the reply").pop()
+        later = datetime.now(UTC) + timedelta(days=1)
+        request = VendorRequest(url=seen.target, headers={}, body=b"", received_at=later)
+        _, reply = read_replies(settings, "kannel", request)
+        assert (reply.sender, reply.to) == ("+491700000200", "+4915112345678")
+        assert (reply.text, reply.keyword, reply.partial) == (text, keyword, False)
+        assert abs(reply.at - datetime.now(UTC)) < timedelta(minutes=20)
+        identities.add(request.content("query")["id"])
+    assert len(identities) == len(REPLIES)
+    # Kannel has sent the person no response of its own.
+    kannel.provider().send(sms(recipient="+491700000200", body="Hi"), deadline=30)
+    assert [each.content for each in kannel.smsc.texts("491700000200")] == [b"Hi"]
 
 
 def test_refusals(kannel: Kannel) -> None:

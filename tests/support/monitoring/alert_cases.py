@@ -39,6 +39,7 @@ DELAY_QUEUE = 'queue="notify.delay.normal.5s",role="delay",priority="normal"'
 TAKEN = 'notify_attempts_total{channel="sms",provider="acme",outcome="sent"}'
 REFUSED = TAKEN.replace('"sent"', '"temporary",reason="provider_refused"')
 REPORTED = 'notify_receipts_total{channel="sms",provider="acme",state="delivered"}'
+LOST_REPLIES = 'notify_unreadable_replies_total{provider="acme",why="sender"}'
 UNLISTED = REPORTED.replace("delivered", "unlisted")
 BOUNCED = REPORTED.replace("delivered", "undelivered")
 COMPLAINED = 'notify_complaints_total{channel="sms",provider="acme"}'
@@ -612,6 +613,21 @@ def _more() -> list[Case]:
             {UNLISTED: "3x90", REPORTED: "0+5x90"},
             at="90m",
         ),
+        case(
+            "NotifyReplyUnreadable",
+            "fires for the first one",
+            {LOST_REPLIES: "_x80 1x9"},
+            _ticket(provider="acme"),
+            at="90m",
+        ),
+        case(
+            "NotifyReplyUnreadable",
+            "fires for a later one",
+            {LOST_REPLIES: "1x80 2x9"},
+            _ticket(provider="acme"),
+            at="90m",
+        ),
+        case("NotifyReplyUnreadable", "is silent an hour later", {LOST_REPLIES: "3x90"}, at="90m"),
         case(
             "NotifyCallbacksWait",
             "fires",

@@ -2,6 +2,7 @@
 
 import hmac
 import json
+from datetime import UTC, datetime
 from uuid import uuid4
 
 import requests
@@ -60,6 +61,7 @@ def vonage(site, sender, text, secret=SECRET, **more):
     from vonage_http_client import Auth
 
     fields = {"messageId": uuid4().hex, "msisdn": sender[1:], "text": text, "type": "text"} | more
+    fields["message-timestamp"] = datetime.now(UTC).isoformat(" ")
     auth = Auth(api_key="k", signature_secret=secret, signature_method="sha256")
     fields["sig"] = auth.sign_params(fields)
     return requests.get(url_of(site, "vonage"), params=fields, timeout=30)

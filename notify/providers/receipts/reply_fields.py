@@ -1,0 +1,86 @@
+"""Reads the single fields of a reply, in the forms that vendors give them. Pure."""
+
+import re
+from contextlib import suppress
+from typing import Any, Final
+
+from notify.config.profiles import ReplySpec
+from notify.core.channels import RECIPIENT_CHECKS
+from notify.errors import InvalidNotification
+from notify.providers.http.answers import find, first
+from notify.recipients import read_recipient
+
+_MAX_FIELD: Final = 100
+# A short code, a name, or an address in a chat service.
+_NO_PHONE: Final = re.compile(r"\+?[0-9]{3,6}|(?=.*[^\W\d])[^:]{1,11}|(?:whatsapp|messenger):.+")
+_CODECS: Final = {"UTF-8": "utf-8", "UTF-16BE": "utf-16-be", "ISO-8859-1": "latin-1"}
+
+
+def read_text(event: Any, paths: tuple[str, ...]) -> str | None:
+    """Returns the first text at the paths, preferring one that is not empty."""
+    texts = [each for path in paths if isinstance(each := find(event, path), str)]
+    return next(filter(None, texts), "") if texts else None
+
+
+def decode_text(content: bytes, charset: str) -> str | None:
+    """Decodes a text in the encoding that its request names. Returns None for binary data."""
+    if codec := _CODECS.get(charset.upper()):
+        return content.decode(codec, errors="replace")
+    with suppress(UnicodeError):
+        return None if b"\0" in content else content.decode()
+    return None
+
+
+def read_field(event: Any, paths: tuple[str, ...]) -> str:
+    """Returns a short text or a whole number as text, and "" for anything else."""
+    value = first(event, paths)
+    text = str(value).strip() if type(value) in (str, int) else ""
+    return text if len(text) <= _MAX_FIELD and text.isprintable() else ""
+
+
+def read_count(event: Any, paths: tuple[str, ...]) -> int | None:
+    """Returns a part's position, or the number of parts."""
+    text = read_field(event, paths)
+    return (int(text) or None) if text.isdecimal() and len(text) <= 3 else None
+
+
+def has_media(event: Any, spec: ReplySpec) -> bool:
+    """Whether one of the paths has a count above zero, a file, or a list of files."""
+    return any((each := find(event, path)) and each not in ("0", "false") for path in spec.media)
+
+
+def read_sender(event: Any, spec: ReplySpec, region: str | None) -> str | None:
+    """Returns the number in E.164 form, or None for a short code, a name or anything else."""
+    value = first(event, spec.sender)
+    given = str(value).strip().removeprefix("rcs:") if type(value) in (str, int) else ""
+    if not given.startswith("+"):
+        given = read_field(event, spec.country_code) + given
+    spellings = _spellings(given, spec)
+    # Whoever can send an SMS has a number, even one that our numbering plans do not know yet.
+    number = _look_up(spellings, spec.region or region) or spellings[-1]
+    return None if RECIPIENT_CHECKS["sms"](number) else number
+
+
+def is_from_no_phone(event: Any, spec: ReplySpec) -> bool:
+    """Whether the sender is readable, but is not one to which Notify can send an SMS."""
+    return _NO_PHONE.fullmatch(read_field(event, spec.sender)) is not None
+
+
+def read_destination(event: Any, spec: ReplySpec, region: str | None) -> str | None:
+    """Returns the number that was written to in E.164 form, and anything else as it is given."""
+    given = read_field(event, spec.to).removeprefix("rcs:")
+    return _look_up(_spellings(given, spec), spec.region or region) or given or None
+
+
+def _spellings(given: str, spec: ReplySpec) -> tuple[str, ...]:
+    if given.startswith("+") or spec.numbers == "national":
+        return (given,)
+    international = "+" + given.removeprefix("00")
+    return (given, international) if spec.numbers == "either" else (international,)
+
+
+def _look_up(spellings: tuple[str, ...], region: str | None) -> str | None:
+    for each in spellings:
+        with suppress(InvalidNotification):
+            return read_recipient("sms", each, region)
+    return None

@@ -1,9 +1,11 @@
-"""A derived text part has the words and the lines that Chromium shows."""
+"""Emails in Chromium: a derived text part has the same lines, and the shipped ones fit a phone."""
 
 import re
 
 import pytest
 
+from notify.config.shipped import shipped_config
+from notify.templates import Templates
 from tests.support.intake.folders import declared, load
 from tests.support.web.browser import browser as browser
 
@@ -39,3 +41,13 @@ def test_layout(browser, tmp_path, name):
     with browser.new_page() as page:
         page.set_content(email.html)
         assert lines(email.body) == lines(page.inner_text("body"))
+
+
+def test_the_shipped_emails_fit_a_phone(browser):
+    templates = Templates(shipped_config() / "templates")
+    with browser.new_context(viewport={"width": 320, "height": 600}, is_mobile=True) as phone:
+        page = phone.new_page()
+        for name, key in {"welcome": "company", "comments": "post", "newsletter": "news"}.items():
+            template = templates.get(name)
+            page.set_content(template.preview("email", template.samples | {key: "w" * 60}).html)
+            assert page.evaluate("document.documentElement.scrollWidth") == 320, name

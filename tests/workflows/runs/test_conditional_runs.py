@@ -50,6 +50,12 @@ CASES = {
     "always true": (steps(sms="code == '1' or '2'", email=""), None, "sms", REACHED),
     "tenant": (steps(sms="tenant.properties.plan == 'pro'", email=""), None, "sms", REACHED),
     "all false": (steps(sms=NO, email=NO), None, "", EXCLUDED),
+    "the remaining step keeps its until": (
+        steps("delivered", sms="", email=""),
+        ["sms"],
+        "sms",
+        "routed unknown not_confirmed",
+    ),
     "false, no address": (steps(webhook=NO), None, "", EXCLUDED),
     "the rest has no address": (steps(sms=NO, webhook=""), None, "", "failed missed no_address"),
     "always remains": (INBOX + steps(sms=NO), None, "inbox", REACHED),
@@ -127,7 +133,8 @@ def test_what_arrives_and_the_result(site, notify, name):
     whole = site.shop.call("GET", f"broadcasts/{id}").json()
     assert "{state} {result} {result_cause}".format(**status) == outcome
     assert whole["results"][status["result"]] == 1
-    assert status["needs_attention"] == whole["needs_attention"] == ("missed" in outcome)
+    is_in_doubt = "missed" in outcome or "unknown" in outcome
+    assert status["needs_attention"] == whole["needs_attention"] == is_in_doubt
     assert "private" not in json.dumps(status)
     assert (ERROR in status["explanation"]) == ("invalid" in outcome)
 

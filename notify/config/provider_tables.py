@@ -8,6 +8,12 @@ from typing import Any, Final
 
 HEADER: Final = "[[providers]]"
 Table = Mapping[str, Any]
+# The strings, comments, brackets and line ends of valid TOML.
+_TOKEN: Final = re.compile(
+    r'"{3}(?:\\.|[^\\])*?"{3,5}|"(?:\\.|[^"\\])*"'
+    r"|'{3}.*?'{3,5}|'[^']*'|#[^\n]*|[][{}\n]",
+    re.DOTALL,
+)
 
 
 def assignment(key: str, value: Any) -> str:
@@ -67,29 +73,18 @@ def with_tables(text: str, tables: Sequence[Table | None]) -> str:
 
 def _statements(text: str) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yields each header, assignment, comment and blank line of valid TOML, with its values."""
-    statement = ""
-    for line in text.removesuffix("\n").split("\n") if text else ():
-        statement += f"{line}\n"
-        if (parsed := _parsed(statement)) is not None:
-            yield statement, parsed
-            statement = ""
+    if text and not text.endswith("\n"):
+        text += "\n"
+    start = depth = 0
+    for token in _TOKEN.finditer(text):
+        depth += (token[0] in ("[", "{")) - (token[0] in ("]", "}"))
+        if token[0] == "\n" and not depth:
+            statement, start = text[start : token.end()], token.end()
+            yield statement, tomllib.loads(statement)
 
 
-def _comments(statement: str) -> Iterator[str]:
-    """Yields the comments within a statement: a # begins one if the rest of its line is unused."""
-    whole, end = _parsed(statement), 0
-    for mark in re.finditer("#", statement):
-        start, stop = mark.start(), statement.index("\n", mark.start())
-        if start >= end and _parsed(statement[:start] + statement[stop:]) == whole:
-            end = stop
-            yield statement[start : stop + 1]
-
-
-def _parsed(text: str) -> dict[str, Any] | None:
-    try:
-        return tomllib.loads(text)
-    except ValueError:
-        return None
+def _comments(statement: str) -> list[str]:
+    return [f"{each}\n" for each in _TOKEN.findall(statement) if each.startswith("#")]
 
 
 def _key(name: str) -> str:

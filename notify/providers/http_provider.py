@@ -23,7 +23,7 @@ from notify.config.profiles import (
     TOKEN,
     ResponseSpec,
 )
-from notify.config.providers import HTTP, NEEDS_BOTOCORE, ProfileProvider
+from notify.config.providers import HTTP, NEEDS_BOTOCORE, CallbackProvider, ProfileProvider
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import is_loopback
 from notify.core.endpoint_headers import header_secrets
@@ -69,6 +69,7 @@ from notify.providers.redaction import (
     identifiers,
     private_to,
     url_credentials,
+    without_tokens,
 )
 from notify.providers.signatures import SIGNERS, SigningContext
 from notify.recipients import destination
@@ -113,6 +114,7 @@ class HttpProvider:
         """Raises ``ConfigError`` if no notification could be sent with these settings."""
         self.name = settings.name
         self._to_recipient = settings.to_recipient
+        self._is_callback = isinstance(settings, CallbackProvider)
         self._answers = settings.all_answers
         self._template_for = settings.template_for
         self._composer = RequestComposer(settings, clock, attachments=attachments)
@@ -319,7 +321,9 @@ class HttpProvider:
         secrets = self._private(notification, NO_TOKEN).secrets
         parts = urlsplit(request.url)
         target = hide(f"{parts.path}?{parts.query}" if parts.query else parts.path, secrets)
-        if notification.channel == "webhook" or self._to_recipient:
+        if self._is_callback:
+            target = without_tokens(parts.path) + (f"?{NO_TOKEN}" if parts.query else "")
+        elif notification.channel == "webhook" or self._to_recipient:
             # A chat bot's URL is its password, and the query may hold a signature.
             target = f"/{NO_TOKEN}"
         port = f":{parts.port}" if parts.port else ""

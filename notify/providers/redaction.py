@@ -34,6 +34,7 @@ _MAILBOX: Final = re.compile(r"[^@\s/:]+@[\w-]+\.[\w.-]+")
 _MAX_SEARCHED: Final = 20_000
 _MAX_LEAVES: Final = 100
 _WORD: Final = re.compile(r"\w+")
+_PATH_WORD: Final = re.compile("[A-Za-z][a-z]{0,14}(?:[A-Z][a-z]{3,14}){0,2}|v?[0-9]{0,3}")
 _DIGIT: Final = re.compile("[0-9]")
 _MIN_CODE_LENGTH: Final = 4
 # Local parts that are nobody's name: RFC 2142, common roles, and words that replies use.
@@ -129,6 +130,14 @@ def excerpt(answer: bytes, private: PrivateData) -> str:
 def hide(text: str, secrets: Iterable[str]) -> str:
     """Mask the secrets in a text, in all their usual encodings."""
     return _hide_whole(text, _encodings(secrets))
+
+
+def without_tokens(path: str) -> str:
+    """Mask each segment of a URL's path that is not made of words, versions and short numbers."""
+    return "/".join(
+        each if all(map(_PATH_WORD.fullmatch, re.split("[-_.]", each))) else _MASK
+        for each in path.split("/")
+    )
 
 
 def identifiers(recipient: str) -> Iterator[str]:

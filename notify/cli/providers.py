@@ -30,11 +30,11 @@ from notify.cli.provider_trial import TRIAL_BODY, report_outcome, send_directly,
 from notify.cli.tables import show_rows
 from notify.config import ProfileProvider, SmtpProvider, settings_directory
 from notify.config.load import load_profiles
-from notify.config.profiles import RECEIPT_URL
+from notify.config.profiles import RECEIPT_URL, shipped_text
 from notify.config.provider_warnings import warnings_of
 from notify.config.receipts import ReceiptScope
 from notify.config.types import read_signing_secret
-from notify.errors import ConfigError, InvalidInput, NotFound
+from notify.errors import ConfigError, InvalidInput, NotFound, UsageError
 from notify.limits import Mode, ProviderAccount
 from notify.operations.providers import find_provider, pending_changes, provider_health
 
@@ -85,15 +85,26 @@ _add_mode_command("enable", "enabled", "Use a provider again.")
 
 @providers.command()
 @click.argument("name", required=False)
+@click.option("--toml", is_flag=True, help="Print the built-in profile itself, for copying.")
 @json_option
 @pass_context
-def profiles(context: Context, name: str | None, as_json: bool) -> None:
+def profiles(context: Context, name: str | None, as_json: bool, toml: bool = False) -> None:
     """List the HTTP profiles, or print the block for one.
 
     The list includes the built-in profiles, and your own in the folder providers. The NAME smtp
-    prints the block for a mail server.
+    prints the block for a mail server. To adapt a built-in profile, copy it under a new name:
+
+    \b
+      notify providers profiles kannel --toml > config/providers/my-kannel.toml
     """
     directory = settings_directory(context.directory)
+    if toml:
+        if name is None or as_json:
+            raise UsageError("--toml: needs a NAME, and cannot be combined with --json")
+        if (text := shipped_text(name)) is None:
+            raise NotFound(f"{find_form(directory, name).kind} is not a built-in profile")
+        echo(text, nl=False)
+        return
     if name is None:
         found = load_profiles(directory)
         rows = [

@@ -846,6 +846,13 @@ def shipped(name: str) -> Profile:
     return Profile.model_validate({**tomllib.loads(text), "name": name})
 
 
+def shipped_text(name: str) -> str | None:
+    """The file of a built-in profile, or of one for a mail server's receipts."""
+    files = {each: _MAIL_FOLDER.joinpath(f"{each}.toml") for each in _mail_names()}
+    file = (files | _shipped_files()).get(name)
+    return file.read_text(encoding="utf-8") if file else None
+
+
 def profile_named(value: Any, info: ValidationInfo) -> Profile:
     """Looks up a profile: among the site's own in the validation context, then the shipped ones."""
     if isinstance(value, Profile):

@@ -6,19 +6,21 @@ import signal
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import click
 
 from notify.cli.context import Context, by_option, echo, pass_context
-from notify.cli.provider_answers import ask, option_for, read_options, read_secret
+from notify.cli.provider_answers import ask, ask_line, option_for, read_options, read_secret
 from notify.cli.provider_trial import report_outcome, send_directly, trial_notification
 from notify.config import settings_directory
 from notify.config.adding import ChannelFile, NewProvider, nested
 from notify.config.destinations import destination, listed_providers
 from notify.config.hints import close_profile
 from notify.config.load import load_profiles
+from notify.config.pasted import clean_pasted
 from notify.config.provider_forms import SMTP, SMTP_FORM, Form, form_of, is_secret, secret_name
 from notify.config.provider_tables import table_text
 from notify.config.provider_warnings import BLANK, sandbox_warnings, warnings_of
@@ -99,6 +101,9 @@ def add(
     asks = sys.stdin.isatty() and bool(missing or not answers)
     if missing and not asks:
         raise UsageError(f"without a terminal, it needs {' '.join(map(option_for, missing))}")
+    if asks and not file.is_writable:
+        problem = "cannot be changed by this user; --print shows the block to add"
+        raise NotifyError(f"{file.path}: {problem}")
     name = name or file.default_name(kind)
     try:
         answers |= {key: read_secret(key, each) for key, each in answers.items() if is_secret(key)}
@@ -202,11 +207,15 @@ def _interview(
     file: ChannelFile, form: Form, name: str, answers: dict[str, Any], test_to: str | None
 ) -> NewProvider:
     """Asks until the answers pass the check and the test, or the user gives up."""
+    offer, replaces = _TestOffer(test_to), file.has_real(name)
     ask(form, answers)
     while True:
         try:
+            file.reload()
+            if file.has_real(name) and not replaces:
+                replaces = click.confirm(f"There is a provider {name} now. Replace it?", abort=True)
             addition = _checked(file, form, name, answers)
-            _offer_test(file, addition, test_to)
+            offer.make(file, addition)
             return addition
         except NotifyError as error:
             echo(f"\n{error}")
@@ -215,19 +224,36 @@ def _interview(
         ask(form, answers, again=True)
 
 
-def _offer_test(file: ChannelFile, addition: NewProvider, given: str | None) -> None:
-    if needs_template(addition.provider) and not given:
-        echo("\nNo test is sent now, because this provider sends only approved templates.")
-        return
-    kinds = {"email": "address", "sms": "number", "webhook": "URL"}
-    question = f"\nSend a real test to your own {kinds.get(file.channel, 'device')} (Enter skips)"
-    while recipient := given or click.prompt(question, "", show_default=False).strip():
-        try:
-            _test(file, addition, recipient)
-            return
-        except UsageError as error:
-            given = None
-            echo(str(error))
+@dataclass(slots=True)
+class _TestOffer:
+    """Offers a test in each round of questions, and keeps the recipient of one that has failed."""
+
+    given: str | None
+    failed_to: str = ""
+
+    def make(self, file: ChannelFile, addition: NewProvider) -> None:
+        """Returns if the settings may be saved. Raises ``NotifyError``."""
+        while recipient := self.given or self._ask(file, addition):
+            try:
+                _test(file, addition, recipient)
+                return
+            except UsageError as error:
+                self.given = None
+                echo(str(error))
+            except NotifyError:
+                self.given, self.failed_to = None, recipient
+                raise
+        if self.failed_to and not click.confirm("The last test has failed. Save anyway?"):
+            raise NotifyError("no test has succeeded")
+
+    def _ask(self, file: ChannelFile, addition: NewProvider) -> str:
+        if needs_template(addition.provider):
+            echo("\nNo test is sent now, because this provider sends only approved templates.")
+            return ""
+        kind = {"email": "address", "sms": "number", "webhook": "URL"}.get(file.channel, "device")
+        keys = 'Enter uses the same, and "-" skips' if self.failed_to else "Enter skips"
+        text = clean_pasted(ask_line(f"\nSend a real test to your own {kind} ({keys})"))
+        return "" if text == "-" else text or self.failed_to
 
 
 def _test(file: ChannelFile, addition: NewProvider, recipient: str) -> None:

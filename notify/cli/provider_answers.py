@@ -15,7 +15,8 @@ from pydantic import SecretStr
 from notify.cli.context import echo, pairs
 from notify.config.adding import nested
 from notify.config.environment import FROM_VARIABLE
-from notify.config.hints import unusable_values
+from notify.config.hints import host_problem, repeated_path, unusable_values
+from notify.config.pasted import clean_pasted, control_problem, paste_problem, secret_problem
 from notify.config.profile_keys import Choice
 from notify.config.provider_forms import Form, Question, is_secret, short_name
 from notify.config.providers import ProfileProvider, SmtpProvider
@@ -81,7 +82,7 @@ def read_secret(key: str, source: str) -> SecretStr | str:
             with Path(source).expanduser().open("rb") as file:
                 content = file.read(_MAX_SECRET_BYTES)
         elif sys.stdin.isatty():
-            content = _ask_hidden(name).encode()
+            content = _ask_secret(name).encode()
         else:
             content = sys.stdin.buffer.read(_MAX_SECRET_BYTES)
         text = decode_text(content).strip("\n")
@@ -119,6 +120,24 @@ def ask(form: Form, answers: dict[str, Any], *, again: bool = False) -> None:
         # The usual security is not kept, so that it follows a port that is corrected later.
         if value is not None and (key, value) != ("security", usual):
             answers[key] = value
+    if again:  # The mistake may also be in an option.
+        for key in sorted(answers.keys() - {each.key for each in form.questions} - {"aws_role"}):
+            question = Question(key, "", key_file=key == "dkim.key_file")
+            if (value := _ask_one(form, question, answers.pop(key), required=False)) is not None:
+                answers[key] = value
+
+
+def ask_line(label: str, *, hidden: bool = False) -> str:
+    """Asks until the answer is one line of text, which may be empty."""
+    while True:
+        try:
+            text: str = click.prompt(label, "", hide_input=hidden, show_default=False)
+        except UnicodeDecodeError:
+            echo("That answer has a byte that is not UTF-8. Enter it again.")
+            continue
+        if not (problem := control_problem(text if hidden else text.strip())):
+            return text
+        echo(f"That answer {problem}. Enter it again.")
 
 
 def _choose(choice: Choice, answers: dict[str, Any], again: bool) -> tuple[str, ...]:
@@ -142,7 +161,10 @@ def _ask_one(form: Form, question: Question, last: Any, required: bool) -> Any:
     elif not required:
         label += " (optional)"
     while True:
-        text = _ask_hidden(label) if is_secret(key) else click.prompt(label, "", show_default=False)
+        if is_secret(key) and not question.key_file:
+            text = _ask_secret(label)
+        else:
+            text = ask_line(label, hidden=question.key_file)
         if text.strip() in ("", "-"):
             kept = None if text.strip() else last
             if kept or not required:
@@ -150,7 +172,7 @@ def _ask_one(form: Form, question: Question, last: Any, required: bool) -> Any:
             continue
         try:
             if question.key_file or (is_secret(key) and text.startswith(FROM_VARIABLE)):
-                return read_secret(key, text.strip())
+                return read_secret(key, _path(text))
             return SecretStr(text) if is_secret(key) else _checked_value(form, key, text)
         except UsageError as error:
             echo(str(error))
@@ -163,25 +185,56 @@ def _checked_value(form: Form, key: str, text: str) -> Any:
     if "${" not in text:
         if problem := next(unusable_values(table, {form.kind: form.profile}), None):
             raise UsageError(problem)
+        if problem := host_problem(table.get("host")):
+            raise UsageError(problem)
+        if key == "values.api" and form.profile and (problem := repeated_path(form.profile, value)):
+            raise UsageError(problem)
+        if key == "port" and not (type(value) is int and 0 < value < 1 << 16):
+            raise UsageError("port: must be a number, such as 587")
+        if key == "security" and value not in ("starttls", "tls", "none"):
+            raise UsageError("security: must be starttls, tls (also called SSL) or none")
         if key == "sender" and not re.fullmatch(r"[^@\s]+@[^@\s]+", value):
             raise UsageError("sender: must be one address; a name goes into sender_name")
     return value
 
 
-def _ask_hidden(label: str) -> str:
-    text: str = click.prompt(label, "", hide_input=True, show_default=False)
-    if not text.isprintable():
-        raise UsageError("a secret with control characters must come from a file; use --secret")
+def _ask_secret(label: str) -> str:
+    """A secret may have any character, so a doubtful one is never changed, but must be repeated."""
+    doubted = None
+    while True:
+        text = ask_line(label, hidden=True)
+        if text == doubted or not text.strip() or not (problem := secret_problem(text)):
+            return text
+        echo(f"That answer {problem}. Enter it without that, or unchanged if it is meant.")
+        doubted = text
+
+
+def _path(text: str) -> str:
+    """A terminal puts quotation marks around the path of a file that is dropped on it."""
+    exists = os.path.lexists(os.path.expanduser(text.strip()))  # noqa: PTH111
+    return text.strip() if exists else clean_pasted(text, is_name=True)
+
+
+def _cleaned(key: str, given: str) -> str:
+    """The value without what was copied along with it. Raises ``UsageError``."""
+    name, given = short_name(key), given.strip()
+    is_name = key.endswith(("_name", "_file")) or given.startswith(("[", "{"))
+    if key in (*_LISTS, "match") and not is_name:
+        text = ",".join(map(clean_pasted, clean_pasted(given).split(",")))
+    else:
+        text = _path(given) if key.endswith("_file") else clean_pasted(given, is_name=is_name)
+    if problem := control_problem(text) or (None if is_name else paste_problem(text)):
+        raise UsageError(f"{name}: {problem}; give only the value")
+    if not text:
+        raise UsageError(f"{name}: must be one line of text, and not empty")
+    if text != given and (problem := paste_problem(given)):
+        echo(f"{name}: {problem}; using it without that", err=True)
     return text
 
 
 def _value(form: Form, key: str, text: str) -> Any:
     """Converts what was typed to the key's value. Raises ``UsageError``."""
-    name, text = short_name(key), text.strip()
-    if not text or any(
-        each < " " or each == "\x7f" or "\ud800" <= each <= "\udfff" for each in text
-    ):
-        raise UsageError(f"{name}: must be one line of text, and not empty")
+    name, text = short_name(key), _cleaned(key, text)
     if key == "proxy" and _URL_PASSWORD.search(text):
         raise UsageError(f"{name}: has a password; write ${{VARIABLE}} for it, in single quotes")
     if key.startswith("values."):
@@ -197,9 +250,9 @@ def _value(form: Form, key: str, text: str) -> Any:
     if text.startswith("[") and key in (*_LISTS, "match", "allow", "oauth2.command"):
         return _literal(text)
     if key == "match":
-        return [_match(each.strip()) for each in text.split(",")]
+        return [_match(each) for each in text.split(",")]
     if key in _LISTS:
-        return [each.strip() for each in text.split(",")]
+        return text.split(",")
     is_text = any(each.key == key for each in form.questions) or key.startswith(
         ("dkim.", "oauth2.")
     )

@@ -14,7 +14,7 @@ from pydantic import SecretStr
 
 from notify.config.destinations import is_sandbox
 from notify.config.editing import locked, write_like
-from notify.config.hints import unusable_values
+from notify.config.hints import host_problem, unusable_values
 from notify.config.load import load_draft, with_variables
 from notify.config.provider_forms import Form, secret_name
 from notify.config.provider_tables import Table, with_tables
@@ -75,6 +75,10 @@ class ChannelFile:
         require_config(directory)
         self.directory, self.channel = directory, channel
         self.path = directory / "channels" / f"{channel}.toml"
+        self.reload()
+
+    def reload(self) -> None:
+        """Reads the file, which may have been edited since."""
         self.is_new = not self.path.exists()
         self._content = self._read()
         try:
@@ -84,8 +88,14 @@ class ChannelFile:
             raise ConfigError([f"{self.path}: {error}"]) from None
         if not isinstance(tables, list) or not all(isinstance(each, dict) for each in tables):
             raise ConfigError([f"{self.path}: providers: begin each one with [[providers]]"])
-        has_default = channel == "webhook" and not self.is_new
+        has_default = self.channel == "webhook" and not self.is_new
         self._tables: list[Table] = tables or ([_DEFAULT_WEBHOOK] if has_default else [])
+
+    @property
+    def is_writable(self) -> bool:
+        """Whether this user may write to the file's folder."""
+        folder = self.path.resolve().parent
+        return os.access(folder if folder.exists() else self.directory, os.W_OK)
 
     def default_name(self, form: Form) -> str:
         """A push provider keeps its sandbox's name, with which its devices' addresses begin."""
@@ -128,6 +138,8 @@ class ChannelFile:
         provider = next(each for each in providers if each.name == name)
         if problems := [*unusable_values(vars(provider), {})]:
             raise ConfigError(problems)
+        if wrong_host := host_problem(vars(provider).get("host")):
+            raise ConfigError([wrong_host])
         replaced = [str(old[n].get("name")) for n in sorted(set(places))]
         return NewProvider(
             text=text, secrets=secrets, replaced=replaced, settings=settings, provider=provider

@@ -5,9 +5,12 @@ No message quotes a value, which may be a secret.
 
 import errno
 import re
+import unicodedata
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from difflib import get_close_matches
 from ipaddress import ip_address
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any, Final
 
@@ -109,6 +112,29 @@ def unusable_values(table: Mapping[str, Any], own: Profiles) -> Iterator[str]:
         sender = values.get("sender")
         if isinstance(sender, str) and address_problem(sender):
             yield "values.sender: must be one address; a name goes into values.sender_name"
+
+
+def host_problem(host: object) -> str | None:
+    """Returns the problem of a mail server's host that is neither a name nor an IP address."""
+    if not isinstance(host, str) or _is_address(host):
+        return None
+    with suppress(UnicodeError):
+        has_only_letters = all(e.isascii() or unicodedata.category(e)[0] in "LMN" for e in host)
+        if has_only_letters and re.fullmatch(rb"[\w.-]+", host.encode("idna")):
+            return None
+    return "host: must be a name such as smtp.example.com, or an IP address"
+
+
+def repeated_path(profile: Profile, api: str) -> str | None:
+    """Returns the problem of a base URL that ends with what the profile appends to it."""
+    if not profile.request.url.startswith("{value.api}/"):
+        return None
+    appended, given = profile.request.url.split("/")[1:], api.rstrip("/").split("/")[3:]
+    for start, first in enumerate(given):
+        pairs = zip_longest(given[start:], appended[: len(given) - start], fillvalue="")
+        if first == appended[0] and all(ours == theirs or "{" in ours for theirs, ours in pairs):
+            return f"values.api: must end before /{first}, because the profile appends that path"
+    return None
 
 
 def _is_address(host: str) -> bool:

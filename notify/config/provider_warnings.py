@@ -1,17 +1,18 @@
 """Finds settings of providers that are valid, but are unlikely to do what was meant."""
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from pydantic import SecretStr
 
 from notify.config.destinations import is_sandbox, listed_providers
-from notify.config.hints import unusable_values
+from notify.config.hints import host_problem, repeated_path, unusable_values
 from notify.config.load import WEBHOOK_SANDBOX
+from notify.config.pasted import paste_problem, secret_problem
 from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider
 from notify.config.purpose_checks import purpose_warnings
-from notify.config.purposes import WITHOUT_PURPOSES
+from notify.config.purposes import WITHOUT_PURPOSES, describe_lists
 from notify.config.settings import Settings
 from notify.config.types import is_loopback
 from notify.core.channels import CHANNELS
@@ -59,18 +60,38 @@ def sandbox_warnings(settings: Settings, environ: Mapping[str, str] = os.environ
             continue
         providers = listed_providers(channel)
         real = [each.name for each in providers if not is_sandbox(each, environ)]
-        for number, provider in enumerate(providers):
+        for provider in providers:
             if not real or provider.name in real:
                 continue
-            gets = "the messages that a real provider fails to send"
-            if name in ("push", "webhook") or provider.weight:
-                gets = "its share of the messages"
-            elif number == 0 and not any(each.weight for each in providers):
-                gets = "every message, because it comes first"
+            gets = _share_of(provider, name, providers)
             yield (
                 f"channels/{name}.toml: {provider.name} is a sandbox beside {', '.join(real)}, and"
                 f" gets {gets}. They count as sent, but reach nobody; remove it from the file"
             )
+
+
+def _share_of(sandbox: AnyProvider, channel: str, providers: Sequence[AnyProvider]) -> str:
+    """Says which of the channel's messages a sandbox gets."""
+    scope = f" to {' or '.join(sandbox.countries)}" if sandbox.countries else ""
+    if sandbox.senders is not None and channel == "email":
+        scope += " from its senders"
+    if sandbox.is_dedicated:
+        scope += f" ({describe_lists(sandbox)})"
+    elif any(each.is_dedicated for each in providers):
+        scope += " without a dedicated provider"
+    if channel in ("push", "webhook") or sandbox.weight:
+        return f"its share of the messages{scope}"
+    earlier = providers[: providers.index(sandbox)]
+    preferred = [
+        each
+        for each in providers
+        if (each.weight or each in earlier) and each.is_dedicated == sandbox.is_dedicated
+    ]
+    if not preferred:
+        return f"every message{scope}, because it comes first"
+    is_limited = all(e.countries or e.senders is not None or e.is_dedicated for e in preferred)
+    fails = "does not serve, or fails" if is_limited else "fails"
+    return f"the messages{scope} that a real provider {fails} to send"
 
 
 def warnings_of(provider: AnyProvider) -> list[str]:
@@ -78,7 +99,8 @@ def warnings_of(provider: AnyProvider) -> list[str]:
     found = [*unusable_values(vars(provider), {})]
     values = {f"values.{name}": each for name, each in getattr(provider, "values", {}).items()}
     found += [f"fill in {key}" for key, each in (vars(provider) | values).items() if each == BLANK]
-    found += _secret_warnings(provider)
+    found = found or [*_value_warnings(provider, values)]
+    found += secret_warnings(provider)
     if isinstance(provider, ProfileProvider | SmtpProvider) and provider.suggestion:
         found.append(provider.suggestion)
     if isinstance(provider, SmtpProvider):
@@ -86,15 +108,29 @@ def warnings_of(provider: AnyProvider) -> list[str]:
     return [f"provider {provider.name}: {each}" for each in found]
 
 
-def _secret_warnings(provider: AnyProvider) -> Iterator[str]:
-    """Finds the invisible characters that an editor or a paste adds to a password or token."""
+def _value_warnings(provider: AnyProvider, values: Mapping[str, object]) -> Iterator[str]:
+    if isinstance(provider, SmtpProvider):
+        values = {key: getattr(provider, key) for key in ("host", "username", "sender")}
+        if not paste_problem(provider.host) and (problem := host_problem(provider.host)):
+            yield problem
+    elif isinstance(provider, ProfileProvider):
+        api = provider.values.get("api", "")
+        if problem := repeated_path(provider.profile, api):
+            yield problem
+    for key, text in values.items():
+        if isinstance(text, str) and not key.endswith("_name") and (problem := paste_problem(text)):
+            yield f"{key}: {problem}; remove that unless it is meant"
+
+
+def secret_warnings(provider: AnyProvider) -> Iterator[str]:
+    """Finds the characters that an editor or a paste adds to a password or token."""
     secrets = {f"secrets.{name}": each for name, each in getattr(provider, "secrets", {}).items()}
     for key, secret in (vars(provider) | secrets).items():
         text = secret.get_secret_value() if isinstance(secret, SecretStr) else ""
         if text.startswith("\ufeff"):
             yield f"{key}: begins with a byte order mark; save the file as UTF-8 without one"
-        elif text != text.strip() and "\n" not in text.strip():
-            yield f"{key}: has a space or an empty line around it; remove that unless it is meant"
+        elif problem := secret_problem(text):
+            yield f"{key}: {problem}; remove that unless it is meant"
 
 
 def _mail_warnings(server: SmtpProvider) -> Iterator[str]:

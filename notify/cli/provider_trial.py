@@ -13,8 +13,8 @@ from notify.core.outcomes import DeliveryFailure, Outcome, Receipt
 from notify.core.sandbox import went_to_sandbox
 from notify.errors import InvalidInput
 from notify.providers import build_provider
-from notify.providers.explanations import explain, meaning
-from notify.providers.remedies import setup_remedy
+from notify.providers.explanations import explain, is_vendors_meaning, meaning
+from notify.providers.remedies import diagnose
 from notify.recipients import read_recipient
 
 TRIAL_BODY: Final = "This is a test of Notify."
@@ -90,9 +90,12 @@ def report_outcome(
     if outcome.suppress:
         echo("it asks for: nothing more for this recipient")
     of_code = meaning(settings, channel, provider.name, outcome.code)
-    is_new = of_code not in outcome.detail
-    means = explain(outcome.reason, channel=channel).means
-    echo(f"Meaning: {means}{f' ({of_code})' if is_new else ''}", err=True)
-    if remedy := setup_remedy(outcome.reason, provider):
+    is_listed = is_vendors_meaning(outcome.code, of_code) and not outcome.unlisted_status
+    means, remedy = diagnose(outcome, channel, provider, is_listed=is_listed)
+    if not means:
+        means = explain(outcome.reason, channel=channel).means
+        means += "" if of_code in outcome.detail or outcome.code == "200" else f" ({of_code})"
+    echo(f"Meaning: {means}", err=True)
+    if remedy:
         echo(f"What to do: {remedy}", err=True)
     return False

@@ -180,6 +180,8 @@ class DeliveryFailure(Exception):
     It uses up no retry, and delays only this notification."""
     offered = True
     """False if the message was certainly not handed to the provider, as after a refused login."""
+    unlisted_status: int | None = None
+    """The HTTP status of a response for which the profile has no rule."""
     gone_since_ms: int | None = None
     """Since when a device's token is invalid, in epoch milliseconds, if the provider says so."""
 

@@ -54,6 +54,11 @@ def meaning(settings: Settings, channel: str | None, provider: str, code: str) -
     return smtp_meaning(code) if channel == "email" else http_meaning(code)
 
 
+def is_vendors_meaning(code: str, means: str) -> bool:
+    """Whether a result of ``meaning`` comes from a profile, and not from HTTP or SMTP."""
+    return means not in ("", http_meaning(code), smtp_meaning(code))
+
+
 def listed_meaning(answers: ResponseSpec, code: str) -> str:
     """Return the meaning of the profile's first entry for a code.
 
@@ -193,7 +198,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         _NOT_DELIVERED,
     ),
     Reason.CONNECTION_LOST: Explanation(
-        "the connection broke after the message was sent, so it may have arrived",
+        "the connection broke after sending, or the response was unclear, so it may have arrived",
         _ASK_FIRST,
         _UNKNOWN_OUTCOMES,
     ),
@@ -406,7 +411,7 @@ _SMTP: Final = {
     "503": "the mail server expected the commands in another order",
     "504": "the mail server does not implement a parameter",
     "521": "the host does not accept email",
-    "530": "the mail server requires a login",
+    "530": "the mail server requires STARTTLS or a login first",
     "534": "the authentication method is too weak",
     "535": "login refused",
     "550": "the mailbox does not exist, or a policy rejected the email",

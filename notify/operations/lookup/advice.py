@@ -1,6 +1,6 @@
 """What to do about a notification or a dead letter, for the command line and the console. Pure."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
@@ -12,7 +12,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.family import ancestor_ids, digest_in_family, parent_id
 from notify.core.history import Cause, failure_cause
 from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
-from notify.core.outcomes import Reason
+from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.record import Result, State
 from notify.core.runs import joined_a_digest
 from notify.core.status import (
@@ -38,8 +38,9 @@ from notify.providers.explanations import (
     UNRENDERABLE,
     Explanation,
     explain,
+    is_vendors_meaning,
 )
-from notify.providers.remedies import SETUP_FAULTS, setup_remedy
+from notify.providers.remedies import SETUP_FAULTS, diagnose
 
 _CLOSED: Final = {
     ERASED: "nothing: the recipient's data has been erased, and only statistics remain",
@@ -268,7 +269,12 @@ def _setup_fix(attempt: Mapping[str, Any], channel: str | None) -> str:
     # A webhook's certificate is the receiver's.
     if reason not in SETUP_FAULTS or (channel == "webhook" and reason != Reason.PROVIDER_DENIED):
         return ""
-    return f"{setup_remedy(reason)}. That is the provider {name} in channels/{channel}.toml."
+    detail, code, answer, means = (
+        str(attempt.get(key) or "") for key in ("detail", "code", "answer", "code_means")
+    )
+    failure = DeliveryFailure(Reason(reason), detail, code=code, answer=answer)
+    remedy = diagnose(failure, channel, None, is_listed=is_vendors_meaning(code, means)).remedy
+    return f"{remedy}. That is the provider {name} in channels/{channel}.toml."
 
 
 def _lacks_its_letter(story: Story) -> bool:
@@ -349,12 +355,14 @@ def advise_letter(
     cancelled: bool,
     obstacle: str | None = None,
     repeats_steps: bool = False,
+    attempts: Sequence[Mapping[str, Any]],
 ) -> Advice:
     """Advises on a dead letter whose notification is now in ``state``.
 
     ``unsuppressed`` says that the suppression that stopped it has been removed since, and
     ``cancelled`` that a cancellation covers it. ``obstacle`` is why no replay can deliver it.
-    ``repeats_steps`` says that it is a run whose steps are forgotten.
+    ``repeats_steps`` says that it is a run whose steps are forgotten. ``attempts`` are its
+    attempts with the meanings of their codes.
     """
     letter = row.letter
     explained = explain_letter(letter)
@@ -373,8 +381,8 @@ def advise_letter(
         )
     elif letter.reason == Reason.CONFLICT and parent_id(letter.id or "", letter.labels):
         text = _ID_TAKEN
-    elif letter.reason == Reason.RETRIES_EXHAUSTED and letter.attempts:
-        fix = _setup_fix(letter.attempts[-1], letter.channel)
+    elif letter.reason == Reason.RETRIES_EXHAUSTED and attempts:
+        fix = _setup_fix(attempts[-1], letter.channel)
         text = f'{fix} Replay it once "notify providers test" succeeds' if fix else text
     if hopeless or not (letter.id and letter.notification):
         replay = ""

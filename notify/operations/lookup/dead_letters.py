@@ -161,6 +161,7 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
         cancelled=cancelled,
         obstacle=obstacle,
         repeats_steps=repeats,
+        attempts=history,
     )
     facts = list_facts(row, reveal) | {
         "labels": dict(without_conditions(letter.labels)),

@@ -29,7 +29,7 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.providers.failures import CHOSEN_SENDER
+from notify.providers.failures import CHOSEN_SENDER, Denial
 
 # Only this many characters of a reply are examined.
 _MAX_EXAMINED: Final = 2000
@@ -688,6 +688,32 @@ def refusal(
     )
     failure.back_off = verdict.kind.back_off
     return failure
+
+
+_NEEDS_TLS: Final = phrases("starttls", "(?:encryption|tls|ssl) ... required", "must use tls")
+_LOGIN_METHOD: Final = phrases(
+    "(?:smtpclient|basic )authentication is disabled", "(?:application specific|app) password"
+)
+_DNS_RECORDS: Final = phrases("spf|dkim|dmarc")
+_ACCOUNT: Final = phrases("credits?|paused|suspended|not ... activated|bad outbound sender")
+
+
+def denial_of(code: int, text: str) -> Denial | None:
+    """Finds the subject of a reply that ``judge`` has attributed to us. Only advice uses it."""
+    status, words = enhanced_code(text)[2:], own_words(_unquoted(text, "", ""))
+    signs = {
+        Denial.NO_TLS: code == 538 or status in ("7.10", "7.11") or _NEEDS_TLS.search(words),
+        Denial.LOGIN_METHOD: code == 534 or _LOGIN_METHOD.search(words),
+        Denial.ACCOUNT: _ACCOUNT.search(words),
+        Denial.WRONG_LOGIN: code == 535 or status == "7.8",
+        Denial.DNS_RECORDS: _DNS_RECORDS.search(words),
+        Denial.NO_LOGIN: "not logged in" in words or (code == 530 and not _SENDER.search(words)),
+        Denial.SENDER: _SENDER.search(words) or judge(SmtpStage.MAIL, code, text).kind.about_sender,
+        # Postfix's submission port says this to a client without a login.
+        Denial.RELAY: _NO_RELAY.search(words) or "client host rejected access denied" in words,
+        Denial.HOST: _BLOCK.search(words),
+    }
+    return next((denial for denial, applies in signs.items() if applies), None)
 
 
 def connection_failure(

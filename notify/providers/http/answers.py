@@ -134,6 +134,8 @@ def classify(
     listed = lookup(answers.codes, response.status, parsed, recipient)
     if listed is None:
         failure = _classify_unlisted(response, answers, parsed, now, to_recipient=to_recipient)
+        if failure is not None:
+            failure.unlisted_status = response.status
     else:
         failure = _classify_listed(listed, response, parsed, now)
     if failure is not None and (listed is None or listed.prefix is not None):

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from notify.config import load_settings
-from notify.config.profiles import shipped, shipped_names
+from notify.config.profiles import shipped, shipped_names, shipped_text
 from notify.local.linked_config import LINKED_CONFIG, link_config
 from tests.support.providers.push_values import EC_KEY, service_account
 from tests.support.providers.submission import PASSWORD, submission_server
@@ -257,6 +257,10 @@ def test_in_the_second_terminal_it_edits_the_users_files(add, monkeypatch):
         ((*SMTP, "--name=../x"), 2, "a name must be"),
         ((*SMTP, *LOGIN, "--set=host=mail.test:587"), 3, "the port goes into port"),
         ((*SMTP, *LOGIN, "--set=port=many"), 3, "port: must be a valid integer"),
+        ((*SMTP, "--set=host=mail,test"), 3, "host: must be a name"),
+        ((*SMTP, "--set=sender=mailto:shop@example.com"), 3, "sender"),
+        ((*SMTP, "--set=username=SMTP_USER=shop"), 2, "give only the value"),
+        ((*SMTP, '--set=host=""'), 2, "not empty"),
         ((*SMTP, "--test-to=ada"), 2, "recipient"),
         (("twilio", "--set=account=SK" + "0" * 32), 2, "is an API key"),
         (("fcm", "--set=project=p", "--secret=service_account=password"), 3, "service_account"),
@@ -271,6 +275,35 @@ def test_a_failed_test_changes_nothing_and_names_the_setting(add, server):
     assert "set ca_file" in add("smtp", *server.options[:-1], *test, code=1)
     Path("password").write_text("wrong")
     assert "check username and password_file" in add("smtp", *server.options, *test, code=1)
+
+
+def test_pasted_values_work(add, server):
+    pasted = ['--set={}="{}"\u200b'.format(*each.split("=")[1:]) for each in server.options]
+    others = ("--set=security='STARTTLS'", "--set=sender_name=“Shop”", "--test-to=ada@example.com")
+    assert "using it without that" in add("smtp", *pasted, LOGIN[1], *others)
+    assert [each["From"] for each in server.mails] == ["Shop <shop@example.com>"]
+    values = (f'account="{ACCOUNT}"', "sender=\u202a+12025550100\u202c", 'countries="+1", "+49",')
+    add("twilio", *(f"--set={each}" for each in values), "--secret=auth_token=password")
+    twilio = providers("sms")["twilio"]
+    assert (*twilio.values.values(), *twilio.countries) == (ACCOUNT, "+12025550100", "+1", "+49")
+
+
+def test_a_refused_login_names_the_character_in_the_passwords_file(add, server):
+    Path("password").write_text(PASSWORD.replace(" ", "\xa0"))
+    said = add("smtp", *server.options, *LOGIN, "--test-to=ada@example.com", code=1)
+    assert all("no-break space" in part for part in said.split("What to do: check username"))
+
+
+def test_a_built_in_profile_can_be_copied(add, offline):
+    for name in ("kannel", "aliyun", "slack", "ses"):
+        copy = Path(f"config/providers/my-{name}.toml")
+        copy.touch()  # as a shell's redirection does
+        copy.write_text(offline("providers", "profiles", name, "--toml").out)
+        assert copy.read_text() == shipped_text(name)
+    add("my-kannel", "--set=api=http://127.0.0.1:1", *LOGIN)
+    assert offline("config", "check").code == 0
+    for name, problem in (("kanel", "try kannel"), ("smtp", "not a built-in"), ("--json", "NAME")):
+        assert problem in offline("providers", "profiles", name, "--toml").err
 
 
 def test_a_full_disk_leaves_no_secret_behind(add, monkeypatch):
@@ -306,7 +339,7 @@ def converse(kind, *dialogue):
 
     def read():
         assert select.select([ours], [], [], 60)[0], screen
-        return os.read(ours, 4096).decode()
+        return os.read(ours, 4096).decode(errors="replace")
 
     def default_interrupt():
         signal.signal(signal.SIGINT, signal.SIG_DFL)
@@ -324,7 +357,7 @@ def converse(kind, *dialogue):
                 if answer is None:
                     interrupt(process)
                 else:
-                    os.write(ours, f"{answer}\n".encode())
+                    os.write(ours, f"{answer}\n".encode(errors="surrogateescape"))
             with suppress(OSError):
                 while True:
                     screen += read()
@@ -342,7 +375,7 @@ def test_it_asks_and_a_wrong_password_can_be_corrected(add, server):
     again = dict.fromkeys(answers, "") | {"password": PASSWORD}
     test = [("Send a real test", "ada"), ("Send a real test", "ada@example.com")]
     code, screen = converse(
-        "smtp", *answers.items(), *test, ("Change", ""), *again.items(), test[1]
+        "smtp", *answers.items(), *test, ("Change", ""), *again.items(), ("Send", "")
     )
     assert (code, len(server.mails), list(providers())) == (0, 1, ["smtp"])
     assert PASSWORD not in screen and "mistyped" not in screen
@@ -382,3 +415,23 @@ def test_no_test_is_offered_that_would_need_a_template(add):
     code, screen = converse(" ".join(WHATSAPP[:-1]), *answers.items())
     assert (code, list(providers("sms"))) == (0, ["whatsapp"])
     assert "--provider-template" in screen
+
+
+@pytest.mark.needs_terminal
+def test_no_slip_loses_the_answers_and_a_failed_test_is_not_forgotten(add, server):
+    first = [("host", "a,b"), ("host", '"127.0.0.1"'), ("port", "x"), ("port", server.port)]
+    first += [("security", "ssl"), ("security", ""), ("username", "\udce4"), ("username", "shop")]
+    first += [("password", e) for e in ("a\x1b[D", "\udce4", "a\xa0b", '"hunter2"', '"hunter2"')]
+    first += [("sender", "'shop@example.com'"), ("sender_name", ""), ("ca_file", "")]
+    again = [("Change", ""), *((key, "") for key in dict(first)), ("limits.rate", "5/s")]
+    code, screen = converse(
+        "smtp --set=limits.rate=fast",
+        *first,
+        *(*again, ("Send", "“ada@example.com”")),
+        *(*again, ("Send", "")),
+        *(*again, ("Send", "-"), ("The last test has failed", "")),
+        *(*again, ("Send", "-"), ("The last test has failed", "y")),
+    )
+    assert (code, screen.count("the test has failed")) == (0, 2)
+    assert "arrow key" in screen and "no-break space" in screen and "hunter2" not in screen
+    assert providers()["smtp"].password_file.get_secret_value() == '"hunter2"'

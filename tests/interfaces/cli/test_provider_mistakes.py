@@ -98,6 +98,12 @@ def test_errors_do_not_hide_each_other(check):
         (EMAIL + HOST_AND_PORT.replace("mails", "spare"), "provider spare: host: "),
         (EMAIL.replace("127.0.0.1", "..."), "fill in host"),
         (EMAIL + "port = 993", "set port to 587 or 465"),
+        (EMAIL.replace("127.0.0.1", "mail.test\u200b"), "host: has the invisible character U+200B"),
+        (EMAIL.replace("127.0.0.1", "mail.test,"), "host: must be a name"),
+        (LOGIN.replace("shop", "'shop'"), "username: has quotation marks"),
+        (SANDBOX + 'senders = ["*@a.test"]\n' + EMAIL, "every message from its senders"),
+        (EMAIL + SANDBOX + 'applications = ["a"]', "every message (only for the application a)"),
+        (EMAIL + 'applications = ["a"]\n' + SANDBOX, "every message without a dedicated provider"),
         (SANDBOX, ""),
         (EMAIL.replace("127.0.0.1", "::1"), ""),
         (LOGIN + 'port = 465\nsecurity = "tls"', ""),
@@ -113,6 +119,30 @@ def test_what_may_work_gets_at_most_a_warning(text, warning, check):
 def test_invisible_characters_around_a_password_get_a_warning(secret, check, monkeypatch):
     monkeypatch.setenv("SMTP_PASSWORD", secret)
     assert "warning: provider mails: password_file: " in check(LOGIN).out
+
+
+def test_a_sandbox_gets_only_its_countries_or_the_others(check):
+    real = SMS.replace("texts", "real").replace("127.0.0.1:8025", "127.0.0.1:1")
+    limited = ("[[providers]]", '[[providers]]\ncountries = ["+1"]')
+    assert "every message to +1," in check(SMS.replace(*limited) + real, "channels/sms.toml").out
+    assert "does not serve" in check(real.replace(*limited) + SMS, "channels/sms.toml").out
+
+
+@pytest.mark.parametrize(
+    ("path", "shown"),
+    [
+        ("/api/v2/notify-events/", "/api/v2/notify-events/"),
+        ("/webHooks/status.php?key=hunter2", "/webHooks/status.php?***"),
+        ("/hooks/hunter2/xKqPzLmW/3f2a9c1e-77aa", "/hooks/***/***/***"),
+    ],
+)
+def test_a_callbacks_test_shows_its_path_without_tokens(
+    path, shown, check, offline, sandbox, monkeypatch
+):
+    monkeypatch.setenv("KEY", "a" * 44)
+    check(WEBHOOK, "channels/webhook.toml")
+    check(f'[shop]\nurl = "{sandbox.http_url}{path}"\nsecret_file = "env:KEY"', "callbacks.toml")
+    assert f"POST {sandbox.http_url}{shown}\n" in offline("callback", "test", "shop").out
 
 
 @pytest.mark.parametrize("url", ["http://[", "https://hunter2]/path"])

@@ -5,7 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.cli.running import offline
 from tests.support.providers.vendor_api import Vendor, running_vendor
+
+__all__ = ["offline"]
 
 
 @pytest.fixture

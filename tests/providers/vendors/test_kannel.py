@@ -133,6 +133,7 @@ def report(id: int, to: str) -> bytes:
 
 @dataclass
 class Kannel:
+    admin_url: str = field(default="", kw_only=True)
     url: str
     smsc: Smsc
     replies: Vendor
@@ -173,7 +174,7 @@ def kannel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kannel]:
             lambda: "Connected to bearerbox" in (folder / "smsbox.log").read_text(), "smsbox"
         )
         eventually(ready, "the connection to the SMSC")
-        yield running
+        yield replace(running, admin_url=f"http://127.0.0.1:{ports['admin']}")
 
 
 def test_texts_reach_the_smsc_whole_and_in_their_alphabet(kannel: Kannel) -> None:
@@ -186,6 +187,24 @@ def test_texts_reach_the_smsc_whole_and_in_their_alphabet(kannel: Kannel) -> Non
     parts = kannel.smsc.texts("491700000101", 2)
     assert {each.coding for each in parts} == {8}
     assert b"".join(each.content for each in parts).decode("utf-16-be") == wide
+
+
+@pytest.mark.parametrize(
+    ("mistake", "advice"),
+    [
+        ("--set=smsc=carrier", "set values.sender)\n"),
+        ("--set=username=other", "check secrets.password_file"),
+        ("--set=api={0.admin_url}", "port and path of values.api"),
+        ("--set=api={0.url}/cgi-bin/sendsms", "Notify appends /cgi-bin/sendsms"),
+    ],
+    ids=["no sender", "wrong login", "admin port", "whole URL"],
+)
+def test_the_advice_fits_the_mistake(kannel: Kannel, offline, monkeypatch, mistake, advice) -> None:
+    monkeypatch.setenv("PASSWORD", "s3cret-271828")
+    options = (f"--set=api={kannel.url}", "--set=username=notify", "--secret=password=env:PASSWORD")
+    test = (mistake.format(kannel), "--test-to=+491700000103")
+    ran = offline("providers", "add", "kannel", *options, *test)
+    assert (ran.code, advice in ran.err.partition("What to do: ")[2]) == (1, True), ran
 
 
 def test_the_expiry_becomes_the_validity_period(kannel: Kannel) -> None:

@@ -284,6 +284,7 @@ DELIVERY_SUMS: Final = Table(
     Column("delivered", BigInteger, nullable=False),
     Column("undelivered", BigInteger, nullable=False),
     Column("complaints", BigInteger, nullable=False),
+    Column("rejected", BigInteger, nullable=False, server_default="0"),
 )
 
 

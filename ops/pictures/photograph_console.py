@@ -121,7 +121,7 @@ def make_up_receipts(settings: Settings) -> None:
             provider = settings.channel(channel).providers[0].name
             key = micros(now - timedelta(hours=ago)), channel, provider, template
             counts = sent, round(0.99 * sent) - lost, lost, ago % 2 if channel == "email" else 0
-            connection.execute(insert(DELIVERY_SUMS).values((*key, *counts)))
+            connection.execute(insert(DELIVERY_SUMS).values((*key, *counts, ago % 3 // 2)))
 
 
 def send_some_more(client: Client, sandbox: Sandbox) -> None:

@@ -208,6 +208,13 @@ ADDITIONS: Final = (
         name="moved",
         statement="ALTER TABLE notifications ADD COLUMN moved BOOLEAN",
     ),
+    Addition(
+        number=25,
+        table="delivery_sums",
+        kind="column",
+        name="rejected",
+        statement="ALTER TABLE delivery_sums ADD COLUMN rejected BIGINT DEFAULT '0' NOT NULL",
+    ),
 )
 
 

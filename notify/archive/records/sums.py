@@ -18,12 +18,14 @@ from notify.core.kinds import CALLBACK_PREFIX, Kind
 from notify.core.labels import (
     InternalLabels,
 )
+from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.status import SENT_STATES, is_interruption
 from notify.core.times import instant, micros, read_time
 
 _APPLICATION: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
 _FAILED_OUTCOMES: Final = ("temporary", "permanent", "unknown")
+_REJECTIONS: Final = (Reason.REFUSED, Reason.RECIPIENT_REFUSED, Reason.ENDPOINT_GONE)
 # How much longer than the records each table is kept. An id's prefix may be unique to one
 # notification, so the sums by application can be many, and are kept only as long as charts need.
 _OUTLIVES: Final = {
@@ -76,6 +78,8 @@ class DeliveryCount:
     delivered: int
     undelivered: int
     complaints: int
+    rejected: int = 0
+    """The messages of this period that the provider refused for good. They are not ``sent``."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -99,13 +103,13 @@ class DeliveryChanges:
     """The changes that one transaction makes to the sums of deliveries."""
 
     def __init__(self) -> None:
-        self._rows: dict[tuple[int, str, str, str], list[int]] = defaultdict(lambda: [0, 0, 0, 0])
+        self._rows: dict[tuple[int, str, str, str], list[int]] = defaultdict(lambda: [0] * 5)
 
     def replace(self, old: NotificationRecord | None, new: NotificationRecord) -> None:
         """Counts a message in its new state only, since an email can bounce after its delivery."""
         for record, sign in (old, -1), (new, 1):
             if record and (row := self._row(record)):
-                row[0] += sign
+                row[4 if _was_rejected(record) else 0] += sign
                 row[1] += sign * (record.state is State.DELIVERED)
                 row[2] += sign * (record.state is State.UNDELIVERED)
 
@@ -118,8 +122,9 @@ class DeliveryChanges:
         _add(connection, DELIVERY_SUMS, dict(sorted(self._rows.items())))
 
     def _row(self, record: NotificationRecord) -> list[int] | None:
-        was_sent = record.state in SENT_STATES and record.channel != INBOX_CHANNEL
-        if not was_sent or record.kind not in (Kind.PLAIN, Kind.MESSAGE):
+        was_answered = record.state in SENT_STATES or _was_rejected(record)
+        is_message = record.kind in (Kind.PLAIN, Kind.MESSAGE) and record.channel != INBOX_CHANNEL
+        if not (was_answered and is_message):
             return None
         return self._rows[
             _quarter(record.sent_at or record.created_at),
@@ -127,6 +132,10 @@ class DeliveryChanges:
             clean(record.provider or "", MAX_TEXT),
             clean(record.template or "", MAX_TEXT),
         ]
+
+
+def _was_rejected(record: NotificationRecord) -> bool:
+    return record.state is State.FAILED and record.reason in _REJECTIONS and bool(record.provider)
 
 
 def count_changes(
@@ -243,11 +252,13 @@ def read_deliveries(connection: Connection, periods: Periods) -> list[DeliveryCo
     columns = DELIVERY_SUMS.c
     keys = _period(DELIVERY_SUMS, periods), columns.channel, columns.provider, columns.template
     query = select(*keys, *(func.sum(each) for each in columns if not each.primary_key)).where(
-        columns.at >= micros(periods.start), columns.at < micros(periods.end), columns.sent > 0
+        columns.at >= micros(periods.start),
+        columns.at < micros(periods.end),
+        (columns.sent > 0) | (columns.rejected > 0),
     )
     starts, counts = periods.starts, []
     for period, channel, provider, template, *sums in connection.execute(query.group_by(*keys)):
-        sent, delivered, undelivered, complaints = (max(0, int(each)) for each in sums)
+        sent, delivered, undelivered, complaints, rejected = (max(0, int(each)) for each in sums)
         counts.append(
             DeliveryCount(
                 at=starts[period],
@@ -258,6 +269,7 @@ def read_deliveries(connection: Connection, periods: Periods) -> list[DeliveryCo
                 delivered=delivered,
                 undelivered=undelivered,
                 complaints=min(sent, complaints),
+                rejected=rejected,
             )
         )
     return counts

@@ -1,7 +1,8 @@
 """Delivery rates by provider and by template, compared with the previous period.
 
-Every rate is a share of the messages that were sent. Only a receipt makes a message a failure, so
-a provider that reports nothing, or only bounces, does not look worse than it is.
+The rate of rejections is a share of the messages that were sent or rejected, and every other rate
+a share of those that were sent. Only a receipt makes a sent message a failure, so a provider that
+reports nothing, or only bounces, does not look worse than it is.
 """
 
 from collections import defaultdict
@@ -13,7 +14,7 @@ from typing import Final, Literal, NamedTuple
 from notify.archive import RecordStore
 from notify.archive.records.sums import DeliveryCount, Periods
 
-Measure = Literal["delivered", "undelivered", "complaints", "unreported"]
+Measure = Literal["delivered", "undelivered", "complaints", "unreported", "rejected"]
 
 
 class _Threshold(NamedTuple):
@@ -29,6 +30,7 @@ _MIN_SENT: Final = 20
 _THRESHOLDS: Final[dict[Measure, _Threshold]] = {
     "undelivered": _Threshold(least=10, high=0.1, rise=0.01),
     "complaints": _Threshold(least=3, high=0.003, rise=0.001),
+    "rejected": _Threshold(least=10, high=0.1, rise=0.01),
 }
 _STANDARD_ERRORS: Final = 2
 
@@ -39,12 +41,14 @@ class DeliveryTotals:
     delivered: int = 0
     undelivered: int = 0
     complaints: int = 0
+    rejected: int = 0
 
     def add(self, count: DeliveryCount) -> None:
         self.sent += count.sent
         self.delivered += count.delivered
         self.undelivered += count.undelivered
         self.complaints += count.complaints
+        self.rejected += count.rejected
 
     @property
     def unreported(self) -> int:
@@ -54,8 +58,12 @@ class DeliveryTotals:
     def has_receipts(self) -> bool:
         return bool(self.delivered or self.undelivered or self.complaints)
 
+    def base(self, measure: Measure) -> int:
+        """The number of messages of which a rate is a share."""
+        return self.sent + self.rejected if measure == "rejected" else self.sent
+
     def share(self, measure: Measure) -> float:
-        return getattr(self, measure) / self.sent if self.sent else 0.0
+        return getattr(self, measure) / base if (base := self.base(measure)) else 0.0
 
 
 @dataclass(slots=True)
@@ -74,11 +82,14 @@ class RateComparison:
     def warning(self, measure: Measure) -> Literal["worse", "high"] | None:
         """A rate is "worse" if it has risen by more than chance explains."""
         now, before, threshold = self.current, self.previous, _THRESHOLDS.get(measure)
-        if not threshold or now.sent < _MIN_SENT or getattr(now, measure) < threshold.least:
+        total, earlier = now.base(measure), before.base(measure)
+        if not threshold or total < _MIN_SENT or getattr(now, measure) < threshold.least:
             return None
-        if before.sent >= _MIN_SENT and before.has_receipts:
-            pooled = (getattr(now, measure) + getattr(before, measure)) / (now.sent + before.sent)
-            error = sqrt(pooled * (1 - pooled) * (1 / now.sent + 1 / before.sent))
+        # A period without any rejection may be one in which they were not counted yet.
+        is_comparable = before.rejected if measure == "rejected" else before.has_receipts
+        if earlier >= _MIN_SENT and is_comparable:
+            pooled = (getattr(now, measure) + getattr(before, measure)) / (total + earlier)
+            error = sqrt(pooled * (1 - pooled) * (1 / total + 1 / earlier))
             rise = now.share(measure) - before.share(measure)
             if rise >= max(threshold.rise, _STANDARD_ERRORS * error):
                 return "worse"

@@ -76,3 +76,14 @@ def test_receipts_of_messages_that_an_earlier_release_stored_give_no_impossible_
     assert sums(records) == {}
     records.add([sent("c", channel="email")])
     assert sums(records) == {"": (2, 0, 2, 0)}
+
+
+def test_only_a_providers_final_refusal_counts_as_rejected(records):
+    rejections = ["refused", "recipient_refused", "endpoint_gone"]
+    others = ["suppressed", "expired", "retries_exhausted", "invalid", "address_forbidden"]
+    for reason in 2 * [*rejections, *others]:
+        records.add(
+            [sent(reason, template=reason, state=State.FAILED, sent_at=None, reason=reason)]
+        )
+    found = records.deliveries(quarters(NOW, NOW + DAY))
+    assert {e.template: (e.sent, e.rejected) for e in found} == dict.fromkeys(rejections, (0, 1))

@@ -86,7 +86,9 @@ _WRITE: Final = Script(
     + STOP_FUNCTIONS
     + _FAILURES_KEY
     + """
-if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('ZADD', index, 0, FILLED) end
+if redis.call('EXISTS', KEYS[1]) == 0 then
+  redis.call('ZADD', index, 0, FILLED, 0, TOPICS_FILLED)
+end
 local hash, limit = ARGV[9 * #KEYS - 8], tonumber(ARGV[9 * #KEYS - 7])
 if hash and redis.call('ZLEXCOUNT', index, '(' .. hash .. ':', '(' .. hash .. ';') >= limit then
   return {0}

@@ -6,6 +6,10 @@ that it has covered all schedules once. An entry's hash has two fields for it: `
 hashes under which it is listed, and ``indexed``, a hash of the definition that they came from. An
 earlier release writes neither, which is how the beat's sweep finds its work.
 
+For lookups, it also lists schedules by their topics and by the addresses in their ``to``. Release
+0.6 leaves those out. A "+" at the end of ``recipients`` says that an entry has them, and the member
+"filled+" that a sweep has covered them. The sweep of 0.6 removes that member.
+
 ``PREFIX:beat::mirror`` repeats the sorted set of due entries without applications' recurring
 schedules, so that a search for ``send_at``s need not pass a million of those.
 """
@@ -15,6 +19,7 @@ from contextlib import suppress
 from hashlib import blake2b
 from typing import Any, Final, Generic, Protocol, TypeVar
 
+from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.email_fields import COPY_FIELDS, Mailbox
 from notify.core.person import person_key
 from notify.ledger.cancellations import APPLICATION, LABEL, TEMPLATE, selectors
@@ -25,12 +30,14 @@ from notify.schedules.schedule import Schedule
 
 _PAGE: Final = 200
 _FILLED: Final = "filled"
+_TOPICS_FILLED: Final = "filled+"
 # Each ``application_key`` begins with these digits, so that one range counts all their members.
 _OWNED: Final = "a991a991a991a991"
 
 # For scripts whose KEYS[1] is the sorted set of due entries. An entry may have the wrong type.
 INDEX_FUNCTIONS: Final = f"""
 local FILLED, prefix = '{_FILLED}', string.sub(KEYS[1], 1, -#':schedule' - 1)
+local TOPICS_FILLED = '{_TOPICS_FILLED}'
 local index, mirror = prefix .. ':recipients', prefix .. ':mirror'
 local function mirror_score(entry)
   if string.find(entry, '.', #prefix + 1, true) then return end
@@ -49,21 +56,25 @@ end
 local function add_members(entry)
   each_member(entry, function(member) redis.call('ZADD', index, 0, member) end)
 end
+-- True for every definition with the field "to", "topic" or "topics", and for some others.
+local function needs_mark(definition) return string.find(definition, '"to', 1, true) end
 local function reindex(entry, definition, recipients)
+  if needs_mark(definition) then recipients = recipients .. '+' end
   unindex(entry)
   redis.call('HSET', entry, 'recipients', recipients, 'indexed', redis.sha1hex(definition))
   add_members(entry)
 end
 """
 
-# Returns those of the entries in KEYS whose definition is not the indexed one.
+# Returns those of the entries in KEYS whose definition is not the indexed one, or lacks its mark.
 _OUTDATED: Final = Script(
     INDEX_FUNCTIONS
     + """
 local names = {}
 for n = 2, #KEYS do
-  local found = redis.pcall('HMGET', KEYS[n], 'definition', 'indexed')
-  if found[1] and redis.sha1hex(found[1]) ~= found[2] then
+  local found = redis.pcall('HMGET', KEYS[n], 'definition', 'indexed', 'recipients')
+  local unmarked = found[1] and needs_mark(found[1]) and string.sub(found[3] or '', -1) ~= '+'
+  if unmarked or (found[1] and redis.sha1hex(found[1]) ~= found[2]) then
     names[#names + 1] = string.sub(KEYS[n], #prefix + 1)
   else
     add_members(KEYS[n])
@@ -91,13 +102,25 @@ _PRUNE: Final = Script(
     + """
 local names = {}
 for _, member in ipairs(ARGV) do
-  local name, listed = string.match(member, ':(.*)'), member == FILLED
+  local name, listed = string.match(member, ':(.*)'), member == FILLED or member == TOPICS_FILLED
   if name then each_member(prefix .. name, function(own) listed = listed or own == member end) end
   if listed then names[#names + 1] = name else redis.call('ZREM', index, member) end
 end
 return names
 """
 )
+# ARGV: a limit, and hashes. Returns that many of their members, in the order of the hashes.
+_FIRST_MEMBERS: Final = Script(f"""{INDEX_FUNCTIONS}
+local members = {{}}
+for n = 2, #ARGV do
+  local from, to, left = '(' .. ARGV[n] .. ':', '(' .. ARGV[n] .. ';', ARGV[1] - #members
+  if left == 0 then break end
+  for _, member in ipairs(redis.call('ZRANGEBYLEX', index, from, to, 'LIMIT', 0, left)) do
+    members[#members + 1] = member
+  end
+end
+return members
+""")
 _MIRROR: Final = Script(INDEX_FUNCTIONS + "for n = 2, #KEYS do mirror_score(KEYS[n]) end")
 # Returns 1 if the mirror leaves out any entries, and exactly as many as applications own.
 _IS_MIRRORED: Final = Script(f"""{INDEX_FUNCTIONS}
@@ -136,9 +159,30 @@ def application_key(application: str) -> str:
     return _OWNED + recurring_key(f"{APPLICATION} {application}")
 
 
+def topic_key(topic: str) -> str:
+    """The hash under which the schedules for a topic are listed."""
+    return selector_key(f"topic {topic}")
+
+
+def inline_key(address_key: str) -> str:
+    """The hash under which runs are listed by an address in their ``to``. They are listed apart,
+    because cancelling or erasing that address does not remove them."""
+    return selector_key(f"to {address_key}")
+
+
+def schedule_topics(schedule: Schedule) -> list[str]:
+    return [schedule.topic] if schedule.topic else [*schedule.broadcast.get("topics", ())]
+
+
+def inline_addresses(schedule: Schedule) -> list[str]:
+    """The hashes of the addresses in a run's ``to``."""
+    given = ((channel, schedule.to.get(channel)) for channel in ADDRESS_CHANNELS)
+    return [hash_recipient(channel, each) for channel, each in given if isinstance(each, str)]
+
+
 def index_keys(schedule: Schedule | None) -> list[str]:
-    """The hashes of a schedule's recipient, copies, listed people, template and labels. Rows of
-    files are not among them."""
+    """The hashes of a schedule's recipient, copies, listed people, topics, inline addresses,
+    template and labels. Rows of files are not among them."""
     if schedule is None:
         return []
     application = schedule.application
@@ -146,6 +190,8 @@ def index_keys(schedule: Schedule | None) -> list[str]:
     hashed = recurring_key if application else selector_key
     keys = [hashed(each) for each in own if each.startswith((LABEL, TEMPLATE))]
     keys += [application_key(application)] if application else []
+    keys += map(topic_key, schedule_topics(schedule))
+    keys += map(inline_key, inline_addresses(schedule))
     return keys + recipient_keys(schedule)
 
 
@@ -198,10 +244,20 @@ class RecipientIndex(Generic[_Entry]):
 
         If no beat has filled the index yet, the first call does.
         """
-        members = self._members(key, "", limit or -1)
-        pages = (members[start : start + _PAGE] for start in range(0, len(members), _PAGE))
-        found = (each for page in pages for each in self._read(self._prune(page)))
+        found = self._entries_of(self._members(key, "", limit or -1))
         return [each for each in found if key in index_keys(each.schedule)]
+
+    def first_entries(self, keys: Sequence[str], limit: int) -> tuple[list[_Entry], bool]:
+        """Returns the first entries under these hashes, each once, and whether there are more."""
+        self._fill()
+        members = self._redis.run(_FIRST_MEMBERS, (self._due_key,), (limit + 1, *keys))
+        found = {each.name: each for each in self._entries_of(members[:limit])}
+        return [*found.values()], len(members) > limit
+
+    def covers_topics(self) -> bool:
+        """Whether the schedules of earlier releases are listed by topics and inline addresses."""
+        with translated(self._client):
+            return self._client.zscore(self._key, _TOPICS_FILLED) is not None
 
     def names(self, key: str, after: str, limit: int) -> list[str]:
         """Returns the names under this hash that sort ``after`` the given one."""
@@ -217,7 +273,7 @@ class RecipientIndex(Generic[_Entry]):
             self._repair(page)
             yield
         with translated(self._client):
-            self._client.zadd(self._key, {_FILLED: 0})
+            self._client.zadd(self._key, {_FILLED: 0, _TOPICS_FILLED: 0})
         for page in self._pages(self._key):
             self._prune(page)
             yield
@@ -236,10 +292,18 @@ class RecipientIndex(Generic[_Entry]):
             if keys := [e for e in page if not application_of(e.removeprefix(self._prefix))]:
                 self._repair(keys)
 
-    def _members(self, key: str, after: str, limit: int) -> list[str]:
+    def _fill(self) -> None:
         with translated(self._client):
             if self._client.zscore(self._key, _FILLED) is None:
                 self.repair_all()
+
+    def _entries_of(self, members: Sequence[str]) -> Iterator[_Entry]:
+        for start in range(0, len(members), _PAGE):
+            yield from self._read(self._prune(members[start : start + _PAGE]))
+
+    def _members(self, key: str, after: str, limit: int) -> list[str]:
+        self._fill()
+        with translated(self._client):
             return [*self._client.zrangebylex(self._key, f"({key}:{after}", f"({key};", 0, limit)]
 
     def _repair(self, page: Sequence[str]) -> None:

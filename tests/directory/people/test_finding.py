@@ -110,5 +110,5 @@ def test_schedules_are_found_by_recipient_whichever_release_wrote_them(run, stor
         redis.delete(c)
         redis.zrem(schedules.due_key, c)
         schedules.by_recipient.repair_all()
-        assert redis.zcard(index) == 2, "one schedule, and the mark that the index is filled"
+        assert redis.zcard(index) == 3, "one schedule, and the marks that the index is filled"
         assert (names(EMAIL), names(OTHER)) == ([], ["b"])

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import asdict
 from typing import Any, Final
 
 import click
@@ -9,18 +10,20 @@ import click
 from notify.archive.records import STATES
 from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, warn
 from notify.cli.tables import show_rows
-from notify.core.kinds import PARENT_KINDS
+from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.record import Result, State
 from notify.core.runs import PERSON
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.operations.lookup import find as finding
 from notify.operations.lookup.advice import Advice
+from notify.operations.lookup.agenda import AgendaItem
 from notify.operations.lookup.directory_matches import DirectoryMatches
-from notify.operations.lookup.listing import recurring_for
 from notify.operations.lookup.naming import in_prose
+from notify.operations.lookup.run_outcome import unsent_reasons
 from notify.operations.lookup.status import look_up_many
 from notify.operations.lookup.status_report import explained_facts, summary_facts
+from notify.operations.lookup.story import Story
 from notify.operations.lookup.timeline import join_lines
 from notify.schedules.store import Schedules
 from notify.stores import Stores
@@ -63,29 +66,33 @@ def find(
     Give a phone number in any format, an address, a URL, an id with or without its application's
     prefix, a provider's id, or a label as NAME=VALUE. person:ID lists a person's runs, each with
     its messages, and says why it waits or what has become of it. An address or device also finds
-    the stored people who have it, and their runs. A tenant's id or name, an endpoint's URL and a
-    topic find that tenant or topic.
+    the stored people who have it, and their runs. Both also list plain messages to the person's
+    addresses, replies without their texts, and all that is scheduled for them or their topics.
+    A tenant's id or name, an endpoint's URL and a topic find that tenant or topic.
     Recipients are masked. The exit code is 1 if nothing is found.
     """
     settings, text = context.settings, " ".join(words)
     with Schedules(settings) as schedules:
         narrowed: dict[str, Any] = {"state": state, "limit": limit, "cursor": cursor}
         found = finding.search(text, context.stores, schedules, result=result, **narrowed)
-        explained: dict[str, dict[str, Any]] = {}
-        recurring: list[dict[str, Any]] = []
+        stories: list[Story] = []
         if not found.without_redis:
             with suppress(LedgerUnavailable):
-                explained = _explain(found, context.stores, schedules)
-                recurring = (
-                    [] if cursor or state or result else _recurring(text, found, schedules, limit)
-                )
+                stories = _stories(found, context.stores, schedules)
     if found.without_redis:
         warn("Redis is down, so scheduled and queued notifications are not found")
     page, named = found.page, found.directory
+    explained = {each.id: explained_facts(each) for each in stories}
+    scheduled, is_whole = found.scheduled, not (state or result)
+    recurring = [each for each in scheduled.values() if is_whole and not each.story]
+    replies = found.replies.items if found.replies and is_whole else ()
+    gaps = [gap for each in (found.agenda, found.replies) if each for gap in each.gaps]
+    gaps += ["More people have this address than are shown."] if found.more_people else []
     unrecorded = [
         summary_facts(each)
         | explained_facts(each)
         | {"send_at": each.scheduled and each.scheduled["at"]}
+        | ({"send_at": scheduled[each.id].due_at} if each.id in scheduled else {})
         for each in found.unrecorded
     ]
     receipts = context.stores.records.receipts([record.id for record in page.records])
@@ -108,12 +115,16 @@ def find(
             for each in named.tenants
         ]
         facts["subscribers"] = named.topic_size
-        print_json(facts | {"unrecorded": unrecorded, "people": people, "schedules": recurring})
+        facts["schedules"] = [each.facts for each in recurring]
+        facts["replies"] = [*map(asdict, replies)]
+        print_json(facts | {"unrecorded": unrecorded, "people": people, "gaps": gaps})
     else:
         for line in _directory_lines(named):
             echo(line)
         for each in people:
             echo(f"A stored person has this address: notify person show {each['id']}")
+        if found.agenda and (lines := [*_unsent_lines(stories)]):
+            echo(join_lines(["Skipped or failed:", *lines, ""]))
         if rows or unrecorded:
             _show_table([*unrecorded, *rows], one_person=bool(finding.person_meant(text)))
             if lines := [*_explanations(rows)]:
@@ -123,15 +134,19 @@ def find(
             echo("Times are UTC. notify status ID shows the history of one.")
         elif people:
             echo("No notification or run is recorded for them.")
-        elif not (recurring or named):
+        elif not (recurring or replies or named or page.next):
             echo("Nothing was found. Before its first attempt, a notification is found by id only.")
-        for rule in recurring:
-            following = f", next at {utc(rule['next_at'])} UTC" if rule["next_at"] else ""
-            echo(f"The schedule {rule['name']} sends to them: {rule['state']}{following}")
+        for item in recurring:
+            echo(_schedule_line(item))
+        for reply in replies:
+            answered = f"; it answers {reply.in_reply_to}" if reply.in_reply_to else ""
+            echo(f"{utc(reply.at)} UTC: {reply.summary}{answered}")
+        for gap in gaps:
+            echo(gap)
         if page.next:
             echo(f"There are more: repeat with --cursor {page.next}")
         echo(finding.how_long_kept(settings))
-    command.exit(0 if rows or unrecorded or people or recurring or named else FAILED)
+    command.exit(0 if rows or unrecorded or people or recurring or replies or named else FAILED)
 
 
 def _show_table(rows: Sequence[Mapping[str, Any]], *, one_person: bool) -> None:
@@ -156,14 +171,19 @@ def _directory_lines(named: DirectoryMatches) -> Iterator[str]:
         yield f"A topic has this name. Subscribers: {named.topic_size}"
 
 
-def _explain(
-    found: finding.Found, stores: Stores, schedules: Schedules
-) -> dict[str, dict[str, Any]]:
-    """By id, what the records of parents and of waiting notifications do not say."""
+def _stories(found: finding.Found, stores: Stores, schedules: Schedules) -> list[Story]:
+    """Looks up the parents and the waiting notifications, whose records do not say enough."""
     records = found.page.records
     ids = [each.id for each in records if each.kind in PARENT_KINDS or each.state is State.WAITING]
-    stories = look_up_many(ids, stores, schedules)
-    return {each.id: explained_facts(each) for each in stories if each.state}
+    return [each for each in look_up_many(ids, stores, schedules) if each.state]
+
+
+def _unsent_lines(stories: Sequence[Story]) -> Iterator[str]:
+    """A short line, without ids, for each channel on which a run has not reached its person."""
+    for run in stories:
+        if run.kind is Kind.RUN and run.record:
+            start = f"  {utc(run.record.created_at)}  {run.details.template}"
+            yield from (f"{start}: {reason}" for reason in unsent_reasons(run))
 
 
 def _explanations(rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
@@ -174,13 +194,8 @@ def _explanations(rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
                 yield from (f"  {line}" for line in advice.lines())
 
 
-def _recurring(
-    text: str, found: finding.Found, schedules: Schedules, limit: int
-) -> list[dict[str, Any]]:
-    """The recurring schedules that send to the people whom the text means."""
-    keys = filter(None, (finding.person_meant(text), *(each.key for each in found.people)))
-    return [
-        {"name": each.name, "state": each.state, "next_at": each.next_at}
-        for key in keys
-        for each in recurring_for(key, schedules, limit)
-    ]
+def _schedule_line(item: AgendaItem) -> str:
+    sends = "sends them a copy" if item.is_copy else "sends to them"
+    through = f" through the topic {', '.join(item.topics)}" if item.topics else ""
+    following = f", next at {utc(item.due_at)} UTC" if item.next_at and item.due_at else ""
+    return f"The schedule {item.schedule.name} {sends}{through}: {item.state}{following}"

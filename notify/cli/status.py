@@ -4,6 +4,7 @@ import click
 
 from notify.cli.context import FAILED, Context, json_option, pass_context, show
 from notify.operations.lookup.provider_waits import all_obstacles
+from notify.operations.lookup.replies import replies_to
 from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.status_report import format_status, possible_queues, status_facts
@@ -27,6 +28,7 @@ def status(command: click.Context, context: Context, id: str, as_json: bool) -> 
     if story.state is None and len(others) == 1:
         story = others.pop()
     queues = possible_queues(story, context.stores)
-    text = format_status(story, queues, others, all_obstacles(stores))
-    show(status_facts(story, queues, others), text, as_json=as_json)
+    replies = replies_to(story, stores.records)
+    text = format_status(story, queues, others, all_obstacles(stores), replies)
+    show(status_facts(story, queues, others, replies), text, as_json=as_json)
     command.exit(0 if story.state else FAILED)

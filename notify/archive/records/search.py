@@ -64,6 +64,8 @@ class RecordFilter:
     recipient_key: str | None = None
     with_runs_of: Sequence[str] = ()
     """A lookup also lists the runs of the people with these hashes."""
+    with_addresses: Sequence[str] = ()
+    """A lookup also lists what was sent to the addresses with these hashes."""
     provider: str | None = None
     provider_id: str | None = None
     state: State | Collection[State] | None = None
@@ -110,8 +112,9 @@ def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
         return _changes(connection, wanted)
     horizon = None
     if _is_lookup(wanted):
-        runs = (replace(wanted, recipient=None, recipient_key=key) for key in wanted.with_runs_of)
-        parts = [*map(_select_lookup, (wanted, *runs))]
+        keys = *wanted.with_runs_of, *wanted.with_addresses
+        others = (replace(wanted, recipient=None, recipient_key=key) for key in keys)
+        parts = [*map(_select_lookup, (wanted, *others))]
     else:
         parts, horizon = select_positions(
             connection, _listing(wanted), limit=wanted.limit + 1, bounded=wanted.bounded

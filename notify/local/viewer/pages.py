@@ -21,7 +21,14 @@ from notify.testing.sandbox import SandboxClient
 from notify.web.api import browser_scripts, inbox, inbox_events
 from notify.web.api.problems import answer_with_problems
 from notify.web.console.access import Requires
-from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
+from notify.web.console.pages import (
+    PAGE_SIZE,
+    record_action,
+    redirect,
+    redirect_to_filters,
+    render,
+    url,
+)
 from notify.web.console.previews import PREVIEW_HEADERS
 from notify.web.services import ServicesDep
 
@@ -97,6 +104,11 @@ def _details(arrival: ViewedMessage) -> dict[str, Any]:
 @router.get("/newest")
 def newest_number(feed: _Feed) -> int:
     return next((each.number for each in feed.newest_first()), 0)
+
+
+@router.post("/inbox")
+async def choose_inbox(request: Request) -> Response:
+    return await redirect_to_filters(request)
 
 
 @router.get("/inbox")

@@ -39,6 +39,7 @@ from notify.operations.directory.endpoints import all_endpoints
 from notify.operations.directory.privacy_people import PeopleData, PeopleReport, Recipient, own_runs
 from notify.operations.directory.privacy_schedules import (
     erase_schedules,
+    export_schedules,
     may_name,
     schedule_remark,
     schedules_of,
@@ -46,6 +47,7 @@ from notify.operations.directory.privacy_schedules import (
 from notify.operations.directory.subject import DataSubject
 from notify.operations.lookup.dead_letters import export_facts
 from notify.operations.lookup.find import record_facts
+from notify.operations.lookup.replies import replies_among
 from notify.operations.lookup.story import copy_status
 from notify.recipients import hash_recipient
 from notify.schedules.entry import Entry
@@ -325,6 +327,10 @@ class PersonalData:
             "records": [record_facts(replace(each, copies=())) for each in report.notifications],
             "copy_records": self._export_copies(report),
             "receipts": receipts,
+            "replies": [*map(asdict, replies_among(report.notifications))],
+            "scheduled": export_schedules(
+                person, report.by_id.people, self._stores, self._schedules
+            ),
             "ledger_records": records,
             "suppression": report.suppression and _suppression_facts(report.suppression),
             "all_suppressions": [*map(asdict, report.suppressions)],

@@ -1,14 +1,20 @@
 """The part of ``privacy`` that concerns schedules."""
 
 import re
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
+from notify.core.person import Person
 from notify.operations.directory.subject import DataSubject
+from notify.operations.lookup.agenda import scan_agenda
+from notify.operations.lookup.identities import Identities
 from notify.schedules.entry import Entry
+from notify.schedules.recipient_index import recipient_key
 from notify.schedules.schedule import Schedule
 from notify.schedules.stops import is_only_to, without_recipients
 from notify.schedules.store import Schedules
+from notify.stores import Stores
 
 _JSON_ESCAPE: Final = re.compile(r"\\+(?:u([0-9a-fA-F]{4})|[bfnrt])")
 
@@ -26,6 +32,22 @@ def schedules_of(person: DataSubject, schedules: Schedules, *, search: bool) -> 
     keys = *person.keys, *person.former
     found = {each.name: each for key in keys for each in schedules.by_recipient.entries(key)}
     return [e for e in found.values() if _is_only_to(person, e) or _without_copy(person, e)]
+
+
+def export_schedules(
+    person: DataSubject, people: Sequence[Person], stores: Stores, schedules: Schedules
+) -> list[dict[str, Any]]:
+    """Lists what is scheduled for the person. Only a schedule that is addressed to them comes with
+    its definition, because any other names other people."""
+    addresses = {
+        e.key: (e.channel, e.recipient) for e in person.parts if e.key not in person.people
+    }
+    exported = []
+    for item in scan_agenda(Identities(people=people, addresses=addresses), stores, schedules):
+        is_theirs = recipient_key(item.schedule) in person.keys
+        definition = item.schedule.evolve(bcc=()).to_dict() if is_theirs else None
+        exported.append(item.facts | {"definition": definition})
+    return exported
 
 
 def erase_schedules(person: DataSubject, schedules: Schedules) -> tuple[int, int]:

@@ -24,11 +24,13 @@ from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, without_holds
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
+from notify.operations.lookup.agenda import Agenda, AgendaItem, read_agenda
 from notify.operations.lookup.cancelled_rows import CurrentRecords
 from notify.operations.lookup.directory_matches import DirectoryMatches, match_directory
-from notify.operations.lookup.listing import scheduled_for
+from notify.operations.lookup.identities import Identities, identities_of
+from notify.operations.lookup.replies import ReplyList, replies_from
 from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
-from notify.operations.lookup.status import look_up, look_up_scheduled
+from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
 from notify.recipients import channel_of, hash_recipient, normalise_phone, read_recipient
 from notify.schedules.store import Schedules
@@ -36,6 +38,7 @@ from notify.stores import Stores
 
 _LABEL: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*)=(.*)")
 _MAX_PEOPLE: Final = 20
+_MAX_PASSED_OVER: Final = 500
 _MAX_MESSAGES: Final = 50_000
 # A run has the time of its publisher, and a message that of the router.
 _CLOCK_DIFFERENCE: Final = timedelta(minutes=5)
@@ -55,9 +58,18 @@ class Found:
     throttle holds or that are scheduled for the recipient that the text means."""
     people: Sequence[Person] = ()
     """The stored people who have the text as an address or device; the first few, if many do."""
+    more_people: bool = False
+    agenda: Agenda | None = None
+    """What is scheduled for the recipient that the text means, if it means one."""
+    replies: ReplyList | None = None
     directory: DirectoryMatches = field(default_factory=DirectoryMatches)
     without_redis: bool = False
     """Whether Redis was down, so that only recorded notifications could be found."""
+
+    @property
+    def scheduled(self) -> dict[str, AgendaItem]:
+        """The items of the agenda, by name."""
+        return {each.schedule.name: each for each in self.agenda.items} if self.agenda else {}
 
 
 def search(
@@ -72,8 +84,8 @@ def search(
 ) -> Found:
     """Like ``find``, but its first page also has the id under every application, in any state.
 
-    An address also finds the stored people who have it, and their runs. The first page also has the
-    tenants and the topic that the text means.
+    An address also finds the stored people who have it, and their runs. The first page also has a
+    recipient's schedules and replies, and the tenants and the topic that the text means.
     """
     text, without_redis = text.strip(), False
     ids: list[str] = []
@@ -85,13 +97,18 @@ def search(
         except LedgerUnavailable:
             ids, without_redis = archived_with_prefix(text, stores), True
     people: list[Person] = []
-    directory = DirectoryMatches()
+    directory, agenda, named = DirectoryMatches(), None, person_meant(text)
+    typed = _addresses_meant(text, stores.settings)
+    who = identities_of((), typed)
     if text and not without_redis:
         try:
-            people = [*islice(_people_at(text, stores), _MAX_PEOPLE)]
+            people = [*islice(_people_at(who, stores), _MAX_PEOPLE + 1)]
+            meant = [stores.people.get_by_key(named)] if named else people[:_MAX_PEOPLE]
+            who = identities_of(meant, typed)
             if cursor is None:
-                stories += _held_for(text, stores, schedules, limit)
-                stories += _scheduled_for(text, people, stores, schedules, limit)
+                stories += held_for(who, stores, schedules, limit)
+                agenda = read_agenda(who, stores, schedules, limit) if who else None
+                stories += [each.story for each in agenda.items if each.story] if agenda else []
                 directory = match_directory(text, stores)
         except LedgerUnavailable:
             without_redis = True
@@ -107,18 +124,23 @@ def search(
     prefixed = [*islice(matching, limit)]
     narrowed["limit"] = max(1, limit - len(prefixed))
     try:
-        keys = [each.key for each in people]
-        page = find(text, source, stores.settings, people=keys, **narrowed)
+        page = find(text, source, stores.settings, who=who, **narrowed)
     except InvalidInput:
         if not (ids or directory):
             raise
         page = RecordPage()  # The id only looks like a phone number.
     records = [*(record for record in prefixed if record not in page.records), *page.records]
     listed = {record.id for record in (*latest, *records)}
+    # Many ids have the form of a device, and a URL may be a tenant's endpoint.
+    is_personal = any(channel in ("sms", "email") for channel, _ in typed)
+    is_recipient = cursor is None and (is_personal or who.people or (agenda and agenda.items))
     return Found(
         page=replace(page, records=records),
         ids=ids,
-        people=people,
+        people=people[:_MAX_PEOPLE],
+        more_people=len(people) > _MAX_PEOPLE,
+        agenda=agenda if is_recipient else None,
+        replies=replies_from(who, stores, limit) if is_recipient else None,
         directory=directory,
         unrecorded=[
             each
@@ -132,43 +154,29 @@ def search(
     )
 
 
-def _hashes_meant(text: str, settings: Settings) -> list[tuple[str, str]]:
-    """Returns the channel and hash of each address that the text can stand for."""
+def _addresses_meant(text: str, settings: Settings) -> list[tuple[str, str]]:
+    """Returns each address that the text can stand for, with its channel."""
     return [
-        (channel, hash_recipient(channel, each))
+        (channel, each)
         for each in recipients_meant(text, settings)[0]
         for channel in (*ADDRESS_CHANNELS, "push")
         if recipient_kind(channel) is recipient_kind(channel_of(each))
     ]
 
 
-def _people_at(text: str, stores: Stores) -> Iterator[Person]:
+def _people_at(who: Identities, stores: Stores) -> Iterator[Person]:
     seen = set()
-    for channel, key in _hashes_meant(text, stores.settings):
+    for key, (channel, _) in who.addresses.items():
         for person in stores.people.having(channel, key):
             if person.key not in seen:
                 seen.add(person.key)
                 yield person
 
 
-def _scheduled_for(
-    text: str, people: Sequence[Person], stores: Stores, schedules: Schedules, limit: int
-) -> list[Story]:
-    """Returns what waits for its ``send_at``, to this recipient or to one of these people."""
-    named = person_meant(text)
-    keys = [named] if named else [key for _, key in _hashes_meant(text, stores.settings)]
-    keys += [each.key for each in people]
-    entries = chain.from_iterable(scheduled_for(key, schedules, limit) for key in keys)
-    return look_up_scheduled([*islice(entries, limit)], stores, schedules)
-
-
-def _held_for(text: str, stores: Stores, schedules: Schedules, limit: int) -> list[Story]:
-    """Returns the unclaimed notifications that the throttle has held for this recipient."""
-    ids = [
-        id
-        for recipient in recipients_meant(text, stores.settings)[0]
-        for id in stores.ledger.holds.ids(channel_of(recipient), recipient, limit)
-    ]
+def held_for(who: Identities, stores: Stores, schedules: Schedules, limit: int) -> list[Story]:
+    """Returns the unclaimed notifications that the throttle has held for these addresses."""
+    held = (stores.ledger.holds.ids(*each, limit) for each in who.addresses.values())
+    ids = islice(chain.from_iterable(held), limit)
     return [story for id in ids if (story := look_up(id, stores, schedules)).hold]
 
 
@@ -177,7 +185,7 @@ def find(
     records: _Records,
     settings: Settings,
     *,
-    people: Sequence[str] = (),
+    who: Identities | None = None,
     **narrowed: Any,
 ) -> RecordPage:
     """Returns a page of the notifications that the text means, newest first.
@@ -185,7 +193,7 @@ def find(
     The text is an id, a phone number in any spelling, an address, a URL, a label as NAME=VALUE, or
     a provider's id; if it can be several of these, the first that finds something counts.
     ``person:ID`` finds a page of that person's runs, each followed by its messages. An address
-    also finds the runs of ``people``, which are hashes.
+    also finds the runs of ``who``. Both also find the plain messages to the addresses of ``who``.
     ``narrowed`` are more fields of ``RecordFilter``, such as ``limit`` and ``cursor``. Raises
     ``StoreUnavailable``, and ``InvalidInput`` for an empty text or an impossible phone number.
     """
@@ -193,19 +201,28 @@ def find(
     if not text:
         raise InvalidInput("give a recipient, an id, or a label as NAME=VALUE")
 
-    if (key := person_meant(text)) and ((page := runs_of(key, records, base)).records or page.next):
-        return page
+    who = who or Identities()
+    if key := person_meant(text):
+        page = _sent_to_person(key, records, replace(base, with_addresses=[*who.addresses]))
+        if page.records or page.next:
+            return page
 
     readings = [replace(base, id=text)] if ID_PATTERN.fullmatch(text) else []
     recipients, problem = recipients_meant(text, settings)
-    readings += [replace(base, recipient=each, with_runs_of=people) for each in recipients]
+    typed = {hash_recipient(*each) for each in _addresses_meant(text, settings)}
+    others = [key for key in who.addresses if key not in typed]
+    widened = replace(base, with_runs_of=who.person_keys, with_addresses=others)
+    readings += [replace(widened, recipient=each) for each in recipients]
     if label := _LABEL.fullmatch(text):
         readings.append(replace(base, labels={label[1]: label[2]}))
     # A dead letter may have a recipient that is not valid.
     readings += [replace(base, provider_id=text), replace(base, recipient=text)]
 
     for wanted in readings:
-        page = addressed_records(records, wanted) if wanted.recipient else records.find(wanted)
+        if wanted.with_addresses:
+            page = _without_run_messages(records, wanted, who.person_keys, others)
+        else:
+            page = addressed_records(records, wanted) if wanted.recipient else records.find(wanted)
         if page.records or page.next:
             return page
     if _NUMBER.fullmatch(text) and not recipients:
@@ -226,12 +243,42 @@ def person_meant(text: str) -> str | None:
     return person_key(id) if prefix.lower() == PERSON and not person_id_problem(id) else None
 
 
-def runs_of(key: str, records: _Records, base: RecordFilter) -> RecordPage:
-    """Returns the runs of the person with this hash, each followed by its messages.
+def plain_messages(who: Identities, records: _Records, base: RecordFilter) -> RecordPage:
+    """Returns what was sent to these addresses, except by the runs of these people."""
+    if not (keys := [*who.addresses]):
+        return RecordPage()
+    wanted = replace(base, recipient_key=keys[0], with_addresses=keys[1:])
+    return _without_run_messages(records, wanted, who.person_keys, keys)
 
-    ``base`` selects and pages the runs.
+
+def _without_run_messages(
+    records: _Records, wanted: RecordFilter, people: Sequence[str], addresses: Sequence[str]
+) -> RecordPage:
+    """Finds a page without the messages that these people's runs have sent to these addresses.
+
+    No index tells them apart, so the page ends early after ``_MAX_PASSED_OVER`` of them.
     """
-    page = addressed_records(records, replace(base, recipient_key=key, channel=PERSON))
+
+    def is_listed(record: NotificationRecord) -> bool:
+        of_run = InternalLabels(record.labels).person in people
+        return record.kind is not Kind.BROADCAST and not (
+            of_run and record.recipient_key in addresses
+        )
+
+    page = records.find(replace(wanted, limit=wanted.limit + _MAX_PASSED_OVER))
+    places = [place for place, each in enumerate(page.records) if is_listed(each)]
+    if len(places) > wanted.limit:  # Only the archive can make the cursor of a shorter page.
+        page = records.find(replace(wanted, limit=places[wanted.limit]))
+    return replace(page, records=[*filter(is_listed, page.records)])
+
+
+def _sent_to_person(key: str, records: _Records, base: RecordFilter) -> RecordPage:
+    """Returns a person's plain messages and runs, with each run followed by its messages.
+
+    ``base`` selects and pages all but the runs' messages.
+    """
+    wanted = replace(base, recipient_key=key)
+    page = _without_run_messages(records, wanted, [key], base.with_addresses)
     if not page.records:
         return page
     since = page.records[-1].created_at - _CLOCK_DIFFERENCE

@@ -70,22 +70,6 @@ def list_notifications(
     )
 
 
-def scheduled_for(key: str, schedules: Schedules, limit: int) -> list[Entry]:
-    """What waits for its ``send_at`` to the recipient with this hash, soonest first."""
-    entries = schedules.by_recipient.entries(key, limit)
-    once = [(e.schedule.at, e) for e in entries if e.schedule and e.schedule.at and _is_once(e)]
-    return [entry for _, entry in sorted(once, key=lambda pair: pair[0])]
-
-
-def recurring_for(key: str, schedules: Schedules, limit: int) -> list[Entry]:
-    """The other schedules that send to the recipient with this hash."""
-    return [each for each in schedules.by_recipient.entries(key, limit) if not _is_once(each)]
-
-
-def _is_once(entry: Entry) -> bool:
-    return entry.schedule is not None and entry.schedule.origin == "once"
-
-
 def check_states(wanted: RecordFilter) -> None:
     """Raises ``InvalidInput`` for a state that this list cannot have."""
     for state in wanted.states:

@@ -48,6 +48,18 @@ def routed_headline(run: Story) -> str:
     return f"routed: {'; '.join(dict.fromkeys([*parts, *unwanted_remarks(run)]))}"
 
 
+def unsent_reasons(run: Story) -> list[str]:
+    """Says for each channel why the run, or its digest, has skipped it or has failed on it."""
+    unsent = (*FAILED_STATES, State.SKIPPED)
+    reasons = [each.text for each in run.passed]
+    reasons += (
+        f"{each.channel} {each.text}"
+        for each in run.run
+        if each.kind == HistoryKind.MESSAGE and each.state in unsent
+    )
+    return reasons or [each.outcome for each in (run, *run.digests) if each.state in unsent]
+
+
 def unwanted_remarks(item: Story) -> Iterator[str]:
     """Says which of its digest's messages have an item although that is no longer wanted."""
     if not item.unwanted:

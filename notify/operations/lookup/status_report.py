@@ -14,6 +14,7 @@ from notify.operations.lookup.advice import advise, needs_attention
 from notify.operations.lookup.causes import cause_text
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.naming import addressee, kind_or_channel, shown_labels
+from notify.operations.lookup.replies import ReplyList
 from notify.operations.lookup.run_outcome import failures
 from notify.operations.lookup.story import CopyStatus, Descendant, Story
 from notify.operations.lookup.timeline import join_lines, timeline, timeline_lines
@@ -80,7 +81,9 @@ def explained_facts(story: Story) -> dict[str, Any]:
     }
 
 
-def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[str, Any]:
+def status_facts(
+    story: Story, queues: Queues, others: Sequence[Story], replies: ReplyList | None = None
+) -> dict[str, Any]:
     """The story as ``notify status --json`` prints it.
 
     ``others`` have the id that was asked for behind the name of an application.
@@ -90,7 +93,7 @@ def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[
     status = summary_facts(story) | {
         **explained_facts(story),
         "may_have_arrived": story.may_have_arrived,
-        "timeline": [asdict(each) for each in timeline(story)],
+        "timeline": [asdict(each) for each in timeline(story, replies)],
         "run": story.run_id,
         "records": [record_facts(record) for record in story.records],
         "attempts": attempts,
@@ -121,14 +124,18 @@ def _receipt_facts(applied: AppliedReceipt) -> dict[str, Any]:
 
 
 def format_status(
-    story: Story, queues: Queues, others: Sequence[Story], obstacles: Iterable[str] = ()
+    story: Story,
+    queues: Queues,
+    others: Sequence[Story],
+    obstacles: Iterable[str] = (),
+    replies: ReplyList | None = None,
 ) -> str:
     """The same as text. The providers' ``obstacles`` are read only if nothing else is known."""
     lines = [f"{story.id}: {story.headline}"]
     if story.state is not None:
         lines += filter(None, [_describe(story)])
         lines += map(_describe_copy, story.copies)
-        lines += timeline_lines(timeline(story))
+        lines += timeline_lines(timeline(story, replies))
         if story.result:
             lines.append(
                 ": ".join(filter(None, ("Result", story.result, cause_text(story.result_cause))))

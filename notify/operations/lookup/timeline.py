@@ -18,6 +18,7 @@ from notify.core.record import State
 from notify.core.runs import EVENT, ROUTER, HistoryKind, left_its_digest
 from notify.core.status import DEAD_STATES
 from notify.core.times import read_time, utc
+from notify.operations.lookup.replies import ReplyList
 from notify.operations.lookup.story import RunEvent, Story
 from notify.operations.lookup.waits import WaitReason
 from notify.providers.explanations import explain
@@ -70,7 +71,7 @@ class Event:
     """The id of the run, message, digest or item that it refers to."""
 
 
-def timeline(story: Story) -> list[Event]:
+def timeline(story: Story, replies: ReplyList | None = None) -> list[Event]:
     """Lists the events generation by generation. Clocks differ, so they are not sorted by time."""
     if story.state is None:
         return []
@@ -79,7 +80,7 @@ def timeline(story: Story) -> list[Event]:
     events = [_beginning(story)]
     for generation in sorted(generations):
         events += _generation(story, generation)
-    return [*events, *_present(story)]
+    return [*events, *(_replies(replies) if replies else ()), *_present(story)]
 
 
 def letter_timeline(letter: Mapping[str, Any]) -> list[Event]:
@@ -338,6 +339,19 @@ def _callbacks(story: Story, generation: int, *states: str) -> Iterator[Event]:
                 details=() if each.published_at else ("it has not been published yet",),
                 callback=each.id if each.published_at else None,
             )
+
+
+def _replies(replies: ReplyList) -> Iterator[Event]:
+    if replies.gaps:
+        yield Event(at=None, title="earlier replies are not shown")
+    for each in reversed(replies.items):
+        yield Event(
+            at=each.at,
+            title=each.summary,
+            details=_texts(each.in_reply_to is None and "it may answer a later SMS to this number"),
+            tone="info" if each.state is State.SENT else "warn",
+            callback=each.id,
+        )
 
 
 def _present(story: Story) -> Iterator[Event]:

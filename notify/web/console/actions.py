@@ -9,11 +9,16 @@ from pydantic import BeforeValidator
 from notify.archive.actions import list_actions
 from notify.core.times import micros
 from notify.web.console.access import Viewer
-from notify.web.console.pages import PAGE_SIZE, Microseconds, render
+from notify.web.console.pages import PAGE_SIZE, Microseconds, redirect_to_filters, render
 from notify.web.console.times import ZONE
 from notify.web.services import ServicesDep
 
 router = APIRouter()
+
+
+@router.post("/actions")
+async def apply_filters(request: Request, user: Viewer) -> Response:
+    return await redirect_to_filters(request)
 
 
 @router.get("/actions")

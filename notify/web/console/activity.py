@@ -17,7 +17,7 @@ from notify.operations.lookup.folding import list_folded
 from notify.operations.lookup.listing import UNLISTED_STATES, list_notifications
 from notify.web.console.access import Viewer
 from notify.web.console.names import row_values
-from notify.web.console.pages import PAGE_SIZE, redirect, render, url
+from notify.web.console.pages import PAGE_SIZE, redirect_to_filters, render
 from notify.web.console.times import ZONE, read_bound
 from notify.web.console.wording import upper_first
 from notify.web.services import Services, ServicesDep
@@ -121,12 +121,15 @@ class ActivityQuery(BaseModel):
         return max(starts, default=None), min(ends, default=None)
 
 
+@router.post("/activity")
+async def apply_filters(request: Request, user: Viewer) -> Response:
+    return await redirect_to_filters(request)
+
+
 @router.get("/activity")
 def activity(
     request: Request, services: ServicesDep, user: Viewer, query: Annotated[ActivityQuery, Query()]
 ) -> Response:
-    if "" in request.query_params.values():  # A form sends its unused fields too.
-        return redirect(url("/activity", **query.filters, after=query.after))
     values: dict[str, Any] = {"query": query, "choices": filter_choices(services, query)}
     try:
         wanted = query.to_filter()

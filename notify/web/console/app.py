@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from fastapi import APIRouter, FastAPI, Request, Response
+from fastapi.concurrency import run_in_threadpool
 from fastapi.exceptions import RequestValidationError
 from fastapi.staticfiles import StaticFiles
 from starlette.exceptions import HTTPException
@@ -47,6 +48,7 @@ from notify.web.console import (
     tenants,
 )
 from notify.web.console.pages import render
+from notify.web.console.sealed_queries import SEALED, SEALER, QuerySealer
 from notify.web.console.times import ZONE
 from notify.web.services import Services
 
@@ -125,10 +127,13 @@ def build_console(services: Services) -> FastAPI:
 
 
 async def _protect(request: Request, handle: Callable[[Request], Awaitable[Response]]) -> Response:
-    """Refuses forged forms, turns errors into pages, and adds the headers."""
+    """Opens sealed queries, refuses forged forms, turns errors into pages, and adds the headers."""
     headers = request.headers
     ZONE.set(load_zone(request.app.state.services.settings.console.zone))
+    SEALER.set(sealer := QuerySealer(request.app.state.services))
     try:
+        if SEALED.encode() in (query := request.scope["query_string"]):
+            request.scope["query_string"] = await run_in_threadpool(sealer.open_query, query)
         if request.method not in ("GET", "HEAD"):
             # Browsers say where a form came from, so no token is needed (as in Go's net/http).
             if "sec-fetch-site" in headers:

@@ -15,7 +15,7 @@ from fastapi import APIRouter, Form, Request, Response
 from notify.archive import RecordFilter, RecordPage
 from notify.core.person import Person
 from notify.core.runs import PERSON
-from notify.errors import InvalidInput, LedgerUnavailable
+from notify.errors import InvalidInput, LedgerUnavailable, NotFound
 from notify.operations.lookup import find as finding
 from notify.operations.lookup.find import Found, how_long_kept, person_meant, recipients_meant
 from notify.operations.lookup.folding import list_folded
@@ -79,15 +79,23 @@ def results(
         found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)
     except InvalidInput as error:
         errors["text"] = str(error).replace("recipient:", "This")
+    schedule = _schedule_named(text, services) if after is None else None
+    scheduled = found.scheduled
+    has_others = bool(found.directory or scheduled or (found.replies and found.replies.items))
     if after is None and (named := _person_with_id(text, services)):
         others = [each for each in found.page.records if person_of(each) != named.key]
         people = [named, *(each for each in found.people if each.key != named.key)]
-        if not (others or found.unrecorded or found.directory or found.people):
+        if not (others or found.unrecorded or has_others or schedule or found.people):
             return redirect(person_path(services, named.key))
         found, errors = replace(found, people=people), {}
     only_the_id = all(each.id in found.ids for each in found.page.records) and not found.people
-    if len(found.ids) == 1 and only_the_id and not found.directory:
+    if len(found.ids) == 1 and only_the_id and not (has_others or schedule):
         return redirect(url("/notifications", *found.ids))
+    if schedule:
+        if not (found.page.records or found.unrecorded or found.people or has_others):
+            return redirect(url("/schedules", schedule))
+        errors = {}
+    named_people = [*found.directory.subscribers, *(each.key for each in found.people)]
     try:
         meant = [(channel_of(each), each) for each in recipients_meant(text, settings)[0]]
         suppressions = [each for each in stores.suppressions.get_many(meant) if each]
@@ -100,13 +108,26 @@ def results(
         errors=errors,
         text=text,
         page=found.page,
-        **row_values(found.page.records, stores, found.directory.subscribers, found.unrecorded),
+        **row_values(found.page.records, stores, named_people, found.unrecorded),
         directory=found.directory,
-        unrecorded=found.unrecorded,
+        unrecorded=[each for each in found.unrecorded if each.id not in scheduled],
+        agenda=found.agenda,
+        replies=found.replies,
+        schedule=schedule,
+        more_people=found.more_people,
         people=found.people,
         suppressions=None if found.without_redis else suppressions,
         kept=how_long_kept(settings),
     )
+
+
+def _schedule_named(text: str, services: Services) -> str | None:
+    """The text, if it names a schedule. A ``send_at`` is found as a notification instead."""
+    try:
+        stored = services.schedules.get(text).schedule
+    except (LedgerUnavailable, NotFound):
+        return None
+    return None if stored and stored.origin == "once" else text
 
 
 def _person_with_id(text: str, services: Services) -> Person | None:

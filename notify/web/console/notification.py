@@ -33,6 +33,7 @@ from notify.operations.broadcasts import BroadcastStatus, describe_fan_out, fans
 from notify.operations.cancel_family import cancel_family
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import how_long_kept
+from notify.operations.lookup.replies import replies_to
 from notify.operations.lookup.run_outcome import (
     concerning_failures,
     fan_out_remarks,
@@ -105,7 +106,7 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         request,
         "notification.html",
         story=story,
-        events=timeline(story),
+        events=timeline(story, replies_to(story, services.stores.records)),
         callback_states=_callback_states(services, story),
         advice=advise(story, datetime.now(UTC)),
         suppression=record and stored.get_by_key(record.channel, record.recipient_key),

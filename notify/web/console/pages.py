@@ -4,6 +4,7 @@ from typing import Annotated, Any, Final
 from urllib.parse import quote, unquote, urlencode
 
 from fastapi import Request, Response
+from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import HTMLResponse, RedirectResponse
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from pydantic import Field
@@ -29,6 +30,7 @@ from notify.telemetry.logs import legible
 from notify.web.console import times, wording
 from notify.web.console.names import KnownNames
 from notify.web.console.person_paths import person_link
+from notify.web.console.sealed_queries import sealed
 
 PAGE_SIZE: Final = 50
 Microseconds = Annotated[int, Field(ge=0, lt=2**62)]
@@ -69,6 +71,13 @@ def redirect(path: str, message: str = "") -> Response:
     return response
 
 
+async def redirect_to_filters(request: Request) -> Response:
+    """Turns a form of filters into the URL of its page. A browser would not seal the addresses."""
+    async with request.form(max_files=0) as form:
+        query = {name: [*filter(None, form.getlist(name))] for name in form}
+    return redirect(await run_in_threadpool(lambda: url(request.scope["path"], **query)))
+
+
 def set_cookie(
     request: Request, response: Response, name: str, value: str, *, seconds: int, path: str = "/"
 ) -> None:
@@ -101,9 +110,12 @@ def _log_action(request: Request, action: str) -> None:
 
 
 def url(path: str, /, *segments: object, **query: Any) -> str:
-    """Builds an address of the console. Segments are quoted, and empty parameters left out."""
+    """Builds an address of the console. Segments are quoted, empty parameters left out, and those
+    that may hold a recipient sealed."""
     path += "".join(f"/{quote(str(each), safe=':', errors='replace')}" for each in segments)
-    given = {name: value for name, value in query.items() if value not in (None, "", [])}
+    given = {
+        name: sealed(name, value) for name, value in query.items() if value not in (None, "", [])
+    }
     return f"{path}?{urlencode(given, doseq=True, errors='replace')}" if given else path
 
 
@@ -135,6 +147,7 @@ _TEMPLATES.globals.update(
     kind_of=kind_from_labels,
     person_link=person_link,
     scale_top=wording.scale_top,
+    sealed=sealed,
     url=url,
     with_query=with_query,
 )

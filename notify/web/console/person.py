@@ -1,4 +1,4 @@
-"""The page of one person: masked addresses, devices, preferences, topics, and runs.
+"""The page of one person: what is scheduled, was sent and was replied, and their stored data.
 
 A person is found by the hash of their id, which the records of runs have too. An id that looks
 like an address is masked.
@@ -19,12 +19,15 @@ from notify.directory.people import Choices, PersonUpdate
 from notify.errors import NotFound
 from notify.intake.person_changes import read_choices
 from notify.operations.lookup.advice import advise, needs_attention
-from notify.operations.lookup.find import addressed_records, how_long_kept
-from notify.operations.lookup.listing import recurring_for, scheduled_for
+from notify.operations.lookup.agenda import read_agenda
+from notify.operations.lookup.cancelled_rows import CurrentRecords
+from notify.operations.lookup.find import addressed_records, held_for, how_long_kept, plain_messages
+from notify.operations.lookup.identities import identities_of
+from notify.operations.lookup.replies import replies_from
 from notify.operations.lookup.run_outcome import concerning_failures, needs_action
-from notify.operations.lookup.status import look_up_many, look_up_scheduled
+from notify.operations.lookup.status import look_up_many
 from notify.web.console.access import Support, Viewer
-from notify.web.console.names import read_names
+from notify.web.console.names import row_values
 from notify.web.console.pages import PAGE_SIZE, record_action, record_reveal, redirect, render
 from notify.web.console.person_paths import key_in_path, person_path
 from notify.web.console.unused_steps import unused_steps
@@ -56,7 +59,9 @@ def person(
     user: Viewer,
     key: PersonSegment,
     after: str | None = None,
+    older: str | None = None,
 ) -> Response:
+    """``after`` pages the runs, and ``older`` the plain messages."""
     stores, schedules, now = services.stores, services.schedules, datetime.now(UTC)
     found, page = _find(services, key, after)
     key = found.key
@@ -65,7 +70,10 @@ def person(
         each for each in look_up_many((r.id for r in page.records), stores, schedules) if each.state
     ]
     concern = next((each for each in runs if needs_attention(each, now)), None)
-    once = [] if after else scheduled_for(key, schedules, PAGE_SIZE)
+    who, is_first = identities_of([found]), not (after or older)
+    wanted = RecordFilter(limit=_RUNS_ON_A_PAGE, cursor=older)
+    plain = plain_messages(who, CurrentRecords(stores.records, schedules), wanted)
+    held = held_for(who, stores, schedules, PAGE_SIZE) if is_first else []
     channels = [each for each in PREFERENCE_CHANNELS if each in services.settings.channels]
     return render(
         request,
@@ -75,12 +83,12 @@ def person(
         topics=stores.topics.topics_of(key, limit=_TOPICS_ON_A_PAGE + 1),
         max_topics=_TOPICS_ON_A_PAGE,
         suppressions=[*filter(None, stores.suppressions.get_many(addresses))],
-        scheduled=look_up_scheduled(once, stores, schedules),
-        recurring=[] if after else recurring_for(key, schedules, PAGE_SIZE),
-        all_schedules=schedules.by_recipient.count(key),
-        max_schedules=PAGE_SIZE,
+        agenda=read_agenda(who, stores, schedules, PAGE_SIZE) if is_first else None,
+        replies=replies_from(who, stores, PAGE_SIZE) if is_first else None,
+        plain=plain,
+        held=held,
         runs=runs,
-        names=read_names(stores, (), (each.details.labels for each in runs)),
+        **row_values(plain.records, stores, [key], [*runs, *held]),
         advice={run.id: advise(run, now) for run in runs},
         concern=concern,
         failure=next(filter(needs_action, reversed(concerning_failures(concern))), concern)

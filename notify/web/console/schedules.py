@@ -4,10 +4,13 @@ from typing import Annotated, Final, Literal
 
 from fastapi import APIRouter, Query, Request, Response
 
+from notify.core.runs import PERSON
 from notify.ledger.cancellations import ID, SCHEDULE
 from notify.operations.cancel import CancelRequest, cancel
 from notify.schedules.planning import preview_from
+from notify.schedules.recipient_index import recipient_key
 from notify.web.console.access import Operator, Viewer
+from notify.web.console.names import read_names
 from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
 from notify.web.services import ServicesDep
 
@@ -26,11 +29,20 @@ def list_schedules(
     name: str = "",
 ) -> Response:
     if name.strip():
-        return redirect(url("/schedules", name.strip()))
+        return redirect(url("/schedules", services.schedules.get(name.strip()).name))
     entries, counts = services.schedules.page(state, start, PAGE_SIZE)
     following = start + PAGE_SIZE if start + PAGE_SIZE < counts[state] else None
+    runs = (each.schedule for each in entries if each.schedule and each.schedule.channel == PERSON)
+    people = {each.name: recipient_key(each) for each in runs}
     return render(
-        request, "schedules.html", entries=entries, counts=counts, state=state, next=following
+        request,
+        "schedules.html",
+        entries=entries,
+        people=people,
+        names=read_names(services.stores, people.values(), ()),
+        counts=counts,
+        state=state,
+        next=following,
     )
 
 

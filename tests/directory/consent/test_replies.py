@@ -208,8 +208,11 @@ def test_only_the_last_sms_through_the_provider_is_named_and_only_to_its_own_cal
     assert answered(gateway) == (last, {"visit": "7"})
     assert answered(twilio) == (None, {})
     for callback in ("busy", None):
-        sent(site, number, callback=callback, labels={"visit": "8"})
+        foreign = sent(site, number, callback=callback, labels={"visit": "8"})
         assert answered(gateway) == (None, {})
+        assert foreign not in repr(site.sandbox.received("/hook/desk")[-1])
+    shown = "reply received, passed to desk"
+    eventually(lambda: shown in site.cli("status", foreign).stdout, "an operator sees the reply")
 
 
 def test_a_routed_reply_reaches_only_its_application_with_all_fields(site, number):

@@ -9,6 +9,7 @@ from playwright.sync_api import expect
 
 from notify.archive import RecordStore
 from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.record import State
 from notify.web.console.delivery_rates import DeliveryTotals, RateComparison
 from tests.interfaces.console.operating import press, says
 from tests.support.archive.records import sent
@@ -49,13 +50,16 @@ def two_weeks(site):
         store.add_receipts(receipts)
 
 
-def test_one_click_shows_what_got_worse_and_a_second_its_messages(two_weeks, page):
+def test_one_page_shows_what_got_worse_and_a_click_its_messages(two_weeks, page):
     page.set_viewport_size(PHONE)
     page.goto("/")
-    for link in page.get_by_role("navigation", name="Main").get_by_role("link").all():
+    page.get_by_role("button", name="Menu").click()
+    links = page.get_by_role("navigation", name="Main").get_by_role("link")
+    expect(links).to_have_count(14)
+    for link in links.all():
         expect(link).to_be_in_viewport(ratio=1)
-    page.set_viewport_size(DESK)
     page.get_by_role("link", name="Delivery rates").click()
+    page.set_viewport_size(DESK)
     cards = page.get_by_role("region", name="Needs attention").locator(".card")
     expect(cards.locator("h3")).to_have_text(
         [
@@ -81,6 +85,27 @@ def test_the_overview_and_the_providers_show_it_too(two_weeks, page):
     check_page(page, "overview-rates")
     page.goto("/providers?range=1w")
     says(page, "Delivered 60.0% was 98.0% Undelivered worse 40.0% was 2.0%")
+
+
+def test_rejections_have_a_rate_without_any_receipt(two_weeks, site, page):
+    now = datetime.now(UTC)
+    fields = {"channel": "email", "provider": "postfix", "created_at": now, "changed_at": now}
+    refused = {"state": State.FAILED, "reason": "recipient_refused", "sent_at": None}
+    with closing(RecordStore(site.settings.archive.url)) as store:
+        endings = [refused] * 3 + [{"sent_at": now}] * 11
+        store.add(sent(f"p{n}", template="p", **fields, **e) for n, e in enumerate(endings))
+    page.goto("/delivery")
+    says(page, "postfix Email 11 – – – 100.0% 21.4%")
+    press(page, "21.4%")
+    expect(page.locator("tbody tr")).to_have_count(3)
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "warning"), [(0, 50, None), (10, 50, "worse"), (0, 1000, "high")]
+)
+def test_rejections_get_a_warning(before, now, warning):
+    totals = (DeliveryTotals(sent=1000 - each, rejected=each) for each in (now, before))
+    assert RateComparison("provider", "sms", "a", *totals).warning("rejected") == warning
 
 
 @pytest.mark.parametrize(

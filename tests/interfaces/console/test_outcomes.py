@@ -391,6 +391,9 @@ def test_the_page_of_a_person_explains_each_run_and_changes_a_preference(site, b
     ]
     for text in f"person:{who.id}", who.email:
         eventually(lambda t=text: all(map(cli(site, "find", t).__contains__, said)), "all is said")
+    first_lines = cli(site, "find", f"person:{who.id}").partition("\n\n")[0].splitlines()
+    (reason,) = (each for each in first_lines if "email skipped: opted out of news" in each)
+    assert first_lines[0] == "Skipped or failed:" and len(reason) < 100
     found = json.loads(cli(site, "find", f"person:{who.id}", "--json"))
     assert {each["id"]: each.get("failed") for each in found["notifications"]}[failed]
     assert datetime.fromisoformat(found["unrecorded"][0]["send_at"]) == at

@@ -469,4 +469,4 @@ def test_a_persons_page_says_that_it_omits_schedules(site, page):
     with Schedules(site.settings) as schedules:
         schedules.put(Schedule(name=f"busy-{n}", **fields) for n in range(51))
     page.goto(f"/people/{person_key('busy')}")
-    says(page, "Only the first 50 of this person's 51 schedules")
+    says(page, "Only the first 50 of 51 schedules")

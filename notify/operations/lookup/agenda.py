@@ -1,0 +1,154 @@
+"""Everything that is scheduled for somebody: for their id, their addresses and their topics."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, tzinfo
+from typing import Any, Final
+
+from notify.config.zonenames import zone as named_zone
+from notify.core.local_time import instant_in
+from notify.core.person import Person
+from notify.core.runs import PERSON
+from notify.operations.lookup.identities import Identities
+from notify.operations.lookup.status import look_up_scheduled
+from notify.operations.lookup.story import Story
+from notify.schedules.entry import Entry
+from notify.schedules.recipient_index import (
+    inline_addresses,
+    inline_key,
+    recipient_key,
+    recipient_keys,
+    schedule_topics,
+    topic_key,
+)
+from notify.schedules.schedule import Schedule
+from notify.schedules.store import Schedules
+from notify.stores import Stores
+
+# The index is in the order of names, so this many are read to find the soonest.
+MAX_READ: Final = 500
+MAX_TOPICS: Final = 1000
+_NEVER: Final = datetime.max.replace(tzinfo=UTC)
+_Topics = Mapping[str, Collection[str]]
+"""The topics that each person follows, by the person's hash."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AgendaItem:
+    """A schedule or a ``send_at``, as it concerns one recipient."""
+
+    schedule: Schedule
+    state: str
+    """The state of the schedule's entry, or ``cancelled`` if a cancellation covers it."""
+    next_at: datetime | None
+    due_at: datetime | None
+    """``next_at`` after the schedule's quiet hours and jitter, in the recipient's zone."""
+    topics: Sequence[str] = ()
+    """The topics through which it reaches the recipient."""
+    is_copy: bool = False
+    story: Story | None = None
+    """The status of a ``send_at``."""
+
+    @property
+    def person_key(self) -> str:
+        """The hash of a run's person, or an empty text."""
+        return recipient_key(self.schedule) if self.schedule.channel == PERSON else ""
+
+    @property
+    def facts(self) -> dict[str, Any]:
+        """The item as JSON, without content and recipients."""
+        return {
+            "name": self.schedule.name,
+            "state": self.state,
+            "next_at": self.next_at,
+            "due_at": self.due_at,
+            "rule": None if self.schedule.at else self.schedule.describe(),
+            "channel": self.schedule.channel,
+            "template": self.schedule.template,
+            "topics": [*self.topics],
+            "copy": self.is_copy,
+        }
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Agenda:
+    """``items`` begin with the soonest that is active. ``gaps`` say what may be missing."""
+
+    items: Sequence[AgendaItem] = ()
+    gaps: Sequence[str] = ()
+
+
+def read_agenda(who: Identities, stores: Stores, schedules: Schedules, limit: int) -> Agenda:
+    """Looks up by index only. Raises ``LedgerUnavailable``."""
+    gaps, topics, index = [], {}, schedules.by_recipient
+    for key in who.person_keys:
+        most = max(MAX_TOPICS, limit) // len(who.people)
+        followed = stores.topics.topics_of(key, limit=most + 1)
+        topics[key] = {each.topic for each in followed[:most]}
+        if followed[most:]:
+            gaps = [f"Only a person's first {most:,} topics were searched for schedules."]
+    keys = [*who.person_keys, *who.addresses, *map(inline_key, who.addresses)]
+    keys += map(topic_key, sorted(set().union(*topics.values())))
+    entries, has_more = index.first_entries(keys, most := max(MAX_READ, limit))
+    items = _items(entries, who, topics, stores, schedules)
+    if has_more:
+        gaps.append(f"Only {most:,} schedules were read. Others may be due sooner.")
+    if len(items) > limit:
+        gaps.append(f"Only the first {limit:,} of {len(items):,} schedules are shown.")
+    if not index.covers_topics():
+        gaps.append("Schedules for topics may be missing until the beat has indexed them.")
+    return Agenda(items=items[:limit], gaps=gaps)
+
+
+def scan_agenda(who: Identities, stores: Stores, schedules: Schedules) -> list[AgendaItem]:
+    """Like ``read_agenda``, but reads all schedules, and therefore has no gaps."""
+    topics = {key: {each.topic for each in stores.topics.topics_of(key)} for key in who.person_keys}
+    entries = (each for page in schedules.scan() for each in page)
+    return _items(entries, who, topics, stores, schedules)
+
+
+def _items(
+    entries: Iterable[Entry], who: Identities, topics: _Topics, stores: Stores, schedules: Schedules
+) -> list[AgendaItem]:
+    found = {e.name: (e, item) for e in entries if (item := next(_matches(e, who, topics), None))}
+    items = {name: item for name, (_, item) in found.items()}
+    for story in look_up_scheduled([entry for entry, _ in found.values()], stores, schedules):
+        item = replace(items[story.id], story=story)
+        if story.scheduled and item.schedule.local_time and not item.schedule.broadcast:
+            item = replace(item, due_at=story.scheduled["at"])
+        items[story.id] = replace(item, state="cancelled") if story.cancellation else item
+    return sorted(items.values(), key=lambda each: (each.state != "active", each.due_at or _NEVER))
+
+
+def _matches(entry: Entry, who: Identities, topics: _Topics) -> Iterator[AgendaItem]:
+    """Yields an item for each way in which the entry reaches one of the identities."""
+    if (schedule := entry.schedule) is None or entry.state == "cancelled":
+        return
+    named = recipient_keys(schedule)
+    for person in who.people:
+        if person.key not in schedule.broadcast.get("excluded", ()):
+            followed = [each for each in schedule_topics(schedule) if each in topics[person.key]]
+            if person.key in named or (followed and entry.state != "ended"):
+                yield replace(_item(entry, schedule, person), topics=followed)
+    if who.addresses.keys() & {recipient_key(schedule), *inline_addresses(schedule)}:
+        yield _item(entry, schedule, None)
+    elif who.addresses.keys() & named:
+        yield replace(_item(entry, schedule, None), is_copy=True)
+
+
+def _item(entry: Entry, schedule: Schedule, person: Person | None) -> AgendaItem:
+    next_at = entry.next_at
+    planned = next_at or schedule.at
+    due_at = planned and schedule.due(planned)
+    if schedule.local_time:
+        due_at = instant_in(schedule.local_time, _zone_of(person))
+    elif due_at and schedule.spans_zones:
+        due_at = instant_in(schedule.local(due_at).isoformat(), _zone_of(person))
+    return AgendaItem(schedule=schedule, state=entry.state, next_at=next_at, due_at=due_at)
+
+
+def _zone_of(person: Person | None) -> tzinfo:
+    with suppress(ValueError):  # Only a host with newer rules may know the zone.
+        return named_zone(person.zone) if person and person.zone else UTC
+    return UTC

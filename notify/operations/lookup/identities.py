@@ -1,0 +1,48 @@
+"""The ids and addresses under which things are stored about somebody. Pure.
+
+A person's page, a search and ``notify find`` all start from them, and so cover the same things.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from notify.core.channels import ADDRESS_CHANNELS
+from notify.core.inbox import INBOX_CHANNEL
+from notify.core.person import Person
+from notify.recipients import all_forms, hash_recipient
+
+_CHANNELS: Final = (*ADDRESS_CHANNELS, "push", INBOX_CHANNEL)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Identities:
+    people: Sequence[Person] = ()
+    addresses: Mapping[str, tuple[str, str]] = field(default_factory=dict, repr=False)
+    """Each channel and address, by their hash."""
+
+    def __bool__(self) -> bool:
+        return bool(self.people or self.addresses)
+
+    @property
+    def person_keys(self) -> list[str]:
+        return [each.key for each in self.people]
+
+    @property
+    def numbers(self) -> list[str]:
+        """The hashes of the phone numbers, in each form that a reply can come from."""
+        numbers = (each for channel, each in self.addresses.values() if channel == "sms")
+        return [hash_recipient("sms", form) for each in numbers for form in all_forms("sms", each)]
+
+
+def identities_of(people: Sequence[Person], typed: Iterable[tuple[str, str]] = ()) -> Identities:
+    """Combines the channels and addresses that were ``typed`` with the people who have them.
+
+    A single person brings their other addresses. An address that several share does not, because
+    it does not say who is meant.
+    """
+    addresses = [*typed]
+    if len(people) == 1:
+        addresses += ((name, each) for name in _CHANNELS for each in people[0].recipients(name))
+    hashed = {hash_recipient(*each): each for each in addresses}
+    return Identities(people=people, addresses=hashed)

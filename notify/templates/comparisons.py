@@ -15,7 +15,7 @@ from typing import Any, Final
 from jinja2 import TemplateRuntimeError
 
 from notify.templates.links import unmark
-from notify.templates.text_numbers import for_ordering, resembles_number
+from notify.templates.text_numbers import for_ordering, resembles_number, would_be_misordered
 from notify.templates.variables import NotGiven
 
 _Comparison = Callable[[Any, Any], bool]
@@ -66,7 +66,7 @@ def _ordering(comparison: _Comparison) -> _Comparison:
 
     def apply(left: Any, right: Any) -> bool:
         pair = for_ordering([left, right])
-        if all(isinstance(each, str) and resembles_number(each) for each in pair):
+        if all(isinstance(each, str) for each in pair) and would_be_misordered(left, right):
             raise TemplateRuntimeError(
                 f"a number with separators or a unit has no order {_CONVERT}"
             )

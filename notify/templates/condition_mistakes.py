@@ -122,22 +122,23 @@ def _possible_results(comparisons: Sequence[nodes.Compare]) -> list[list[bool]]:
 
     try:
         return [[*results(each)] for each in _representative_values(subject, comparisons)]
-    except (TemplateRuntimeError, TypeError):
+    except (TemplateRuntimeError, TypeError, ArithmeticError):
         return []
 
 
 def _representative_values(subject: nodes.Node, comparisons: Sequence[nodes.Compare]) -> list[Any]:
     """Returns each constant, and a value from each range that the constants leave."""
     given = [_constant(e) for node in comparisons for e in _operands(node) if e != subject]
-    constants = [e for each in given for e in (each if isinstance(each, list | tuple) else [each])]
+    constants = [e for each in given for e in (each if isinstance(each, list) else [each])]
     last_filter = subject.name if isinstance(subject, nodes.Filter) else ""
     is_ordered = any(each.op in _ORDERINGS for node in comparisons for each in node.ops)
     if not is_ordered and all(isinstance(each, str | bool) for each in constants):
         convert = {"lower": str.lower, "upper": str.upper}.get(last_filter)
         return [*(map(convert, constants) if convert else constants), f"other than {constants}"]
-    if any(isinstance(each, str) or number_of(each) is None for each in constants):
+    numbers = [number for each in (0, *constants) if (number := number_of(each)) is not None]
+    if len(numbers) <= len(constants):
         return []
-    numbers = sorted({0, *constants})
+    numbers = sorted(set(numbers))
     numbers += [numbers[0] - 1, numbers[-1] + 1, *((a + b) / 2 for a, b in pairwise(numbers))]
     return [each for each in numbers if each >= 0 or last_filter != "length"]
 
@@ -171,8 +172,15 @@ def _constant(node: nodes.Node) -> Any:
     """Returns the value of a constant expression, and otherwise None."""
     with suppress(nodes.Impossible):
         if isinstance(node, nodes.Expr) and not _has_names(node):
-            return node.as_const()
+            return _exact(node.as_const())
     return None
+
+
+def _exact(value: Any) -> Any:
+    """Converts floats to decimals, as a condition does."""
+    if isinstance(value, list | tuple):
+        return [*map(_exact, value)]
+    return number_of(value) if isinstance(value, float) else value
 
 
 def _has_names(node: nodes.Node) -> bool:

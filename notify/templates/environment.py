@@ -24,6 +24,7 @@ from notify.templates.formats import OPTIONS, FormatOptions
 from notify.templates.jinja2_internals import NodeTransformer, is_macro_or_block
 from notify.templates.mentions import mark_mentions
 from notify.templates.positions import check_positions, filtered, verify_links
+from notify.templates.text_numbers import add
 from notify.templates.variables import NotGiven, check_printable
 
 # A longer result means a mistake in the values, or an attack through them.
@@ -60,7 +61,7 @@ class OutputTooLong(ValueError):
 class TemplateEnvironment(ImmutableSandboxedEnvironment):
     """Renders the files of one template. A value has no way to make the result huge."""
 
-    intercepted_binops = frozenset(("*", "**", "%"))
+    intercepted_binops = frozenset(("+", "*", "**", "%"))
     value_problem = "cannot be rendered with these values"
 
     def __init__(self) -> None:
@@ -149,6 +150,8 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         return True
 
     def call_binop(self, context: Context, operator: str, left: Any, right: Any) -> Any:
+        if operator == "+":
+            return add(left, right)
         if operator == "**":
             raise SecurityError("** is not supported")
         if not all(isinstance(each, int | Decimal) for each in (left, right)):

@@ -20,11 +20,14 @@ _GROUPED: Final = {
     )
     for point, group in (".,", ",.")
 }
+_WITH_UNIT: Final = re.compile(r"(?P<before>\D*)(?P<whole>\d+)(?:[.,]\d+)?(?P<after>\D*)")
 _UNITS: Final = "$€£¥₹% \u00a0\u202f"
 
 
 def number_of(value: Any) -> Decimal | None:
     """Returns the value of a number, or of a text such as "-12.50". Otherwise returns None."""
+    if isinstance(value, _JoinedNumbers):
+        return None
     if isinstance(value, str):
         return PlainDecimal(text) if _PLAIN.fullmatch(text := _cleaned(value)) else None
     is_number = isinstance(value, int | float | Decimal) and not isinstance(value, bool)
@@ -43,7 +46,7 @@ def to_number(value: Any, point: str | None = None) -> Decimal | Undefined:
         return value
     if point is not None and unmark(point) not in _GROUPED:
         raise TemplateRuntimeError("to_number: the decimal separator must be '.' or ','")
-    if point and isinstance(value, str):
+    if point and isinstance(value, str) and not isinstance(value, _JoinedNumbers):
         if not (match := _GROUPED[unmark(point)].fullmatch(_cleaned(value))):
             raise TemplateRuntimeError("to_number: the text is not a number with that separator")
         sign, whole, fraction = match.groups("")
@@ -61,8 +64,25 @@ def for_ordering(values: Sequence[Any]) -> Sequence[Any]:
 
 def comparable(value: Any) -> Any:
     """Prepares an operand in a template's file, so that "9" is less than "10" and than 10."""
-    value = unmark(value)
-    return _NumberText(value) if isinstance(value, str) and number_of(value) is not None else value
+    is_number_text = isinstance(value, str) and number_of(value) is not None
+    return _NumberText(unmark(value)) if is_number_text else unmark(value)
+
+
+def add(left: Any, right: Any) -> Any:
+    """The operator ``+``. It joins "9" and "1" like any texts, and the result is no number."""
+    result = left + right
+    is_mistakable = type(result) is str and resembles_number(left) and resembles_number(right)
+    return _JoinedNumbers(result) if is_mistakable else result
+
+
+def would_be_misordered(left: str, right: str) -> bool:
+    """Whether two texts have numbers that their alphabetical order may not reflect."""
+    if resembles_number(left) and resembles_number(right):
+        return True
+    one, other = (_WITH_UNIT.fullmatch(_cleaned(each)) for each in (left, right))
+    if not (one and other) or one.group("before", "after") != other.group("before", "after"):
+        return False
+    return len(one["whole"]) != len(other["whole"]) or one["before"].startswith("-")
 
 
 def _cleaned(text: str) -> str:
@@ -71,6 +91,10 @@ def _cleaned(text: str) -> str:
 
 def _ordering(comparison: Callable[[Any, Any], bool]) -> Callable[[str, Any], bool]:
     return lambda text, other: comparison(*for_ordering([str(text), other]))
+
+
+class _JoinedNumbers(str):
+    __slots__ = ()
 
 
 class _NumberText(str):

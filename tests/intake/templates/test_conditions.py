@@ -68,6 +68,12 @@ def templates_with(directory, workflow, files=FILES):
         *((f"'{e}' < '999'", "a number with separators") for e in ("1,000", "99,90", "€ 5", "5%")),
         *((e, "a boolean cannot be") for e in ("'1' == true", "'Yes' != true", "$paid == 'no'")),
         ("'1' == false", "false"),
+        *((e, "text cannot be compared") for e in ("$zip + $zip > 99", "$zip + '1.5' + $zip > 1")),
+        *(
+            (e, "a number with")
+            for e in ("$zip + $zip > '99'", "'9 GB' > '10 GB'", "'-€5' > '-€1'")
+        ),
+        ("$zip + $zip == '4242' and 'P1' < 'P2' and 'A10' < 'B2'", "true"),
         ("$zip == 42", "text cannot be compared with a number"),
         ("$zip not in [42]", "text cannot be compared with a number"),
         ("$seats is ne('5')", "a number cannot be compared with text"),
@@ -146,11 +152,13 @@ MISTAKES = {
         "$a or not $a",
     ),
     'join them by "or"': (
+        "$a > '10' and $a < '9'",
         *("$a == 'x' and $a == 'y'", "total < 5 and 10 < total", "$a in ['x'] and $a in ['y']"),
     ),
     "remove it, or the rest": ("$a == 'yes' or true", "$a and false"),
 }
 CORRECT = (
+    *("total == 0.1", "total in [0.1, 0.2]", "$a > '9' and $a < '10'"),
     *("true", "false", "False", "not true", "$a and true", "tenant", "total > 1000"),
     *("$a in ('pro', 'team')", "$a in ('pro',)", "($a or 'free') == 'pro'", "$a == ($b or 'x')"),
     *("'a' in tags and 'b' in tags", "'a' in $a or 'b' not in $a", "tags == ['a']", "$a ~ $b"),
@@ -216,6 +224,7 @@ def test_conditions_and_files_order_numbers_in_text_alike(tmp_path, less, more):
     ("value", "expression", "expected"),
     [
         ("019.90", "$a|to_number", "19.90"),
+        ("9", "$a + $a", "99"),
         ("1E+03", "$a|to_number + 1", "1001"),
         ("1,234.5", "$a|to_number('.')|number(2)", "1234.50"),
         ("-1.234,5", "$a|to_number(',')", "-1234.5"),

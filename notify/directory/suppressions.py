@@ -476,6 +476,10 @@ class SuppressionList:
         return self._remove(channel, [key, *_other_keys(self.get_by_key(channel, key))], by)
 
     def _remove(self, channel: str, keys: Sequence[str], by: str) -> bool:
+        """Removing a mere failure under the first key ends no opt-out under the others."""
+        if keys[1:] and (named := self.get_by_key(channel, keys[0])) and not named.protected:
+            others = {key: self.get_by_key(channel, key) for key in keys[1:]}
+            keys = [keys[0], *(key for key, each in others.items() if each and not each.protected)]
         commands: list[Command[int]] = [
             scripts.REMOVE.command(self._keys(channel, key), ("", key, by)) for key in keys
         ]

@@ -84,6 +84,18 @@ def test_an_application_removes_no_stop_through_the_other_form(site, reason, lef
     assert listed.count("sms") == left
 
 
+def test_removing_a_failure_keeps_the_other_forms_opt_out(site):
+    listed, (one, other) = site.suppressions, PAIRS[4]
+    listed.add("sms", one, reason="opted_out", source="texts")
+    for remove, name in (
+        (listed.remove, other),
+        (listed.remove_by_key, hash_recipient("sms", other)),
+    ):
+        listed.add("sms", other, reason="invalid_number", source="texts")
+        assert remove("sms", name)
+        assert [each.recipient for each in listed.page("sms")] == [one]
+
+
 @pytest.mark.parametrize("named", [*PAIRS[0], "person:ada"])
 def test_erasure(site, named):
     forms = PAIRS[0]

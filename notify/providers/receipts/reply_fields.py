@@ -8,7 +8,7 @@ from notify.config.profiles import ReplySpec
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.errors import InvalidNotification
 from notify.providers.http.answers import find, first
-from notify.recipients import read_recipient
+from notify.recipients import other_forms, read_recipient
 
 _MAX_FIELD: Final = 100
 # A short code, a name, or an address in a chat service.
@@ -56,8 +56,11 @@ def read_sender(event: Any, spec: ReplySpec, region: str | None) -> str | None:
     if not given.startswith("+"):
         given = read_field(event, spec.country_code) + given
     spellings = _spellings(given, spec)
+    number = _look_up(spellings, spec.region or region)
+    if number is None and len(spellings) > 1 and not other_forms("sms", spellings[-1]):
+        return None  # It may be a national number, which a plus would make somebody else's.
     # Whoever can send an SMS has a number, even one that our numbering plans do not know yet.
-    number = _look_up(spellings, spec.region or region) or spellings[-1]
+    number = number or spellings[-1]
     return None if RECIPIENT_CHECKS["sms"](number) else number
 
 

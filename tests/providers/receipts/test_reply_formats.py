@@ -13,6 +13,7 @@ from pydantic import SecretStr
 from notify.config.profiles import shipped, shipped_names
 from notify.core.replies import decode_reply_text, encode_reply
 from notify.errors import ForgedReceipt, MessageError
+from notify.providers.receipts.reply_fields import read_sender
 from tests.support.providers.receipt_examples import EXAMPLES, GATEWAYS, KEY, posted, settings
 from tests.support.providers.reply_reading import read_replies
 
@@ -279,6 +280,11 @@ def test_kannels_numbers_may_be_national(settings, region, given, number):
     channel = settings.channel("sms").model_copy(update={"texts": texts})
     there = settings.model_copy(update={"channels": {"sms": channel}})
     assert read_replies(there, *kannel(text="Stop", **{"from": given}))[0].sender == number
+
+
+@pytest.mark.parametrize("given", ["4155550123", "9876543210", "01701234567"])
+def test_a_national_number_without_a_region_is_not_guessed(given):
+    assert read_sender({"from": given}, shipped("kannel").replies, None) is None
 
 
 def test_a_part_has_its_place_and_is_no_keyword(settings):

@@ -12,10 +12,12 @@ _PAIRS: Final = ('""', "''", "``", "“”", "””", "„“", "„”", "‘�
 _QUOTED: Final = re.compile(
     "(?:" + "|".join(f"{e[0]}([^{e}]*){e[1]}" for e in _PAIRS) + r")[,;]?(?:\s+(?:#|//).*)?"
 )
-_HALF_QUOTED: Final = re.compile(r'["“”„][^"“”„]*|[^"“”„]*["“”]')
+_HALF_QUOTED: Final = re.compile(r"""["“”„][^"“”„]*|[^"“”„]*["“”]|['‘][^'’]*|[^']*@[\w.-]+['’]""")
 # A line of TOML, JSON or a .env file. Base64 has "=" only at its end.
 _ASSIGNMENT: Final = re.compile(
-    r"""(?:export )?(?:[A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+=[^=]|"?[\w.-]+"? *[=:] *(["']).*\1,?$)"""
+    r"(?:export )?(?:(?:[A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+"
+    r"|(?i:[a-z_]*(?:user(?:name)?|login|password|token|secret|key|host)))(?: *=[^=]|: )"
+    r"""|"?[\w.-]+"? *[=:] *(["']).*\1,?$)"""
 )
 _HYPHENS: Final = str.maketrans("\u2010\u2011", "--")
 _CONTROLS: Final = {

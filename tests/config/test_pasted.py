@@ -47,6 +47,8 @@ def test_only_a_name_keeps_its_inside():
         ("a\udce4", "not UTF-8"),
         ('abc"', "one end"),
         ("“abc", "one end"),
+        *((each, "one end") for each in ("'shop@example.com", "shop@example.com'")),
+        *((e, "name of a setting") for e in ("USERNAME=a", "SMTP_USER = a", "Password: a")),
         ("export SMTP_USER=shop", "name of a setting"),
         ('username = "shop"', "name of a setting"),
         ('"user": "shop",', "name of a setting"),

@@ -86,6 +86,7 @@ def find(
     scheduled, is_whole = found.scheduled, not (state or result)
     recurring = [each for each in scheduled.values() if is_whole and not each.story]
     replies = found.replies.items if found.replies and is_whole else ()
+    waiting = found.agenda.waiting if found.agenda and is_whole else ()
     gaps = [gap for each in (found.agenda, found.replies) if each for gap in each.gaps]
     gaps += ["More people have this address than are shown."] if found.more_people else []
     unrecorded = [
@@ -116,6 +117,7 @@ def find(
         ]
         facts["subscribers"] = named.topic_size
         facts["schedules"] = [each.facts for each in recurring]
+        facts["waiting"] = [*map(asdict, waiting)]
         facts["replies"] = [*map(asdict, replies)]
         print_json(facts | {"unrecorded": unrecorded, "people": people, "gaps": gaps})
     else:
@@ -138,6 +140,9 @@ def find(
             echo("Nothing was found. Before its first attempt, a notification is found by id only.")
         for item in recurring:
             echo(_schedule_line(item))
+        for run in waiting:
+            if run.id not in explained:
+                echo(f"The older run {run.id} is {run.text}")
         for reply in replies:
             answered = f"; it answers {reply.in_reply_to}" if reply.in_reply_to else ""
             echo(f"{utc(reply.at)} UTC: {reply.summary}{answered}")

@@ -6,13 +6,18 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, tzinfo
 from typing import Any, Final
 
+from notify.archive import RecordFilter
 from notify.config.zonenames import zone as named_zone
+from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.local_time import instant_in
 from notify.core.person import Person
+from notify.core.record import State
 from notify.core.runs import PERSON
+from notify.operations.lookup.cancelled_rows import CurrentRecords
 from notify.operations.lookup.identities import Identities
 from notify.operations.lookup.status import look_up_scheduled
 from notify.operations.lookup.story import Story
+from notify.operations.lookup.waits import waits_of
 from notify.schedules.entry import Entry
 from notify.schedules.recipient_index import (
     inline_addresses,
@@ -72,15 +77,26 @@ class AgendaItem:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class WaitingRun:
+    """A run or a digest that has begun. One in the person's zone does so up to a day early."""
+
+    id: str
+    template: str | None
+    text: str
+    until: datetime | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Agenda:
     """``items`` begin with the soonest that is active. ``gaps`` say what may be missing."""
 
     items: Sequence[AgendaItem] = ()
+    waiting: Sequence[WaitingRun] = ()
     gaps: Sequence[str] = ()
 
 
 def read_agenda(who: Identities, stores: Stores, schedules: Schedules, limit: int) -> Agenda:
-    """Looks up by index only. Raises ``LedgerUnavailable``."""
+    """Looks up by index only. Raises ``Unavailable``."""
     gaps, topics, index = [], {}, schedules.by_recipient
     for key in who.person_keys:
         most = max(MAX_TOPICS, limit) // len(who.people)
@@ -98,7 +114,10 @@ def read_agenda(who: Identities, stores: Stores, schedules: Schedules, limit: in
         gaps.append(f"Only the first {limit:,} of {len(items):,} schedules are shown.")
     if not index.covers_topics():
         gaps.append("Schedules for topics may be missing until the beat has indexed them.")
-    return Agenda(items=items[:limit], gaps=gaps)
+    waiting = _waiting_runs(who, stores, schedules, limit + 1)
+    if len(waiting) > limit:
+        gaps.append(f"Only {limit:,} waiting runs are shown.")
+    return Agenda(items=items[:limit], waiting=waiting[:limit], gaps=gaps)
 
 
 def scan_agenda(who: Identities, stores: Stores, schedules: Schedules) -> list[AgendaItem]:
@@ -106,6 +125,24 @@ def scan_agenda(who: Identities, stores: Stores, schedules: Schedules) -> list[A
     topics = {key: {each.topic for each in stores.topics.topics_of(key)} for key in who.person_keys}
     entries = (each for page in schedules.scan() for each in page)
     return _items(entries, who, topics, stores, schedules)
+
+
+def _waiting_runs(
+    who: Identities, stores: Stores, schedules: Schedules, limit: int
+) -> list[WaitingRun]:
+    if not (keys := who.person_keys):
+        return []
+    wanted = RecordFilter(
+        recipient_key=keys[0], with_runs_of=keys[1:], state=State.WAITING, limit=limit
+    )
+    records = CurrentRecords(stores.records, schedules).find(wanted).records
+    waits = waits_of((each for each in records if each.kind in WORKFLOW_KINDS), stores)
+    runs = [
+        WaitingRun(id=each.id, template=each.template, text=wait.text, until=wait.until)
+        for each in records
+        if (wait := waits.get(each.id))
+    ]
+    return sorted(runs, key=lambda each: each.until or _NEVER)
 
 
 def _items(

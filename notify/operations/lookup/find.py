@@ -32,7 +32,13 @@ from notify.operations.lookup.replies import ReplyList, replies_from
 from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
-from notify.recipients import channel_of, hash_recipient, normalise_phone, read_recipient
+from notify.recipients import (
+    channel_of,
+    hash_recipient,
+    normalise_phone,
+    other_forms,
+    read_recipient,
+)
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 
@@ -299,6 +305,8 @@ def recipients_meant(text: str, settings: Settings) -> tuple[list[str], str]:
         try:
             numbers.append(normalise_phone(spelling, settings.texts.default_region).number)
         except InvalidNotification as error:
+            # A reply may come from a form that is out of use.
+            numbers += other_forms(channel, re.sub(r"[\s().-]", "", spelling))
             problem = problem or error.problem
     return [*dict.fromkeys(numbers)], problem
 

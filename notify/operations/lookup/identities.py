@@ -31,8 +31,7 @@ class Identities:
     @property
     def numbers(self) -> list[str]:
         """The hashes of the phone numbers, in each form that a reply can come from."""
-        numbers = (each for channel, each in self.addresses.values() if channel == "sms")
-        return [hash_recipient("sms", form) for each in numbers for form in all_forms("sms", each)]
+        return [key for key, (channel, _) in self.addresses.items() if channel == "sms"]
 
 
 def identities_of(people: Sequence[Person], typed: Iterable[tuple[str, str]] = ()) -> Identities:
@@ -44,5 +43,6 @@ def identities_of(people: Sequence[Person], typed: Iterable[tuple[str, str]] = (
     addresses = [*typed]
     if len(people) == 1:
         addresses += ((name, each) for name in _CHANNELS for each in people[0].recipients(name))
-    hashed = {hash_recipient(*each): each for each in addresses}
+    forms = ((channel, form) for channel, each in addresses for form in all_forms(channel, each))
+    hashed = {hash_recipient(*each): each for each in forms}
     return Identities(people=people, addresses=hashed)

@@ -25,6 +25,7 @@ from notify.web.console.access import Viewer
 from notify.web.console.activity import ActivityQuery, filter_choices
 from notify.web.console.names import row_values
 from notify.web.console.pages import PAGE_SIZE, redirect, render, set_cookie, url
+from notify.web.console.person import is_known
 from notify.web.console.person_paths import person_path
 from notify.web.services import Services, ServicesDep
 
@@ -131,14 +132,14 @@ def _schedule_named(text: str, services: Services) -> str | None:
 
 
 def _person_with_id(text: str, services: Services) -> Person | None:
-    """The person with exactly this id, if they are stored, were erased, or have a run."""
+    """The person with exactly this id, if they have a page."""
     if not (key := person_meant(f"{PERSON}:{text}")):
         return None
     try:
         found = services.stores.people.get_by_key(key)
+        if is_known(found, services):
+            return found
     except LedgerUnavailable:
         return None
-    if found.exists or found.erased_at:
-        return found
     runs = RecordFilter(recipient_key=key, channel=PERSON, limit=1)
     return found if finding.addressed_records(services.stores.records, runs).records else None

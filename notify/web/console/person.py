@@ -148,21 +148,21 @@ def change_preference(
     return redirect(person_path(services, key), f"The preference was changed ({detail}).")
 
 
+def is_known(found: Person, services: Services) -> bool:
+    """Whether the person is stored, was erased, follows a topic, or has a scheduled run."""
+    if found.exists or found.erased_at or services.stores.topics.topics_of(found.key, limit=1):
+        return True
+    entries = services.schedules.by_recipient.entries(found.key, 1)
+    return any(each.schedule and each.schedule.channel == PERSON for each in entries)
+
+
 def _find(services: Services, segment: str, after: str | None = None) -> tuple[Person, RecordPage]:
     """Returns the person and a page of their runs. Somebody who is not stored may have runs."""
     key = key_in_path(services, segment)
     found = services.stores.people.get_by_key(key)
     wanted = RecordFilter(recipient_key=key, channel=PERSON, limit=_RUNS_ON_A_PAGE, cursor=after)
     page = addressed_records(services.stores.records, wanted)
-    if (
-        found.exists
-        or found.erased_at
-        or page.records
-        or services.stores.topics.topics_of(key, limit=1)
-    ):
-        return found, page
-    entries = services.schedules.by_recipient.entries(key, 1)
-    if any(each.schedule and each.schedule.channel == PERSON for each in entries):
+    if page.records or is_known(found, services):
         return found, page
     kept = how_long_kept(services.settings)
     raise NotFound(f"No person is stored under this id, and no run to it is recorded. {kept}")

@@ -134,9 +134,14 @@ def test_a_number_without_a_person_has_schedules_and_replies(run, stores):
     assert due_times(found(run, NUMBER)) == {"v": due(1), "pills": due(2)}
 
 
-def test_a_reply_from_the_other_form_of_a_number_is_found(run, stores):
-    stores.records.add([reply("hola", "", "+5215512345678")])
-    assert len(found(run, "+525512345678")["replies"]) == 1
+@pytest.mark.parametrize(
+    "forms", [("+525512345678", "+5215512345678"), ("+5491123456789", "+541123456789")]
+)
+def test_both_forms_of_a_number_find_the_same(run, stores, people, forms):
+    people.put("ana", sms=forms[0])
+    stores.records.add([record("sent", "sms", forms[0]), reply("hola", "", forms[1])])
+    for facts in (found(run, each) for each in forms):
+        assert (ids(facts), len(facts["people"]), len(facts["replies"])) == (["sent"], 1, 1)
 
 
 def test_a_timeline_has_the_replies_to_its_own_sms(run, stores):

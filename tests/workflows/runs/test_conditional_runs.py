@@ -166,6 +166,19 @@ def test_an_error_in_the_fallback_matters_only_at_its_step(site, notify, later, 
     assert [each["cause"] for each in status["timeline"]].count("condition_error") == 1
 
 
+def test_a_waiting_run_is_shown_however_many_follow_it(site, notify):
+    who, plain = site.someone(), site.workflow(steps(sms=NO))
+    id = send(notify, who, workflow := site.workflow(steps("delivered", sms="", email="")))
+    for number in range(21):
+        send(notify, who, plain, f"-{number}")
+    work(notify, 0)
+    shown = site.deployment.cli("find", f"person:{who.id}", "--limit", "2").stdout
+    assert f"The older run {id} is waiting" in shown
+    url = site.deployment.console_url
+    page = requests.post(url, {"text": who.id}, headers={"Origin": url}, timeout=60)
+    assert f"An older run of {workflow}</a> is waiting" in page.text
+
+
 def test_a_condition_beyond_the_fallback_is_evaluated_later(site, notify):
     who = site.someone()
     send(notify, who, site.workflow(steps("delivered", sms="", email="", inbox=NO), files=FILES))

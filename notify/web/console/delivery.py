@@ -20,5 +20,5 @@ def delivery_rates(
     user: Viewer,
     chosen: Annotated[RangeName, Query(alias="range")] = "1w",
 ) -> Response:
-    rates = read_rates(services.stores.records, RANGES[chosen].periods())
+    rates = read_rates(services.stores, RANGES[chosen].periods())
     return render(request, "delivery.html", rates=rates, ranges=RANGES, chosen=chosen)

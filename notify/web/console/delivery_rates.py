@@ -11,8 +11,8 @@ from datetime import datetime
 from math import sqrt
 from typing import Final, Literal, NamedTuple
 
-from notify.archive import RecordStore
 from notify.archive.records.sums import DeliveryCount, Periods
+from notify.stores import Stores
 
 Measure = Literal["delivered", "undelivered", "complaints", "unreported", "rejected"]
 
@@ -113,12 +113,14 @@ class DeliveryRates:
         return sorted(found, key=lambda e: -e[0].current.share(e[1]) / _THRESHOLDS[e[1]].high)
 
 
-def read_rates(records: RecordStore, current: Periods) -> DeliveryRates:
+def read_rates(stores: Stores, current: Periods) -> DeliveryRates:
     """Reads only sums. Raises ``StoreUnavailable``."""
     start = current.start - current.number * current.length
     both = replace(current, start=start, number=2 * current.number)
     rates = DeliveryRates(current=current, both=both, providers={}, templates={})
-    for count in records.deliveries(both):
+    if not stores.settings.archive.keep_sent:  # Only the rejections would be counted.
+        return rates
+    for count in stores.records.deliveries(both):
         for by, rows in ("provider", rates.providers), ("template", rates.templates):
             key = count.channel, getattr(count, by)
             row = rows.get(key) or rows.setdefault(key, RateComparison(by, *key))

@@ -100,7 +100,7 @@ def _read_archive(services: Services, chosen: TimeRange) -> dict[str, Any]:
         "channels": dict(channels),
         "applications": _by_application(services, periods),
         "providers": provider_tallies(records, periods, counts),
-        "rates": read_rates(records, periods),
+        "rates": read_rates(services.stores, periods),
         "open": letters.count(DeadLetterFilter(needs_attention=True), MAX_COUNTED + 1),
         "unknown": letters.count(
             DeadLetterFilter(state="open", reason="unknown_outcome"), MAX_COUNTED + 1

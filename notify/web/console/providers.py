@@ -52,7 +52,7 @@ def list_providers(
     tallies, rates = None, {}
     with suppress(StoreUnavailable):
         tallies = provider_tallies(records, periods, records.activity_by_period(periods))
-        rates = read_rates(records, periods).providers
+        rates = read_rates(services.stores, periods).providers
     return render(
         request,
         "providers.html",

@@ -196,6 +196,11 @@ def test_a_form_that_is_sent_three_times_sends_one_text(
     assert sent_to(site, form["recipient"]) == 1
 
 
+def test_a_providers_refusal_is_in_the_delivery_rates(site: Deployment, http: httpx.Client) -> None:
+    refused(site, "counted", "+491701110077")
+    eventually(lambda: "state=failed" in http.get("/delivery").text, "a link to the rejections")
+
+
 def test_hostile_text_stays_text_and_a_reveal_is_recorded(site: Deployment, page: Page) -> None:
     refused(site, "hostile", "+491701110004", body=f"Hi {HOSTILE}", labels={"note": HOSTILE})
     search(page, f"note={HOSTILE}")

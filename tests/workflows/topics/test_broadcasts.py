@@ -280,7 +280,7 @@ def test_an_application_cancels_its_own_notifications_by_label(site, topic):
 
 
 def test_the_console_shows_progress_topics_and_a_tenants_activity(site, topic):
-    who, tenant = site.someone(name="Ada Lovelace"), topic.replace(":", ".")
+    who, tenant = site.someone(name="Ada Lovelace"), topic.replace(":", "x")
     site.light.tenants.put(tenant)
     site.light.topics.add(topic, who.id)
     site.light.set_preferences(who.id, {"offers": {"*": False}}, tenant=tenant)

@@ -38,7 +38,7 @@ _NAME: Final = re.compile(r"(?s)--name .*?(?=(?: --[a-z]+(?: [^-\s]\S*)?)*$)")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ActionEntry:
-    """``action`` has the words of the command, like "batch pause"."""
+    """An entry of the audit log. ``action`` has the words of the command, like "batch pause"."""
 
     at: datetime
     actor: str
@@ -55,7 +55,7 @@ def note_action(
     detail: str,
     at: datetime | None = None,
 ) -> None:
-    """Record what somebody is about to do, or began ``at`` a time. Raises ``StoreUnavailable``."""
+    """Records what somebody is about to do, or began ``at`` a time. Raises ``StoreUnavailable``."""
     texts = {"actor": actor, "action": action, "subject": subject, "detail": detail}
     values = {name: clean(without_api_keys(text), _MAX_TEXT) for name, text in texts.items()}
     with archive.writing() as connection:
@@ -71,14 +71,17 @@ def list_actions(
     action: str = "",
     subject: str = "",
 ) -> Page[ActionEntry, int]:
-    """Return a page, newest first, and the ``before`` of the next one, in microseconds.
+    """Returns a page, newest first, and the ``before`` of the next one, in microseconds.
 
     Entries must contain the given texts; ``subject`` may also be in their detail. Raises
     ``StoreUnavailable``.
     """
 
     def newest(limit: int | None, since: int = 0) -> Select[Any]:
-        """Each table gives only its own newest, so that none is read to its end."""
+        """Selects the newest matching entries of all tables.
+
+        Each table gives only its own newest, so that none is read to its end.
+        """
         parts = []
         for source in _sources():
             at, who, what, name, detail = source.selected_columns

@@ -113,7 +113,10 @@ def last_number(archive: Database) -> int:
 
 
 def _search(connection: Connection, wanted: DeadLetterFilter) -> Search:
-    """PostgreSQL takes no hints, but ``FACETS`` is the only index that needs no sorting."""
+    """Builds the search for a filter, and makes PostgreSQL read a covering index in order.
+
+    PostgreSQL takes no hints, but ``FACETS`` is the only index that needs no sorting.
+    """
     search = Search(connection, wanted)
     if search.covered and connection.dialect.name == "postgresql":
         connection.exec_driver_sql(_IN_INDEX_ORDER)

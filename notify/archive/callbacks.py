@@ -48,7 +48,7 @@ class WaitingCallback:
 
 
 def insert_callbacks(connection: Connection, changes: Iterable[NotificationRecord]) -> None:
-    """Store a webhook for each of these changes whose notification names a callback."""
+    """Stores a webhook for each of these changes whose notification names a callback."""
     rows = []
     for record in filter(is_reported, changes):
         # The dead letter of an invalid message may hold what no webhook can.
@@ -66,7 +66,8 @@ def add_opt_out_callback(
     at: datetime,
     identity: str = "",
 ) -> None:
-    """Store the webhook that reports an opt-out to the record's application, unless it is there."""
+    """Stores the webhook that reports an opt-out to the record's application, unless it is
+    there."""
     if not is_reported(record):
         return
     columns = CALLBACKS.c
@@ -94,7 +95,7 @@ def outbox_row(
 def waiting_callbacks(
     database: Database, names: Collection[str], limit: int, outbox: Outbox = CALLBACKS
 ) -> list[WaitingCallback]:
-    """Return the unpublished callbacks with these names, by name and then oldest first."""
+    """Returns the unpublished callbacks with these names, by name and then oldest first."""
     columns, record = outbox.c, NOTIFICATIONS.c
     same = record.id == columns.id, record.generation == columns.generation
     trace = select(record.trace).where(*same).scalar_subquery().label("trace")
@@ -116,7 +117,7 @@ def finish_callbacks(
     now: datetime,
     outbox: Outbox = CALLBACKS,
 ) -> None:
-    """Mark the ``published`` rows and delete the ``dropped`` ones, in one transaction."""
+    """Marks the ``published`` rows and deletes the ``dropped`` ones, in one transaction."""
     seq = outbox.c.seq
     with database.writing() as connection:
         mark = update(outbox).where(among(connection, seq, published))
@@ -128,7 +129,7 @@ def finish_callbacks(
 def published_callbacks(
     database: Database, outbox: Outbox
 ) -> Iterator[dict[str, tuple[int, str, datetime]]]:
-    """Yield pages of the published rows: each one's number, name and time, by its webhook's id."""
+    """Yields pages of the published rows: each one's number, name and time, by its webhook's id."""
     columns, after = outbox.c, 0
     query = (
         select(*columns["seq", "name", "webhook", "published_at"]).order_by(columns.seq).limit(500)
@@ -147,14 +148,14 @@ def published_callbacks(
 
 
 def requeue_callbacks(database: Database, outbox: Outbox, seqs: Collection[int]) -> None:
-    """Make the archiver publish these rows again."""
+    """Makes the archiver publish these rows again."""
     with database.writing() as connection:
         rows = update(outbox).where(among(connection, outbox.c.seq, seqs))
         connection.execute(rows.values(published_at=None))
 
 
 def oldest_waiting_callbacks(database: Database, outbox: Outbox) -> dict[str, datetime]:
-    """Return, for each name that has unpublished callbacks, the time of the oldest."""
+    """Returns, for each name that has unpublished callbacks, the time of the oldest."""
     columns = outbox.c
     query = (
         select(columns.name, func.min(columns.at))

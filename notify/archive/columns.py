@@ -6,7 +6,7 @@ _MAX_INDEXED_BYTES: Final = 256
 
 
 def indexed(text: str | None) -> str | None:
-    """Return a text as an indexed column stores it: cleaned, and cut to 256 bytes.
+    """Returns a text as an indexed column stores it: cleaned, and cut to 256 bytes.
 
     Seven such columns share an index, whose entries PostgreSQL limits to 2,704 bytes.
     """
@@ -14,7 +14,7 @@ def indexed(text: str | None) -> str | None:
 
 
 def clean(value: Any, max_length: int | None = None) -> Any:
-    """Replace NUL and lone surrogates, which databases reject. Other types pass unchanged."""
+    """Replaces NUL and lone surrogates, which databases reject. Other types pass unchanged."""
     if not isinstance(value, str):
         return value
     if not value.isascii() or "\x00" in value:

@@ -24,7 +24,7 @@ _PAGE_SIZE: Final = 500
 
 
 def copy_archive(source: Database, target: Database, on_progress: OnProgress) -> dict[str, int]:
-    """Copy all tables, and return the verified number of rows in each.
+    """Copies all tables, and returns the verified number of rows in each.
 
     Rows that others write meanwhile are not copied. Raises ``InvalidInput`` unless the target is
     empty.
@@ -53,14 +53,14 @@ def copy_archive(source: Database, target: Database, on_progress: OnProgress) ->
 
 
 def count_rows(database: Database) -> dict[str, int]:
-    """Count the rows of each table, in the order in which the tables are copied."""
+    """Counts the rows of each table, in the order in which the tables are copied."""
     with database.snapshot() as connection:
         check_version(connection)
         return _count_rows(connection)
 
 
 def check_target(database: Database) -> None:
-    """Raise ``InvalidInput`` unless the database has no tables, or only empty ones."""
+    """Raises ``InvalidInput`` unless the database has no tables, or only empty ones."""
     try:
         with database.snapshot() as connection:
             if version(connection) is not None:
@@ -71,7 +71,10 @@ def check_target(database: Database) -> None:
 
 
 def _tables(connection: Connection) -> list[Table]:
-    """An archive that an earlier release has made lacks the tables of later additions."""
+    """Returns those of Notify's tables that exist in this database.
+
+    An archive that an earlier release has made lacks the tables of later additions.
+    """
     names = inspect(connection).get_table_names()
     own = (each for each in METADATA.sorted_tables if each.name in names)
     return [*own, *kept_tables(connection).values()]
@@ -85,7 +88,7 @@ def _count_rows(connection: Connection) -> dict[str, int]:
 
 
 def _check_empty(connection: Connection) -> None:
-    """Raise ``InvalidInput`` if any table except ``meta`` has rows."""
+    """Raises ``InvalidInput`` if any table except ``meta`` has rows."""
     found = _count_rows(connection)
     full = [f"{rows} in {name}" for name, rows in found.items() if rows and name != META.name]
     if full:
@@ -113,7 +116,7 @@ def _copy_table(
 
 
 def _copy_sequence(reading: Connection, writing: Connection, table: Table) -> None:
-    """Make the target continue the row numbers of a table where the source stopped."""
+    """Makes the target continue the row numbers of a table where the source stopped."""
     column = table.autoincrement_column
     if column is None or not table.dialect_options["sqlite"]["autoincrement"]:
         return

@@ -168,7 +168,7 @@ class PrivacyStore(Database):
     """
 
     def letters(self, keys: Sequence[str], people: Sequence[str] = ()) -> Iterator[ArchivedLetter]:
-        """Yield the letters addressed to the person, and those with their replies, oldest first.
+        """Yields the letters addressed to the person, and those with their replies, oldest first.
 
         With the hashes of ``people``, also the messages of their runs, to whatever address.
         """
@@ -184,7 +184,7 @@ class PrivacyStore(Database):
         return (row for row in rows if row.letter.kind is not Kind.BROADCAST)
 
     def records(self, keys: Sequence[str], people: Sequence[str] = ()) -> list[NotificationRecord]:
-        """Return the records of what was addressed to the person, oldest first. ``people`` is as
+        """Returns the records of what was addressed to the person, oldest first. ``people`` is as
         for ``letters``."""
         columns, listed = NOTIFICATIONS.c, NOTIFICATION_LABELS.c
         theirs: ColumnElement[bool] = columns.recipient_key.in_(keys)
@@ -201,12 +201,12 @@ class PrivacyStore(Database):
             return [each for each in found if is_record_of(each, keys, people)]
 
     def copied_records(self, keys: Sequence[str]) -> list[NotificationRecord]:
-        """Return the records of emails of which the person has a copy, oldest first."""
+        """Returns the records of emails of which the person has a copy, oldest first."""
         with self.reading() as connection:
             return records_with_copy(connection, keys)
 
     def copied_letters(self, keys: Sequence[str], until: datetime | None = None) -> list[int]:
-        """Return the numbers of the letters with a copy to the person."""
+        """Returns the numbers of the letters with a copy to the person."""
         columns = DEAD_LETTERS.c
         query = select(columns.seq, columns.notification)
         query = query.where(columns.dead_at <= micros(until)) if until else query
@@ -214,7 +214,10 @@ class PrivacyStore(Database):
         return [row.seq for row in rows if letter_without_copy(row.notification, keys)]
 
     def erase_copies(self, keys: Sequence[str], until: datetime | None = None) -> int:
-        """Remove the person's copies from letters and records. Return how many of both changed."""
+        """Removes the person's copies from letters and records.
+
+        Returns how many of both changed.
+        """
         seqs = self.copied_letters(keys, until)
         records = [e for e in self.copied_records(keys) if until is None or e.created_at <= until]
         for start in range(0, max(len(seqs), len(records)), _ROWS_PER_TRANSACTION):
@@ -231,7 +234,7 @@ class PrivacyStore(Database):
             erase_in_letters(connection, keys, [seq])
 
     def heads(self, after: int) -> list[LetterHead]:
-        """Return a page of the letters after this number. After a number that the archive has not
+        """Returns a page of the letters after this number. After a number that the archive has not
         reached, as when it was restored from a backup, they begin with the first."""
         columns = DEAD_LETTERS.c
         copied = case((or_(*map(columns.notification.contains, COPY_MARKS)), columns.notification))
@@ -254,7 +257,7 @@ class PrivacyStore(Database):
             ]
 
     def mentions(self, keys: Sequence[str], names: NameTest) -> Iterator[Mention]:
-        """Yield the other letters that name the person. This reads the whole archive."""
+        """Yields the other letters that name the person. This reads the whole archive."""
         columns = DEAD_LETTERS.c
         texts = [columns[name] for name in _TEXTS]
         for row in self._pages(
@@ -272,7 +275,7 @@ class PrivacyStore(Database):
                 yield Mention(seq=row.seq, id=row.id, theirs=_is_theirs(row, keys, names))
 
     def _pages(self, query: Select[Any]) -> Iterator[Row[Any]]:
-        """Yield the rows of a query on letters, oldest first, one page in each transaction."""
+        """Yields the rows of a query on letters, oldest first, one page in each transaction."""
         after, seq = 0, DEAD_LETTERS.c.seq
         while True:
             with self.reading() as connection:
@@ -284,7 +287,7 @@ class PrivacyStore(Database):
             after = rows[-1].seq
 
     def texts(self, keys: Sequence[str], names: NameTest) -> dict[str, int]:
-        """Count the rows that name the person in each other table, except their own records."""
+        """Counts the rows that name the person in each other table, except their own records."""
         tables = [table for table in METADATA.sorted_tables if table.name not in _NOT_SCRUBBED]
         tables += self._kept_tables()
         only = {NOTIFICATIONS: [NOTIFICATIONS.c.recipient_key.not_in(keys)]}
@@ -302,7 +305,7 @@ class PrivacyStore(Database):
         return sorted(str(path) for path in paths if path not in (None, "-"))
 
     def erase(self, seqs: Sequence[int]) -> int:
-        """Turn these letters into stubs, in short transactions, and return their number."""
+        """Turns these letters into stubs, in short transactions, and returns their number."""
         total = 0
         for start in range(0, len(seqs), _ROWS_PER_TRANSACTION):
             with self.writing() as connection:
@@ -310,7 +313,7 @@ class PrivacyStore(Database):
         return total
 
     def erase_records(self, keys: Sequence[str], ids: Sequence[str]) -> int:
-        """Delete the person's generations of these ids, and return their number."""
+        """Deletes the person's generations of these ids, and returns their number."""
         total, theirs = 0, NOTIFICATIONS.c.recipient_key.in_(keys)
         for start in range(0, len(ids), _PAGE_SIZE):
             with self.writing() as connection:
@@ -318,7 +321,7 @@ class PrivacyStore(Database):
         return total
 
     def scrub(self, names: NameTest, redact: Callable[[str], str]) -> dict[str, int]:
-        """Remove the person's name from all other tables, except from primary keys.
+        """Removes the person's name from all other tables, except from primary keys.
 
         Returns the number of changed rows by table.
         """
@@ -352,8 +355,8 @@ class PrivacyStore(Database):
     def _rows_naming(
         self, table: Table, names: NameTest, *conditions: ColumnElement[bool]
     ) -> Iterator[tuple[tuple[Any, ...], dict[str, str]]]:
-        """Yield the primary key of each row that names the person, with the non-key texts that
-        do."""
+        """Yields the primary key of each row that names the person, and its other columns that
+        contain the name."""
         keys = list(table.primary_key.columns)
         texts = [each for each in table.columns if isinstance(each.type, String)]
         with self.reading() as connection:
@@ -368,7 +371,7 @@ class PrivacyStore(Database):
     def note_erasure(
         self, person: str, actor: str, letters: int, details: Mapping[str, int]
     ) -> None:
-        """Record an erasure. ``person`` identifies channel and recipient, and is not stored."""
+        """Records an erasure. ``person`` identifies channel and recipient, and is not stored."""
         salt = self.salt()
         row = _erasure_row(micros(datetime.now(UTC)), actor, proof(person, salt), letters, details)
         with self.writing() as connection:
@@ -392,7 +395,7 @@ class PrivacyStore(Database):
             connection.execute(insert(ERASURES), rows)
 
     def erasures(self, limit: int = 1000, *, person: str | None = None) -> list[Erasure]:
-        """Return the erasures, of everybody or of one person, newest first."""
+        """Returns the erasures, of everybody or of one person, newest first."""
         query = select(ERASURES).order_by(ERASURES.c.at.desc(), ERASURES.c.seq.desc()).limit(limit)
         if person is not None:
             query = query.where(
@@ -410,7 +413,7 @@ class PrivacyStore(Database):
             ]
 
     def salt(self) -> str:
-        """Return the salt for new proofs, which is created on first use."""
+        """Returns the salt for new proofs, which is created on first use."""
         if not self.salts():
             self._add_salt(_PROOF, secrets.token_hex(32))
         return self.salts()[0]
@@ -450,7 +453,8 @@ def is_record_of(record: NotificationRecord, keys: Sequence[str], people: Sequen
 
 
 def _as_hash(label: str | None) -> str | None:
-    """A foreign publisher may have put anything into the label."""
+    """Returns the label's value if it is a hash. A foreign publisher may have put anything
+    there."""
     return _if_matching(_HASH, label)
 
 
@@ -459,7 +463,10 @@ def _is_row(table: Table, key: Sequence[Any]) -> list[ColumnElement[bool]]:
 
 
 def _is_theirs(row: Row[Any], keys: Sequence[str], names: NameTest) -> bool:
-    """A letter to another valid recipient is not the person's, even if it contains their name."""
+    """Whether a letter that mentions the person was addressed to them.
+
+    A letter to another valid recipient is not the person's, even if it contains their name.
+    """
     if row.channel == PERSON and row.notification is not None:
         return names(json.dumps(json.loads(row.notification).get("to"), ensure_ascii=False))
     recipient = (row.recipient or "").strip()
@@ -469,7 +476,7 @@ def _is_theirs(row: Row[Any], keys: Sequence[str], names: NameTest) -> bool:
 
 
 def _unescape(text: str) -> str:
-    """Undo JSON's escapes, which would hide a name that is not ASCII."""
+    """Undoes JSON's escapes, which would hide a name that is not ASCII."""
     if "\\" not in text:
         return text
     try:
@@ -479,7 +486,7 @@ def _unescape(text: str) -> str:
 
 
 def _erase(connection: Connection, seqs: Sequence[int]) -> int:
-    """Turn letters into stubs. Replays are locked first, as a replay does, to avoid a deadlock."""
+    """Turns letters into stubs. Replays are locked first, as a replay does, to avoid a deadlock."""
     lock_records(connection)
     of_letters = REPLAY_LETTERS.c.dead_seq.in_(seqs)
     replays = select(REPLAY_LETTERS.c.batch).where(of_letters)
@@ -504,7 +511,7 @@ def _erase(connection: Connection, seqs: Sequence[int]) -> int:
 def _unlist_record(
     connection: Connection, seq: int, texts: Mapping[str, str], names: NameTest
 ) -> None:
-    """Keep another's record from being found by the person's name, which these texts of it have.
+    """Keeps another's record from being found by the person's name, which these texts of it have.
 
     An id cannot be changed, so a record whose id names them is deleted.
     """
@@ -518,7 +525,7 @@ def _unlist_record(
 
 
 def _strip_attempt(attempt: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an attempt without the provider's answer, which may quote recipient or text."""
+    """Returns an attempt without the provider's answer, which may quote recipient or text."""
     kept = {
         name: value
         for name in _KEPT_OF_ATTEMPTS
@@ -530,12 +537,12 @@ def _strip_attempt(attempt: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _if_matching(pattern: re.Pattern[str], value: Any) -> str | None:
-    """Return the value if it is a string that matches the pattern, else None."""
+    """Returns the value if it is a string that matches the pattern, else None."""
     return value if isinstance(value, str) and value and pattern.fullmatch(value) else None
 
 
 def _redact_text(text: str, redact: Callable[[str], str]) -> str:
-    """Remove the name from a text. JSON stays valid JSON in ASCII."""
+    """Removes the name from a text. JSON stays valid JSON in ASCII."""
     try:
         value = json.loads(text)
     except ValueError:

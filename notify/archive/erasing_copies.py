@@ -23,14 +23,14 @@ COPY_MARKS: Final = ('cc":', '"broadcast":')
 
 
 def records_with_copy(connection: Connection, keys: Sequence[str]) -> list[NotificationRecord]:
-    """Return the records that have a copy to the person, oldest first. This reads all records."""
+    """Returns the records that have a copy to the person, oldest first. This reads all records."""
     columns = NOTIFICATIONS.c
     query = select(NOTIFICATIONS).where(or_(*(columns.copies.contains(f'"{key}"') for key in keys)))
     return [*map(record_from_row, connection.execute(query.order_by(columns.created_at)))]
 
 
 def erase_in_records(connection: Connection, keys: Sequence[str], ids: Sequence[str]) -> None:
-    """Remove the person from the records of these ids, and delete the receipts about them."""
+    """Removes the person from the records of these ids, and deletes the receipts about them."""
     lock_records(connection)
     columns, receipts = NOTIFICATIONS.c, RECEIPTS.c
     for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))).all():
@@ -47,7 +47,7 @@ def erase_in_records(connection: Connection, keys: Sequence[str], ids: Sequence[
 
 
 def letter_without_copy(notification: str | None, keys: Sequence[str]) -> str | None:
-    """Return a letter's ``notification`` without the person's copy, or None if it has none.
+    """Returns a letter's ``notification`` without the person's copy, or None if it has none.
 
     Their id in the list of a broadcast counts as a copy.
     """
@@ -61,7 +61,7 @@ def letter_without_copy(notification: str | None, keys: Sequence[str]) -> str | 
 
 
 def erase_in_letters(connection: Connection, keys: Sequence[str], seqs: Sequence[int]) -> None:
-    """Remove the person's copy from these letters, which can still be replayed to the others."""
+    """Removes the person's copy from these letters, which can still be replayed to the others."""
     columns = DEAD_LETTERS.c
     query = select(columns.seq, columns.notification).where(columns.seq.in_(seqs))
     for row in connection.execute(query.with_for_update()).all():

@@ -66,7 +66,10 @@ def prefixed_ids(archive: Database, id: str, applications: Collection[str]) -> s
 
 
 def _prefixes(connection: Connection) -> list[str]:
-    """Skips through the index from one prefix to the next; DISTINCT would read all of it."""
+    """Returns the distinct prefixes of archived ids, except the names of batches.
+
+    Skips through the index from one prefix to the next; DISTINCT would read all of it.
+    """
     prefix = NOTIFICATIONS.c.application
     lowest = select(func.min(prefix).label("name")).where(prefix.is_not(None))
     names = lowest.cte("prefixes", recursive=True)

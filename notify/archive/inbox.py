@@ -72,7 +72,7 @@ class InboxStore(Database):
         self._retention = retention
 
     def add(self, items: Sequence[NewItem]) -> int:
-        """Store the items that their inboxes do not have yet, and return their number.
+        """Stores the items that their inboxes do not have yet, and returns their number.
 
         One that was accepted more than the retention after the stored item with its id was
         sent is another notification, and replaces that.
@@ -102,7 +102,7 @@ class InboxStore(Database):
         cursor: str | None = None,
         part: InboxPart | None = None,
     ) -> InboxPage:
-        """Return up to ``limit`` items, newest first. Raises ``InvalidInput`` for a bad cursor."""
+        """Returns up to ``limit`` items, newest first. Raises ``InvalidInput`` for a bad cursor."""
         query = _newest_first(select(INBOX_ITEMS), key, view, part).limit(limit + 1)
         if cursor is not None:
             position = _CURSOR.fullmatch(cursor) if isinstance(cursor, str) else None
@@ -123,14 +123,14 @@ class InboxStore(Database):
         return None if row is None else _from_row(row)
 
     def all_items(self, key: str) -> list[InboxItem]:
-        """Return all that is stored for a person, archived items too, newest first."""
+        """Returns all that is stored for a person, archived items too, newest first."""
         query = select(INBOX_ITEMS).where(_ITEMS.person_key == key)
         with self.reading() as connection:
             rows = connection.execute(query.order_by(_ITEMS.at.desc(), _ITEMS.id.desc()))
             return [*map(_from_row, rows)]
 
     def unread(self, key: str, limit: int, part: InboxPart | None = None) -> dict[str, str | None]:
-        """Return the ids of the newest unread items, each with its run."""
+        """Returns the ids of the newest unread items, each with its run."""
         query = _newest_first(select(_ITEMS.id, _ITEMS.run), key, "unread", part).limit(limit)
         with self.reading() as connection:
             return {row.id: row.run for row in connection.execute(query)}
@@ -138,7 +138,7 @@ class InboxStore(Database):
     def runs_of(
         self, key: str, ids: Collection[str], part: InboxPart | None = None
     ) -> dict[str, str | None]:
-        """Return those of the ids that the inbox has, each with its run if it is still unread."""
+        """Returns those of the ids that the inbox has, each with its run if it is still unread."""
         with self.reading() as connection:
             query = select(_ITEMS.id, _ITEMS.run, _ITEMS.read_at).where(
                 _ITEMS.person_key == key, among(connection, _ITEMS.id, ids)
@@ -147,7 +147,7 @@ class InboxStore(Database):
             return {row.id: row.run if row.read_at is None else None for row in rows}
 
     def mark(self, key: str, ids: Collection[str], at: datetime, *, archive: bool = False) -> int:
-        """Mark items as read, and perhaps as archived. Return how many have changed.
+        """Marks items as read, and perhaps as archived. Returns how many have changed.
 
         An item keeps the time at which it was first marked.
         """
@@ -158,36 +158,36 @@ class InboxStore(Database):
             return connection.execute(update(INBOX_ITEMS).where(*chosen).values(values)).rowcount
 
     def erase(self, key: str) -> int:
-        """Delete all items of a person, and return their number."""
+        """Deletes all items of a person, and returns their number."""
         with self.writing() as connection:
             return connection.execute(delete(INBOX_ITEMS).where(_ITEMS.person_key == key)).rowcount
 
     def delete(self, key: str, ids: Collection[str]) -> int:
-        """Delete these items of a person, and return how many there were."""
+        """Deletes these items of a person, and returns how many there were."""
         with self.writing() as connection:
             chosen = (_ITEMS.person_key == key, among(connection, _ITEMS.id, ids))
             return connection.execute(delete(INBOX_ITEMS).where(*chosen)).rowcount
 
     def with_ids(self, ids: Collection[str]) -> list[ItemKey]:
-        """Return the items with these ids, in whichever inbox."""
+        """Returns the items with these ids, in whichever inbox."""
         with self.reading() as connection:
             query = _KEYS.where(among(connection, _ITEMS.id, ids))
             return [*starmap(ItemKey, connection.execute(query))]
 
     def sent_times(self, ids: Collection[str]) -> dict[str, datetime]:
-        """Return when the latest item with each of these ids was sent, to whichever inbox."""
+        """Returns when the latest item with each of these ids was sent, to whichever inbox."""
         with self.reading() as connection:
             query = select(_ITEMS.at, _ITEMS.id).where(among(connection, _ITEMS.id, ids))
             return {id: instant(at) for at, id in sorted(connection.execute(query))}
 
     def with_prefix(self, prefix: str, *, after: str, limit: int) -> list[ItemKey]:
-        """Return the next items whose ids begin with ``prefix``, in the order of their ids."""
+        """Returns the next items whose ids begin with ``prefix``, in the order of their ids."""
         query = _KEYS.where(_ITEMS.id > max(prefix, after), _ITEMS.id < f"{prefix}~")
         with self.reading() as connection:
             return [*starmap(ItemKey, connection.execute(query.order_by(_ITEMS.id).limit(limit)))]
 
     def scan(self, limit: int) -> Iterator[dict[ItemKey, datetime]]:
-        """Yield pages of all items, each with the time at which it was sent."""
+        """Yields pages of all items, each with the time at which it was sent."""
         identity, after = (_ITEMS.person_key, _ITEMS.id), ("", "")
         query = _KEYS.add_columns(_ITEMS.at).order_by(*identity).limit(limit)
         while True:
@@ -199,7 +199,7 @@ class InboxStore(Database):
             after = rows[-1].person_key, rows[-1].id
 
     def remove(self, items: Iterable[NewItem]) -> None:
-        """Delete these items."""
+        """Deletes these items."""
         self.remove_keys(ItemKey(each.person_key, each.item.id, each.item.run) for each in items)
 
     def remove_keys(self, items: Iterable[ItemKey]) -> None:
@@ -209,7 +209,7 @@ class InboxStore(Database):
                 connection.execute(delete(INBOX_ITEMS).where(*own), rows)
 
     def purge(self, before: datetime, stop: Callable[[], bool] = lambda: False) -> int:
-        """Delete the items sent before that time, and return their number.
+        """Deletes the items sent before that time, and returns their number.
 
         It works in short transactions, and asks ``stop`` between them.
         """

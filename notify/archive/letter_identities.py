@@ -17,7 +17,7 @@ from notify.core.times import instant
 def letter_identities(
     connection: Connection, letters: Sequence[DeadLetter], retention: Callable[[str | None], float]
 ) -> list[str]:
-    """Return the identity under which each letter is stored. The caller has locked the records.
+    """Returns the identity under which each letter is stored. The caller has locked the records.
 
     A letter has its ordinary identity, unless that belongs to another use of its id.
     """

@@ -79,7 +79,7 @@ class ArchivedLetter:
 def to_rows(
     letters: Sequence[DeadLetter], now: datetime, identities: Sequence[str] = ()
 ) -> list[dict[str, Any]]:
-    """Return one row for each identity, from its first letter. No content makes this raise."""
+    """Returns one row for each identity, from its first letter. No content makes this raise."""
     rows: dict[str, dict[str, Any]] = {}
     for key, letter in zip(identities or map(identity, letters), letters, strict=True):
         if key in rows:
@@ -132,7 +132,7 @@ def from_row(row: Mapping[str, Any]) -> ArchivedLetter:
 
 
 def _batch_of(letter: DeadLetter) -> str | None:
-    """Return the batch from an id like ``file-2f1c:17``, or else from the label ``batch``."""
+    """Returns the batch from an id like ``file-2f1c:17``, or else from the label ``batch``."""
     row = _ROW.fullmatch(letter.id or "")
     return row[1] if row else _text(letter.labels.get("batch"))
 
@@ -150,7 +150,7 @@ def _applications_schedule(letter: DeadLetter) -> str | None:
 
 
 def label_rows(row: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Return the rows of the label table for a letter that has just got its ``seq``."""
+    """Returns the rows of the label table for a letter that has just got its ``seq``."""
     labels = {label_pair(*label) for label in json.loads(row["labels"]).items()}
     return [
         {"name": name, "value": value, "dead_at": row["dead_at"], "dead_seq": row["seq"]}
@@ -159,7 +159,7 @@ def label_rows(row: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 
 def label_pair(name: str, value: str) -> tuple[str, str]:
-    """Return a label's name and value as the label table stores them."""
+    """Returns a label's name and value as the label table stores them."""
     return clean(name, _MAX_NAME), clean(value, _MAX_VALUE)
 
 

@@ -39,7 +39,10 @@ def delete_meta(archive: Database, name: str) -> None:
 
 
 def identify(connection: Connection) -> dict[str, int]:
-    """Returns the rows, and adds an identity if there is none. It needs the lock on consent."""
+    """Returns the rows of ``meta``, and adds an identity if there is none.
+
+    It needs the lock on consent.
+    """
     rows = meta_rows(connection)
     if IDENTITY not in rows:
         # Only an earlier release writes either of these before there is an identity.

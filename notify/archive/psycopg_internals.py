@@ -50,7 +50,10 @@ class WatchedConnection(psycopg.Connection[Any]):
             raise
 
     def _watched(self, steps: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
-        """psycopg resumes this ten times a second, and says whether the socket is ready."""
+        """Runs psycopg's ``steps``, and raises ``_Silent`` if the server has stopped responding.
+
+        psycopg resumes this generator ten times a second, and says whether the socket is ready.
+        """
         alive_at = time.monotonic()
         ends, is_lost = alive_at + PATIENCE, False
         try:
@@ -71,7 +74,8 @@ class WatchedConnection(psycopg.Connection[Any]):
             return end.value
 
     def _is_working(self) -> bool | None:
-        """None if that cannot be found out."""
+        """Asks on a second connection whether the server is working for this one; None if
+        unknown."""
         if self.backend is None:
             return False
         try:
@@ -86,5 +90,8 @@ class WatchedConnection(psycopg.Connection[Any]):
 
 
 def may_be_refusal(error: Exception) -> bool:
-    """A refused login has no SQLSTATE, and its text is in the server's language."""
+    """Whether a connection error may be a refused login.
+
+    A refused login has no SQLSTATE, and its text is in the server's language.
+    """
     return isinstance(error, psycopg.OperationalError) and not isinstance(error, ConnectionTimeout)

@@ -69,7 +69,7 @@ class _Match(NamedTuple):
 def new_receipts(
     connection: Connection, receipts: Iterable[DeliveryReceipt]
 ) -> dict[str, DeliveryReceipt]:
-    """Return the events that are not stored yet by their identity, as they will be stored."""
+    """Returns the events that are not stored yet by their identity, as they will be stored."""
     new: dict[str, DeliveryReceipt] = {}
     for receipt in map(_storable, sorted(receipts, key=lambda each: each.received_at)):
         new.setdefault(_identity(receipt), receipt)
@@ -101,7 +101,7 @@ def insert_receipts(
     known: _Known,
     on_complaint: _OnComplaint,
 ) -> list[NotificationRecord]:
-    """Insert the result of ``new_receipts``, each attached to its record if that is ``known``.
+    """Inserts the result of ``new_receipts``, each attached to its record if that is ``known``.
 
     Returns the records that the receipts change, which the caller must save.
     """
@@ -121,7 +121,7 @@ def insert_receipts(
 def match_receipts(
     connection: Connection, known: _Known, on_complaint: _OnComplaint
 ) -> list[NotificationRecord]:
-    """Attach the stored, unmatched receipts of these notifications.
+    """Attaches the stored, unmatched receipts of these notifications.
 
     Returns the records that the receipts change, which the caller must save.
     """
@@ -167,7 +167,7 @@ def _settle_all(
     known: _Known,
     on_complaint: _OnComplaint,
 ) -> tuple[list[NotificationRecord], dict[str, _Match]]:
-    """Return the records that these receipts change, and the match of each receipt that has one.
+    """Returns the records that these receipts change, and the match of each receipt that has one.
 
     The dead letter of a notification that has arrived after all is closed.
     """
@@ -210,7 +210,7 @@ def _matched_receipts(connection: Connection, record: NotificationRecord) -> lis
 
 
 def release_receipts(connection: Connection, record: NotificationRecord) -> None:
-    """Take back the early receipts of a record that went to an earlier use of its id."""
+    """Takes back the early receipts of a record that went to an earlier use of its id."""
     columns = RECEIPTS.c
     early = columns.id == record.id, columns.received_at >= micros(record.created_at)
     connection.execute(update(RECEIPTS).where(*early).values(unmatched=True, due=False))

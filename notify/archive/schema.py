@@ -33,13 +33,13 @@ SERIAL: Final = BigInteger().with_variant(Integer, "sqlite")
 
 
 def _indexed_text(length: int | None = None) -> String:
-    """Return a string type that sorts by bytes, whatever the database's locale is."""
+    """Returns a string type that sorts by bytes, whatever the database's locale is."""
     kind = Text if length is None else String
     return kind(length).with_variant(kind(length, collation="C"), "postgresql")
 
 
 def _sparse_index(name: str) -> Index:
-    """Return a partial index, which costs nothing for letters without a value in the column."""
+    """Returns a partial index, which costs nothing for letters without a value in the column."""
     has_value = column(name).is_not(None)
     return Index(
         f"dead_letters_{name}", name, "dead_at", sqlite_where=has_value, postgresql_where=has_value
@@ -119,7 +119,7 @@ LABELS: Final = Table(
 
 
 def _list_index(*first: str) -> Index:
-    """Return an index for lists of the records that have a value in the columns ``first``."""
+    """Returns an index for lists of the records that have a value in the columns ``first``."""
     listed = and_(column("latest", Boolean), *(column(name).is_not(None) for name in first))
     names = (*first, "state", "channel", "created_at", "seq")
     return Index(f"notifications_{names[0]}", *names, sqlite_where=listed, postgresql_where=listed)
@@ -289,7 +289,7 @@ DELIVERY_SUMS: Final = Table(
 
 
 def _receipts_index(flag: str, *names: str) -> Index:
-    """Return an index of the few receipts that have this flag."""
+    """Returns an index of the few receipts that have this flag."""
     where = and_(column(flag, Boolean))
     return Index(f"receipts_{flag}_{names[0]}", *names, sqlite_where=where, postgresql_where=where)
 
@@ -374,7 +374,7 @@ RESULT_CALLBACKS: Final = Table(
 
 
 def _inbox_indexes(name: str, where: ColumnElement[bool]) -> Iterator[Index]:
-    """Yield the indexes that hold one list of each person's items, in the order of the list: one
+    """Yields the indexes that hold one list of each person's items, in the order of the list: one
     with all items, and one by tenant."""
     for suffix, columns, condition in (
         ("", ("person_key", "at", "id"), where),

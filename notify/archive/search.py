@@ -135,14 +135,14 @@ class Search:
         return not self._conditions
 
     def letters(self, *columns: Any) -> Select[Any]:
-        """Select these columns of all matching letters."""
+        """Selects these columns of all matching letters."""
         query = select(*columns).select_from(self._source)
         if self.covered:
             query = query.with_hint(DEAD_LETTERS, f"INDEXED BY {FACETS.name}", "sqlite")
         return query.where(*self._conditions, *self.within(self._dead_at))
 
     def page(self, *columns: Any) -> Select[Any]:
-        """Select these columns in the filter's order, with its limit and offset."""
+        """Selects these columns in the filter's order, with its limit and offset."""
         wanted, query = self._filter, self.letters(*columns)
         if wanted.oldest:
             query = query.order_by(self._dead_at, self._seq)
@@ -152,7 +152,7 @@ class Search:
         return query.offset(min(wanted.offset, _MAX_OFFSET)) if wanted.offset else query
 
     def after(self, connection: Connection) -> list[ColumnElement[bool]]:
-        """Return the condition for the filter's ``after``, if it has one. Raises ``NotFound``."""
+        """Returns the condition for the filter's ``after``, if it has one. Raises ``NotFound``."""
         seq = self._filter.after
         if seq is None:
             return []
@@ -163,14 +163,14 @@ class Search:
         return [self.beyond(dead_at, seq)]
 
     def beyond(self, dead_at: int, seq: int) -> ColumnElement[bool]:
-        """Return the condition for letters that follow this one in the filter's order."""
+        """Returns the condition for letters that follow this one in the filter's order."""
         if self._filter.oldest:
             later = or_(self._dead_at > dead_at, self._seq > seq)
             return and_(self._dead_at >= dead_at, later)
         return and_(self._dead_at <= dead_at, or_(self._dead_at < dead_at, self._seq < seq))
 
     def within(self, dead_at: ColumnElement[int]) -> list[ColumnElement[bool]]:
-        """Return the conditions for the filter's time range."""
+        """Returns the conditions for the filter's time range."""
         since, until = self._filter.since, self._filter.until
         found = [] if since is None else [dead_at >= micros(since)]
         return found if until is None else [*found, dead_at < micros(until)]
@@ -180,7 +180,7 @@ class Search:
         index_fields = INDEXES.get(self.index, ())
 
         def column(name: str, field: str) -> ColumnElement[Any]:
-            """Wrap the column so that no index fits it, unless its index is the chosen one."""
+            """Wraps the column so that no index fits it, unless its index is the chosen one."""
             usable = (self.covered or field in index_fields) and getattr(wanted, field)
             return letters[name] if usable else func.coalesce(letters[name], "")
 
@@ -212,8 +212,8 @@ class Search:
         return found
 
     def _choose_index(self, connection: Connection) -> tuple[str, bool]:
-        """Return the most selective index, and whether even that leaves many letters to check
-        against other conditions. Sort the labels so that the rarest is first."""
+        """Returns the most selective index, and whether even that leaves many letters to check
+        against other conditions. Sorts the labels so that the rarest is first."""
         wanted = self._filter
         found = [
             name
@@ -242,7 +242,7 @@ class Search:
         return min(found, key=sizes.__getitem__), min(sizes.values()) == _MAX_COUNTED
 
     def _entries(self, index: str) -> Select[Any]:
-        """Select the entries that a search through this index would read."""
+        """Selects the entries that a search through this index would read."""
         wanted, letters = self._filter, DEAD_LETTERS.c
         query = select(letters.dead_at).where(*self.within(letters.dead_at))
         if index == "recipient":
@@ -254,7 +254,7 @@ class Search:
 
 
 def count_by(connection: Connection, field: str, wanted: DeadLetterFilter) -> dict[str, int]:
-    """Count letters by a field: days and hours in their order, otherwise largest count first."""
+    """Counts letters by a field: days and hours in their order, otherwise largest count first."""
     if field not in (*COUNTABLE, *SPANS) and not field.startswith(LABEL):
         known = ", ".join((*COUNTABLE, *SPANS, f"{LABEL}NAME"))
         raise NotFound(f"{field}: must be one of {known}")
@@ -289,7 +289,7 @@ def count_by(connection: Connection, field: str, wanted: DeadLetterFilter) -> di
 
 
 def _most_first(found: Iterable[Any]) -> dict[str, int]:
-    """Sort by count, then by value, independently of the database's collation."""
+    """Sorts by count, then by value, independently of the database's collation."""
     counts: Counter[str] = Counter()
     for value, count in found:
         counts[value or ""] += count
@@ -303,7 +303,7 @@ def _is_label(table: FromClause, label: tuple[str, str]) -> tuple[ColumnElement[
 
 
 def _recipient_keys(recipient: str) -> list[str]:
-    """Return the recipient's hashes for each channel and for an unknown channel. An empty
+    """Returns the recipient's hashes for each channel and for an unknown channel. An empty
     recipient also matches letters without a hash."""
     found = [hash_recipient(channel, recipient) for channel in ("", *CHANNELS)]
     return found if recipient else ["", *found]

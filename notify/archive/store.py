@@ -87,18 +87,18 @@ class DeadLetterStore(Database):
         self._retention = retention
 
     def check(self) -> None:
-        """Verify that the archive has our schema and can be written. It changes nothing."""
+        """Verifies that the archive has our schema and can be written. It changes nothing."""
         with self.writing() as connection:
             migrations.check_version(connection)
             connection.execute(update(META).where(false()).values(value=0))
 
     def version(self) -> int | None:
-        """Return the schema version, or None if the database has no tables."""
+        """Returns the schema version, or None if the database has no tables."""
         with self.reading() as connection:
             return migrations.version(connection)
 
     def add(self, letters: Sequence[DeadLetter]) -> int:
-        """Archive the letters and their records in one transaction; return how many were new.
+        """Archives the letters and their records in one transaction; returns how many were new.
 
         A letter that is already archived stays unchanged, except that repeats of a letter without
         an id are counted.
@@ -125,14 +125,14 @@ class DeadLetterStore(Database):
         return len(new)
 
     def find(self, wanted: DeadLetterFilter) -> list[ArchivedLetter]:
-        """Return one page of matching letters. Raises ``NotFound`` for an unknown ``after``."""
+        """Returns one page of matching letters. Raises ``NotFound`` for an unknown ``after``."""
         with self.reading() as connection:
             search = Search(connection, wanted)
             query = search.page(DEAD_LETTERS).where(*search.after(connection))
             return [from_row(row._asdict()) for row in connection.execute(query)]
 
     def stream(self, wanted: DeadLetterFilter) -> Iterator[ArchivedLetter]:
-        """Yield all matching letters, reading one page in each transaction."""
+        """Yields all matching letters, reading one page in each transaction."""
         with self.reading() as connection:
             search = Search(connection, replace(wanted, limit=_PAGE_SIZE, offset=0))
         query = search.page(DEAD_LETTERS)
@@ -143,7 +143,7 @@ class DeadLetterStore(Database):
             rows = self._fetch(query.where(search.beyond(micros(last.letter.dead_at), last.seq)))
 
     def get(self, key: int | str) -> list[ArchivedLetter]:
-        """Return the letters with this number, or with this notification id, oldest first."""
+        """Returns the letters with this number, or with this notification id, oldest first."""
         columns = DEAD_LETTERS.c
         if isinstance(key, int):
             query = select(DEAD_LETTERS).where(columns.seq == (key if key < _SEQ_LIMIT else 0))
@@ -156,7 +156,7 @@ class DeadLetterStore(Database):
             return [from_row(row._asdict()) for row in connection.execute(query)]
 
     def count(self, wanted: DeadLetterFilter, at_most: int | None = None) -> int:
-        """Count the matching letters. ``at_most`` stops early: counting a million is slow."""
+        """Counts the matching letters. ``at_most`` stops early: counting a million is slow."""
         with self.reading() as connection:
             search = Search(connection, wanted)
             if at_most is None:
@@ -167,7 +167,7 @@ class DeadLetterStore(Database):
             return int(connection.execute(query).scalar_one())
 
     def counts_by(self, field: str, wanted: DeadLetterFilter) -> dict[str, int]:
-        """Count the matching letters for each value of a field; "" stands for no value.
+        """Counts the matching letters for each value of a field; "" stands for no value.
 
         ``field`` may also be ``day``, ``hour`` or ``label.NAME``. Raises ``NotFound``.
         """
@@ -175,7 +175,8 @@ class DeadLetterStore(Database):
             return count_by(connection, field, wanted)
 
     def count_purgeable(self, *purges: Purge) -> dict[str, int]:
-        """Count the letters that any of the purges would delete, by reason, largest count first."""
+        """Counts the letters that any of the purges would delete, by reason, largest count
+        first."""
         columns = (DEAD_LETTERS.c.seq, DEAD_LETTERS.c.reason)
         with self.reading() as connection:
             letters = union(
@@ -187,7 +188,7 @@ class DeadLetterStore(Database):
             return {row.reason: row.number for row in rows}
 
     def purge(self, purge: Purge, stop: Callable[[], bool] = lambda: False) -> int:
-        """Delete letters permanently, with their records, and return their number.
+        """Deletes letters permanently, with their records, and returns their number.
 
         The transactions are short, so that they do not hold up the archiver. ``stop`` is called
         between two of them: it may sleep, and ends the purge by returning true.
@@ -214,7 +215,7 @@ class DeadLetterStore(Database):
                 return deleted
 
     def note_reveal(self, actor: str, what: str, letters: int) -> None:
-        """Record that personal data is about to be shown. ``what`` must not contain any."""
+        """Records that personal data is about to be shown. ``what`` must not contain any."""
         now = micros(datetime.now(UTC))
         what = without_api_keys(what)
         values = {"at": now, "actor": clean(actor), "what": clean(what), "letters": letters}
@@ -222,7 +223,7 @@ class DeadLetterStore(Database):
             connection.execute(insert(REVEALS).values(values))
 
     def reveals(self, limit: int) -> list[Reveal]:
-        """Return who has looked at personal data, newest first."""
+        """Returns who has looked at personal data, newest first."""
         query = select(REVEALS).order_by(REVEALS.c.seq.desc()).limit(limit)
         with self.reading() as connection:
             return [
@@ -232,7 +233,7 @@ class DeadLetterStore(Database):
 
 
 def _add_to_sqlite(connection: Connection, letters: Sequence[RowValues]) -> Sequence[RowValues]:
-    """Insert and return the new letters. SQLite has one writer, so we can look them up first."""
+    """Inserts and returns the new letters. SQLite has one writer, so we can look them up first."""
     columns = DEAD_LETTERS.c
     identities = [row["identity"] for row in letters]
     query = select(columns.identity).where(columns.identity.in_(identities))
@@ -249,7 +250,7 @@ def _add_to_sqlite(connection: Connection, letters: Sequence[RowValues]) -> Sequ
 
 
 def _add_to_postgresql(connection: Connection, letters: Sequence[RowValues]) -> Sequence[RowValues]:
-    """Insert and return the new letters. PostgreSQL itself decides which ones are new, because
+    """Inserts and returns the new letters. PostgreSQL itself decides which ones are new, because
     another archiver may add the same letter at the same moment."""
     numbers = connection.exec_driver_sql(_POSTGRESQL_NEXT_SEQS, {"many": len(letters)}).scalars()
     numbered = [{**row, "seq": seq} for row, seq in zip(letters, numbers, strict=True)]
@@ -272,7 +273,7 @@ def _add_to_postgresql(connection: Connection, letters: Sequence[RowValues]) -> 
 
 
 def _select_purgeable(connection: Connection, purge: Purge, *columns: Any) -> Select[Any]:
-    """Build the query for the letters that a purge deletes."""
+    """Builds the query for the letters that a purge deletes."""
     letters = DEAD_LETTERS.c
     search = Search(connection, replace(purge.filter, oldest=False))
     query = search.letters(*columns)

@@ -17,7 +17,8 @@ class Subscriptions:
         self.configured: Callable[[], Mapping[str, CallbackSettings]] = dict
 
     def include(self, record: NotificationRecord, event: str | None = None) -> bool:
-        """By default, the event is the record's state."""
+        """Whether an event of this record needs a callback. The default event is the record's
+        state."""
         if not record.callback:
             return False
         settings = self.configured().get(record.callback)

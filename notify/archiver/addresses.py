@@ -15,6 +15,6 @@ _CHECK_EVERY: Final = 10.0
 
 
 def indexing(index: AddressIndex | TenantSearch, stop: threading.Event) -> Job:
-    """Return the job, which sweeps at its start and then at intervals."""
+    """Returns the job, which sweeps at its start and then at intervals."""
     sweeper = Sweeper(index.sweep, _EVERY)
     return repeating(lambda: sweeper.step() and not stop.wait(_PAGE_PAUSE), _CHECK_EVERY, stop)

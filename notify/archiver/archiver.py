@@ -131,7 +131,7 @@ class Archiver:
         self._outage_began: datetime | None = None
 
     def run(self) -> None:
-        """Return soon after the stop. Items that are not archived by then stay in RabbitMQ."""
+        """Returns soon after the stop. Items that are not archived by then stay in RabbitMQ."""
         self._wait_for_store(())
         while not self._stop.is_set():
             try:
@@ -152,7 +152,7 @@ class Archiver:
         self._on_status("stopped")
 
     def _consume(self) -> None:
-        """Archive over one connection. Raises ``BrokerUnavailable`` or ``NotStored``."""
+        """Archives over one connection. Raises ``BrokerUnavailable`` or ``NotStored``."""
         self._on_status(CONNECTING)
         prefetch = 2 * self._options.batch_size
         with closing(
@@ -168,7 +168,7 @@ class Archiver:
             writer.finish(_STOP_TIMEOUT)
 
     def _wait_for_store(self, items: Sequence[Any]) -> None:
-        """Try until the archive accepts these items; log the outage and its end once each."""
+        """Tries until the archive accepts these items; logs the outage and its end once each."""
 
         def probe() -> int:
             self._store.create()
@@ -233,7 +233,7 @@ class _BatchWriter:
         self._idle_since = time.monotonic()
 
     def step(self) -> None:
-        """Receive items, acknowledge a committed batch, and begin the next one if it is due."""
+        """Receives items, acknowledges a committed batch, and begins the next one if it is due."""
         received, options = self._consumer.received, self._options
         if self._batch is not None and self._buffer_is_full():
             # Items that are not read from the connection wait in RabbitMQ.
@@ -260,7 +260,7 @@ class _BatchWriter:
             self._idle_since = now
 
     def finish(self, seconds: float) -> None:
-        """Commit and acknowledge the items already received, for at most ``seconds``."""
+        """Commits and acknowledges the items already received, for at most ``seconds``."""
         deadline = time.monotonic() + seconds
         while self._batch or self._consumer.received:
             if self._batch is None:
@@ -307,7 +307,7 @@ class _BatchWriter:
 
 
 def _in_background(work: Callable[[], int]) -> Future[int]:
-    """Run a transaction in a thread, so that a slow disk cannot make us miss AMQP heartbeats.
+    """Runs a transaction in a thread, so that a slow disk cannot make us miss AMQP heartbeats.
 
     The thread is a daemon, so that a dead disk cannot block the exit.
     """

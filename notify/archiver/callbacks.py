@@ -52,7 +52,7 @@ class CallbackRelay:
         self._swept = 0
 
     def publish(self, callbacks: Mapping[str, CallbackSettings]) -> bool:
-        """Publish one batch of each outbox, and return whether more may wait.
+        """Publishes one batch of each outbox, and returns whether more may wait.
 
         Events that their application has not asked for are deleted. Those for a name that is not
         configured wait until it is. Raises ``Unavailable`` and ``PublishError``.
@@ -93,7 +93,7 @@ class CallbackRelay:
         return len(rows) == _BATCH_SIZE
 
     def watch(self, callbacks: Mapping[str, CallbackSettings]) -> None:
-        """Delete orphans, measure how long callbacks have waited, and log unconfigured names."""
+        """Deletes orphans, measures how long callbacks have waited, and logs unconfigured names."""
         self._swept = delete_orphans(self._database, self._swept)
         now, oldest = site_now(), dict[str, datetime]()
         for outbox in OUTBOXES:

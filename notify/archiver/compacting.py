@@ -61,7 +61,7 @@ def compact_page(
 
 
 def compaction_jobs(stores: Stores, stop: threading.Event) -> dict[str, Job]:
-    """Return the jobs. Tombstones are also swept after compaction has been switched off."""
+    """Returns the jobs. Tombstones are also swept after compaction has been switched off."""
     compaction, after = stores.ledger.compaction, stores.settings.redis.compact_after
     sweeper = Sweeper(compaction.sweep, _SWEEP_EVERY)
 

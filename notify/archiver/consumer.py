@@ -72,7 +72,7 @@ class ArchiveConsumer:
             raise
 
     def poll(self, seconds: float) -> None:
-        """Wait up to ``seconds`` for messages, and answer heartbeats meanwhile."""
+        """Waits up to ``seconds`` for messages, and answers heartbeats meanwhile."""
         connection, before = self._connection, len(self.received)
         deadline = time.monotonic() + seconds
         while True:
@@ -86,7 +86,7 @@ class ArchiveConsumer:
                 return
 
     def renew(self) -> None:
-        """Consume on a new channel. Call this only while no message is unacknowledged.
+        """Consumes on a new channel. Call this only while no message is unacknowledged.
 
         If a queue is deleted and declared again at once, RabbitMQ 3.10 sends no cancellation. Until
         the old channel closes, it counts the new queue's messages as delivered to the old consumer,
@@ -102,17 +102,17 @@ class ArchiveConsumer:
         self._consume()
 
     def acknowledge(self, tag: int) -> None:
-        """Acknowledge all messages up to and including this delivery tag."""
+        """Acknowledges all messages up to and including this delivery tag."""
         self._connection.acknowledge(tag, multiple=True)
         self._connection.run(0)
 
     def wake(self) -> None:
-        """Interrupt ``poll``. Any thread may call this, also after ``close``."""
+        """Interrupts ``poll``. Any thread may call this, also after ``close``."""
         self._woken = True
         self._connection.wake()
 
     def close(self) -> None:
-        """Close the connection; RabbitMQ requeues the unacknowledged messages."""
+        """Closes the connection; RabbitMQ requeues the unacknowledged messages."""
         self._connection.close()
 
     def _on_message(self, method: Any, properties: Any, body: bytes) -> None:
@@ -140,6 +140,6 @@ def read_dead_letter(method: Any, properties: Any, body: bytes) -> DeadLetter:
 def connect(
     broker: BrokerSettings, queue: str, prefetch: int, read: Reader = read_dead_letter
 ) -> ArchiveConsumer:
-    """Consume through the first of the broker's URLs that works. Raises ``BrokerUnavailable``."""
+    """Consumes through the first of the broker's URLs that works. Raises ``BrokerUnavailable``."""
     tolerate_undecodable_headers()
     return ArchiveConsumer(broker, queue, prefetch, read)

@@ -23,7 +23,7 @@ _PAGE_PAUSE: Final = 0.1
 
 
 def _read_item(method: Any, properties: Any, body: bytes) -> NewItem | None:
-    """Read a message of the inbox's queue. One that cannot be read is logged, and None."""
+    """Reads a message of the inbox's queue. One that cannot be read is logged, and None."""
     try:
         return decode_item(body)
     except MessageError as error:
@@ -37,7 +37,7 @@ _QUEUE: Final = ArchiverQueue(
 
 
 def inbox_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) -> dict[str, Job]:
-    """Return the jobs for withdrawals and, if the site has it, for the inbox's queue."""
+    """Returns the jobs for withdrawals and, if the site has it, for the inbox's queue."""
     settings, withdrawals = stores.settings, Withdrawals(stores)
     jobs = {
         "withdrawals": repeating(
@@ -70,7 +70,7 @@ class InboxArchive:
         self._inbox.create()
 
     def add(self, items: Sequence[NewItem | None]) -> int:
-        """Store a batch, and return how many items were new. It may be repeated.
+        """Stores a batch, and returns how many items were new. It may be repeated.
 
         Raises ``StoreUnavailable``, also without Redis, which alone knows what must be dropped.
         """
@@ -95,7 +95,7 @@ class InboxArchive:
         return new
 
     def _to_drop(self, items: Sequence[NewItem]) -> dict[int, str]:
-        """Return "erased" or "deleted" by the index of each item that must not be stored."""
+        """Returns "erased" or "deleted" by the index of each item that must not be stored."""
         try:
             if items and self._consent.state().waiting:
                 raise LedgerUnavailable("Redis has lost people, and is not restored yet")

@@ -141,7 +141,7 @@ class Redriver:
         return added
 
     def _publish(self, envelope: Envelope) -> bool:
-        """Publish to the envelope's work queue, and return whether RabbitMQ confirmed that."""
+        """Publishes to the envelope's work queue, and returns whether RabbitMQ confirmed that."""
         id, channel = envelope.notification.id, envelope.notification.channel
         try:
             self._publisher.publish(*direct_to_queue(encode(envelope, now=datetime.now(UTC))))
@@ -154,7 +154,7 @@ class Redriver:
 
 
 def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
-    """Return the envelope that repeats the letter's attempt, or None if it does not qualify."""
+    """Returns the envelope that repeats the letter's attempt, or None if it does not qualify."""
     routing = letter.headers.get("amqp", {})
     at_limit = letter.reason == Reason.DELIVERY_LIMIT and not letter.headers.get(ALONE)
     unbound = letter.reason == Reason.UNROUTABLE and routing.get("exchange") == RETURN_EXCHANGE

@@ -41,7 +41,7 @@ _SHORTEST_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
 
 
 def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
-    """Return one purge for each configured limit."""
+    """Returns one purge for each configured limit."""
     open_before = now - timedelta(seconds=settings.keep_open)
     purges = [
         Purge(
@@ -68,7 +68,7 @@ def purge(
     stop: Callable[[], bool],
     keep_inbox: float | None = None,
 ) -> int:
-    """Run the configured purges until ``stop`` returns true, and return the number of deleted
+    """Runs the configured purges until ``stop`` returns true, and returns the number of deleted
     letters. Raises ``StoreUnavailable``."""
     total = 0
     for plan in plans(settings, now):
@@ -98,7 +98,7 @@ def purge(
 def pausing(
     dialect: str, stop: threading.Event, on_alive: Callable[[], None] = lambda: None
 ) -> Callable[[], bool]:
-    """Return the ``stop`` function for one purge, which also makes its pauses."""
+    """Returns the ``stop`` function for one purge, which also makes its pauses."""
     resumed = time.monotonic()
 
     def pause() -> bool:
@@ -119,7 +119,7 @@ def purging(
     on_purged: Callable[[int], None],
     keep_inbox: float | None = None,
 ) -> Job:
-    """Return the job that purges shortly after the start, and then hourly.
+    """Returns the job that purges shortly after the start, and then hourly.
 
     ``on_purged`` gets the number of deleted letters. A failure is logged, and the purge is tried
     again an hour later.

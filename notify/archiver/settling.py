@@ -34,7 +34,7 @@ _STRAYS_AT_ONCE: Final = 2000
 
 
 def read_receipt(method: Any, properties: Any, body: bytes) -> DeliveryReceipt | Reply | None:
-    """Read a message of the queue of receipts. One that cannot be read is logged, and None."""
+    """Reads a message of the queue of receipts. One that cannot be read is logged, and None."""
     try:
         return (decode_reply if properties.type == REPLY_TYPE else decode_receipt)(body)
     except MessageError as error:
@@ -74,7 +74,7 @@ class ReceiptArchive:
         self._records.create()
 
     def add(self, items: Sequence[DeliveryReceipt | Reply | None]) -> int:
-        """Store and apply a batch, and return how many events were new."""
+        """Stores and applies a batch, and returns how many events were new."""
         receipts = [each for each in items if isinstance(each, DeliveryReceipt)]
         new = self._records.add_receipts(receipts, writers=self._writers) if receipts else 0
         self._metrics.receipts_unused.labels("unreadable").inc(items.count(None))
@@ -97,7 +97,7 @@ class ReceiptArchive:
         return new
 
     def carry_out(self) -> bool:
-        """Apply what is due to the ledger, suppressions and runs; return whether more may be.
+        """Applies what is due to the ledger, suppressions and runs; returns whether more may be.
 
         A receipt whose shard is unavailable stays due, and the next call continues after it.
         """
@@ -146,7 +146,7 @@ class ReceiptArchive:
         return is_full
 
     def sweep(self, now: datetime | None = None) -> bool:
-        """Count the receipts that have found no notification as stray, and delete old strays.
+        """Counts the receipts that have found no notification as stray, and deletes old strays.
 
         Returns whether there may be more.
         """

@@ -18,12 +18,12 @@ _GSM_ASCII: Final = re.compile(r"[\n\r -_a-~]*")
 
 
 def renamed_step(step: dict[str, Any]) -> dict[str, Any]:
-    """Return a record's next step with today's names: the delay was called ``rung``."""
+    """Returns a record's next step with today's names: the delay was called ``rung``."""
     return {"seconds": step["rung"]} | step if "rung" in step else step
 
 
 def signature(schedule: Mapping[str, Any]) -> str:
-    """Return the names of the fields that each occurrence shares with its schedule, and a hash of
+    """Returns the names of the fields that each occurrence shares with its schedule, and a hash of
     their values. Templates and transliteration make other content, so that is left out."""
     names = ["channel", "recipient"]
     if "template" not in schedule:

@@ -32,7 +32,7 @@ _CLOCK_TOLERANCE: Final = timedelta(seconds=60)
 
 
 def own_envelope(ledger: Ledger, headers: Mapping[str, Any], notification: Any) -> Envelope | None:
-    """Return the envelope of a message from the publishers' exchange, if Notify published it.
+    """Returns the envelope of a message from the publishers' exchange, if Notify published it.
 
     An ordinary message causes no request to Redis. Raises ``MessageError`` and
     ``LedgerUnavailable``.

@@ -56,7 +56,10 @@ def nested(answers: Answers, start: Table | None = None) -> dict[str, Any]:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NewProvider:
-    """A checked change. ``secrets`` has the new files by name, and ``settings`` the result."""
+    """A checked change that adds a provider to a channel's file.
+
+    ``secrets`` has the new files by name, and ``settings`` the resulting configuration.
+    """
 
     text: str
     secrets: dict[str, SecretStr]
@@ -98,7 +101,10 @@ class ChannelFile:
         return os.access(folder if folder.exists() else self.directory, os.W_OK)
 
     def default_name(self, form: Form) -> str:
-        """A push provider keeps its sandbox's name, with which its devices' addresses begin."""
+        """Returns the default name of a new provider.
+
+        A push provider keeps its sandbox's name, with which its devices' addresses begin.
+        """
         same = (each for each in self._tables if each.get("profile") == form.kind)
         usual = form.kind.lower().replace("_", "-")[:32]
         return str(next(same, {}).get("name", usual)) if self.channel == "push" else usual
@@ -146,7 +152,7 @@ class ChannelFile:
         )
 
     def has(self, addition: NewProvider) -> bool:
-        """Whether saving it would change nothing."""
+        """Whether saving the new provider would change nothing."""
         return parse_toml(addition.text) == parse_toml(self._text) and not (
             addition.secrets or self.is_new
         )
@@ -192,7 +198,10 @@ class ChannelFile:
         return not is_apart and self._is_sandbox(table)
 
     def _file_for(self, usual: str, secret: SecretStr) -> str:
-        """A name that is free, or has this secret. Running workers may still need another one."""
+        """Returns a file name that is free, or whose file already has this secret.
+
+        Running workers may still need a file that has another secret.
+        """
         names = (usual if number == 1 else f"{usual}-{number}" for number in count(1))
         return next(
             path.name

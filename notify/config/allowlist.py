@@ -50,7 +50,10 @@ class Allowlist:
         self._entries = frozenset(map(_comparable, entries))
 
     def allows(self, channel: str, recipient: str, person: str | None = None) -> bool:
-        """``person`` is the hash of its owner's id, and counts only for devices."""
+        """Whether the recipient is on the allowlist.
+
+        ``person`` is the hash of the id of the recipient's owner, and counts only for devices.
+        """
         spelling, kind = canonical(channel, recipient), recipient_kind(channel)
         if spelling in self._entries:
             return True

@@ -29,7 +29,7 @@ EventName = Literal[
 
 
 def _literal(url: str) -> str:
-    """A profile would take braces for a placeholder."""
+    """Rejects a URL with spaces, or with braces, which a profile would take for a placeholder."""
     if re.search(r"[{}\s]", url):
         raise ValueError("must not contain braces or spaces")
     return url

@@ -79,7 +79,10 @@ class ChoiceSource(StrEnum):
 
 
 class EffectiveChoice(NamedTuple):
-    """``at`` is the time of the person's choice. ``tenant`` is set if it applies only there."""
+    """Whether a category is on for a person and a channel, and who decided that.
+
+    ``at`` is the time of the person's choice. ``tenant`` is set if it applies only there.
+    """
 
     enabled: bool
     source: ChoiceSource

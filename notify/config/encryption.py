@@ -47,11 +47,11 @@ class EncryptionSettings(Strict):
         return MultiFernet(Fernet(urlsafe_b64encode(each)) for each in keys)
 
     def seal(self, credentials: Credentials) -> str:
-        """Raises ``ConfigError``."""
+        """Encrypts an endpoint's credentials. Raises ``ConfigError``."""
         return self._cipher.encrypt(json.dumps(asdict(credentials)).encode()).decode()
 
     def open(self, sealed: str) -> Credentials:
-        """Raises ``ConfigError``."""
+        """Decrypts an endpoint's credentials. Raises ``ConfigError``."""
         from cryptography.fernet import InvalidToken
 
         try:

@@ -13,7 +13,10 @@ from notify.config.toml_files import parse_toml
 
 @dataclass(frozen=True, slots=True)
 class EntrySource:
-    """``variable`` holds entries besides those of the file. With _FILE, it moves the file."""
+    """The file and the environment variable that hold API keys or console users.
+
+    ``variable`` adds entries to the file's. With the suffix _FILE, it sets the file's path.
+    """
 
     file: str
     variable: str
@@ -22,7 +25,10 @@ class EntrySource:
         return directory / (environ.get(f"{self.variable}_FILE") or self.file)
 
     def in_variable(self, environ: Mapping[str, str] = os.environ) -> dict[str, Any]:
-        """The variable has the text of such a file, or one inline table. Raises ``ValueError``."""
+        """Returns the entries in the environment variable.
+
+        The variable has the text of such a file, or one inline table. Raises ``ValueError``.
+        """
         text = environ.get(self.variable, "")
         return dict(read_structure(text) if text.lstrip().startswith("{") else parse_toml(text))
 

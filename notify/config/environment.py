@@ -149,7 +149,7 @@ def _read_toml_value(text: str) -> Any:
 
 
 def _read_scalar(text: str, kind: Any) -> Any:
-    """Text stays text. A number or a truth value is written as in TOML."""
+    """Parses a number or a boolean as TOML does. The value of a text setting stays unchanged."""
     if kind in (int, float, bool) or (get_origin(kind) is Literal and text not in get_args(kind)):
         with suppress(ValueError):
             return _read_toml_value(text)
@@ -169,7 +169,10 @@ def _find(name: str) -> KeyVariable | None:
 
 @cache
 def _of_named_tables() -> list[KeyVariable]:
-    """The longest first, in case one key's name is the end of another's."""
+    """Returns the variables for the keys of named tables.
+
+    The longest comes first, in case one key's name is the end of another's.
+    """
     found = (each for each in key_variables().values() if _ANY_NAME in each.path)
     return sorted(found, key=lambda each: -len(each.name))
 

@@ -15,7 +15,10 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class _Source:
-    """``read`` takes the path, and raises ``ValueError`` if the file is unusable."""
+    """The file from which a value came.
+
+    ``read`` takes the path, and raises ``ValueError`` if the file is unusable.
+    """
 
     path: str
     read: Callable[[str], Any]

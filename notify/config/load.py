@@ -345,7 +345,10 @@ class _Loader:
                 self._add_problem(API_KEYS.path(self.root, self.environ), problem)
 
     def _check_replies_callbacks(self, sms: ChannelSettings | None, known: Container[str]) -> None:
-        """A missing callback is no error of the channel, so that SMS and STOP go on working."""
+        """Reports the callbacks that SMS providers name for replies, but that are not configured.
+
+        A missing callback is no error of the channel, so that SMS and STOP go on working.
+        """
         path = self.root / CALLBACKS_FILE
         if self.for_application or path in self.problems or not isinstance(sms, SmsSettings):
             return
@@ -399,7 +402,10 @@ class _Loader:
         return None if path in self.problems else channel
 
     def _check_values(self, path: Path, tables: Any) -> None:
-        """Beside another provider an unusable one may do no harm, and then gets only a warning."""
+        """Reports providers' unusable values, if the file has a single provider or other errors.
+
+        Beside another provider an unusable one may do no harm, and then gets only a warning.
+        """
         if isinstance(tables, list) and (len(tables) == 1 or path in self.problems):
             for number, table in enumerate(tables):
                 for problem in (

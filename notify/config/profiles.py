@@ -697,7 +697,7 @@ class Profile(Strict):
     @field_validator("priorities")
     @classmethod
     def _add_bulk(cls, priorities: dict[Any, Any]) -> dict[Any, Any]:
-        """Few providers know more than two priorities."""
+        """Defaults ``bulk`` to the value for ``normal``: few providers know three priorities."""
         normal = {"bulk": priorities["normal"]} if "normal" in priorities else {}
         return normal | priorities
 

@@ -50,7 +50,7 @@ class Question:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Form:
-    """``kind`` is "smtp" or a profile's name."""
+    """The questions that set up one kind of provider. ``kind`` is "smtp" or a profile's name."""
 
     kind: str
     channels: tuple[str, ...]

@@ -337,7 +337,10 @@ class ProfileProvider(AnyProvider):
     def _add_unknown_keys(
         cls, values: Any, validate: ModelWrapValidatorHandler[Self], info: ValidationInfo
     ) -> Self:
-        """An invalid field ends the validation before ``_check_names``, but must not hide these."""
+        """Adds the keys that the profile does not declare to the errors of a failed validation.
+
+        An invalid field ends the validation before ``_check_names``, which would report them.
+        """
         try:
             return validate(values)
         except ValidationError as error:
@@ -451,7 +454,10 @@ class ProfileProvider(AnyProvider):
 
     @model_validator(mode="after")
     def _check_urls(self) -> Self:
-        """Skips URLs in secrets: a process that may not read a secret gets a dummy text for it."""
+        """Checks that the values which serve as base URLs are HTTP URLs.
+
+        Skips URLs in secrets: a process that may not read a secret gets a dummy text for it.
+        """
         token = self.profile.token
         for url in (self.profile.request.url, token.url if token else ""):
             start = PLACEHOLDER.match(url)
@@ -585,7 +591,10 @@ class ProfileProvider(AnyProvider):
 
     @cached_property
     def _carried_texts(self) -> list[str]:
-        """An email's ``body`` and ``html`` are alternatives, so it needs only one of these."""
+        """Returns the names of the email's texts that the request carries.
+
+        An email's ``body`` and ``html`` are alternatives, so it needs only one of these.
+        """
         used = self.placeholders
         carried = [name for name, names in _TEXT_PLACEHOLDERS.items() if not used.isdisjoint(names)]
         # A profile with neither sends other content on purpose.
@@ -629,7 +638,8 @@ class CallbackProvider(ProfileProvider):
 
     @cached_property
     def to_recipient(self) -> bool:
-        """An application is a receiver like any other: if it is slow, nobody else must wait."""
+        """Always true: an application is treated like any receiver, so a slow one delays nobody
+        else."""
         return True
 
 
@@ -638,7 +648,10 @@ class EndpointProvider(ProfileProvider):
 
     @classmethod
     def beside(cls, providers: Sequence[AnyProvider], sandbox: str | None) -> Self:
-        """It reaches the networks that the first provider for any recipient's URL reaches."""
+        """Builds the provider for endpoints from the channel's configured providers.
+
+        It reaches the networks that the first provider for any recipient's URL reaches.
+        """
         like = (e for e in providers if isinstance(e, ProfileProvider) and e.to_recipient)
         first = next((each for each in like if not each.matches), None)
         return cls._like(first, "plain", match=[{"host": ENDPOINT_HOST}], sandbox=sandbox)
@@ -878,7 +891,8 @@ class PythonProvider(AnyProvider):
 
     @cached_property
     def carried(self) -> frozenset[str]:
-        """A class that declares nothing is given what classes have always been given."""
+        """The ``email_features`` that the class declares; by default, attachments and
+        unsubscribe."""
         declared = getattr(load_class(self.class_name), "email_features", None)
         return frozenset(("attachments", "unsubscribe") if declared is None else declared)
 

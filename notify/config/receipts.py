@@ -15,7 +15,8 @@ from notify.config.types import BaseUrl, RandomSecret, Strict
 
 
 class ReceiptScope(NamedTuple):
-    """What a token may speak of. Without an id, that is every notification of the provider."""
+    """The notifications for which a receipt token is valid; without an id, all of the
+    provider's."""
 
     channel: str
     provider: str

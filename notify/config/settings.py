@@ -445,7 +445,10 @@ class Settings(OldSettings):
 
     @property
     def knows_all_callbacks(self) -> bool:
-        """False for an application, which has no ``callbacks.toml``, and while that has errors."""
+        """Whether these settings have all of the site's callbacks.
+
+        False for an application, which has no ``callbacks.toml``, and while that file has errors.
+        """
         return not self.application.channels and CALLBACKS_FILE not in self._problems
 
     @property

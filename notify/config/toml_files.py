@@ -30,7 +30,7 @@ def decode_text(content: bytes) -> str:
 
 
 def parse_toml(text: str, parse_float: Callable[[str], Any] = float) -> dict[str, Any]:
-    """Raises ``ValueError``, whose message can follow a file's name."""
+    """Parses TOML. Raises ``ValueError``, whose message can follow a file's name."""
     try:
         return tomllib.loads(text, parse_float=parse_float)
     except RecursionError:
@@ -54,7 +54,10 @@ def _likely_cause(text: str, error: Exception) -> str:
 
 
 def read_toml(path: Path) -> dict[str, Any]:
-    """Raises ``OSError``, and ``ValueError``, whose message can follow the file's name."""
+    """Reads a TOML file.
+
+    Raises ``OSError``, and ``ValueError``, whose message can follow the file's name.
+    """
     return parse_toml(decode_text(path.read_bytes()))
 
 

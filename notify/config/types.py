@@ -232,7 +232,7 @@ CertificateFile = Annotated[str, WrapValidator(lambda value, _: _certificates(va
 
 
 def _split_commas(value: Any) -> Any:
-    """A list may come as one text with commas, for it to fit into an environment variable."""
+    """Splits a text at its commas, so that a list fits into an environment variable."""
     if isinstance(value, str):
         return [item.strip() for item in value.split(",") if item.strip()]
     return value
@@ -401,7 +401,7 @@ class ClusterUrl:
 
 
 def read_cluster_url(url: str) -> ClusterUrl:
-    """Raises ``ValueError``, without quoting the URL."""
+    """Parses the URL of a Redis cluster. Raises ``ValueError``, without quoting the URL."""
     try:
         parts = urlsplit(url)
         hosts = [urlsplit(f"//{host}") for host in parts.netloc.rpartition("@")[2].split(",")]

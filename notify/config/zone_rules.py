@@ -80,7 +80,7 @@ def _version_in(folder: Path) -> str:
 
 
 class _Zone(ZoneInfo):
-    """Unlike a plain ``ZoneInfo`` from a file, it can be copied and pickled."""
+    """A time zone that can be copied and pickled, unlike a plain ``ZoneInfo`` from a file."""
 
     def __reduce__(self) -> tuple[Callable[[str], ZoneInfo], tuple[str]]:
         return load_zone, (self.key,)

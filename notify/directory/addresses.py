@@ -62,7 +62,10 @@ def address_hashes(fields: Mapping[str, str]) -> dict[str, str]:
 
 
 class AddressIndex:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """The index from an address to the people who have it.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis

@@ -23,7 +23,10 @@ def has_history(archived: Mapping[str, int]) -> bool:
 
 
 def is_another_archive(noted: int | None, archived: Mapping[str, int]) -> bool:
-    """Whether Redis has to be restored from it, whatever its position and its counter are."""
+    """Whether the archive has a history, and is not the one whose identity Redis has ``noted``.
+
+    Redis must then be restored from it, whatever Redis's position and counter are.
+    """
     return has_history(archived) and noted not in (None, archived.get(IDENTITY, EARLIER_ARCHIVE))
 
 

@@ -33,7 +33,7 @@ def cancellation_subject(selector: str) -> str:
 
 @lru_cache(maxsize=1024)  # Each claim needs those of its application, template and labels.
 def hashed_selector(selector: str) -> str:
-    """Such as "label #9f86…"."""
+    """Returns a selector's kind and hash, such as "label #9f86…"."""
     return f"{selector.partition(' ')[0]} #{_hash(selector)}"
 
 

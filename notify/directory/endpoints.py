@@ -58,7 +58,10 @@ class EndpointTarget(NamedTuple):
 
 
 class EndpointStore:
-    """Thread-safe. Methods raise ``LedgerUnavailable``. ``by`` is the author of a change."""
+    """Stores tenants' webhook endpoints in Redis.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``. ``by`` is the author of a change.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
         self._redis = redis
@@ -80,7 +83,7 @@ class EndpointStore:
         return _TARGET.command([self._key(tenant)], [id], parse, shared_args=shared, read_only=True)
 
     def of_tenant(self, tenant: str) -> list[StoredEndpoint]:
-        """Returns them in the order of their ids."""
+        """Returns a tenant's endpoints in the order of their ids."""
         command = self.of_tenant_command(tenant)
         self._redis.execute(command)
         return command.reply

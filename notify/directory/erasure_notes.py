@@ -16,7 +16,10 @@ from notify.redis_client.connection import Command, Replication, SharedRedis, tr
 
 
 class ErasureNotes:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Stores what each recent erasure has covered.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
         self._redis = redis

@@ -75,7 +75,10 @@ def read_mark(micros: str | None) -> datetime | None:
 
 
 class ErasedAddresses:
-    """Addresses are given as hashes. Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Stores when each address was erased.
+
+    Addresses are given as hashes. Thread-safe. Methods raise ``LedgerUnavailable``.
+    """
 
     def __init__(
         self,

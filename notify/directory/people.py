@@ -97,7 +97,7 @@ class PersonStore:
     # Reading. Devices that were not renewed in time are left out; suppressed ones are not.
 
     def get(self, id: str) -> Person:
-        """Returns an empty person, with this id, if nothing is stored."""
+        """Returns the stored person, or an empty person with this id if nothing is stored."""
         command = self.get_command(id)
         self._redis.execute(command)
         return command.reply

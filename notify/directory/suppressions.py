@@ -67,7 +67,10 @@ def stops_endpoints(reason: str) -> bool:
 
 
 def _is_exempt(notification: Notification) -> bool:
-    """A person may have a broadcast's placeholder as their id."""
+    """Whether suppressions do not apply: to a probe, or to a broadcast.
+
+    A broadcast's recipient is a placeholder, which a person may also have as their id.
+    """
     return notification.kind is Kind.BROADCAST or is_probe(notification)
 
 
@@ -476,7 +479,10 @@ class SuppressionList:
         return self._remove(channel, [key, *_other_keys(self.get_by_key(channel, key))], by)
 
     def _remove(self, channel: str, keys: Sequence[str], by: str) -> bool:
-        """Removing a mere failure under the first key ends no opt-out under the others."""
+        """Removes the suppressions with these hashes, and returns whether anything has changed.
+
+        Removing a mere failure under the first key ends no opt-out under the others.
+        """
         if keys[1:] and (named := self.get_by_key(channel, keys[0])) and not named.protected:
             others = {key: self.get_by_key(channel, key) for key in keys[1:]}
             keys = [keys[0], *(key for key, each in others.items() if each and not each.protected)]

@@ -48,7 +48,10 @@ if #new > 0 then redis.call('HSET', current, id, cjson.encode(new)) end
 
 
 class TenantSearch:
-    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+    """Finds tenants by name or by an endpoint's URL.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis
@@ -97,7 +100,10 @@ class TenantSearch:
         self._redis.execute(Command[int]("ZADD", self._key, 0, _FILLED))
 
     def _candidates(self, term: str, limit: int) -> list[Tenant]:
-        """If no archiver has filled the index yet, the first search among any tenants does."""
+        """Returns the stored tenants whose index entries begin with ``term``.
+
+        If no archiver has filled the index yet, the first search among any tenants does.
+        """
         start = f"[{term}".encode(errors="replace")
         with translated(self._client):
             if self._client.zscore(self._key, _FILLED) is None:

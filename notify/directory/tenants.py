@@ -54,7 +54,10 @@ return existed
 
 
 class TenantStore:
-    """Thread-safe. Methods raise ``LedgerUnavailable``. ``by`` is the author of a change."""
+    """Stores tenants in Redis.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``. ``by`` is the author of a change.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
         self._redis = redis
@@ -62,7 +65,7 @@ class TenantStore:
         self._prefix = prefix
 
     def get(self, id: str) -> Tenant:
-        """Returns a tenant without settings if none is stored."""
+        """Returns the stored tenant, or a tenant without settings if none is stored."""
         command = self.get_command(id)
         self._redis.execute(command)
         return command.reply
@@ -92,7 +95,11 @@ class TenantStore:
         self._write(tenant.id, by, _settings_of(tenant))
 
     def update(self, id: str, change: Callable[[Tenant], Tenant], *, by: str) -> Tenant | None:
-        """Returns None if none is stored. Starts over if another change has come in between."""
+        """Applies ``change`` to a tenant, and returns the result, or None if the tenant is not
+        stored.
+
+        Starts over if another change has come in between.
+        """
         while True:
             self._redis.execute(read := Command[dict[str, str]]("HGETALL", self._key(id)))
             if "settings" not in read.reply:
@@ -121,7 +128,7 @@ def _settings_of(tenant: Tenant) -> str:
 
 
 def _read(id: str, fields: Mapping[str, str]) -> Tenant:
-    """Ignores settings that only another version of Notify knows."""
+    """Parses a tenant's hash. Ignores settings that only another version of Notify knows."""
     settings: dict[str, Any] = json.loads(fields.get("settings", "{}"))
     return Tenant(
         id=id,

@@ -116,8 +116,11 @@ class TopicChange(NamedTuple):
 
 
 class TopicStore:
-    """Thread-safe. Methods raise ``LedgerUnavailable``. ``by`` is the author of a change, and a
-    ``key`` is the hash of a person's id."""
+    """Stores people's subscriptions to topics in Redis.
+
+    Thread-safe. Methods raise ``LedgerUnavailable``. ``by`` is the author of a change, and a
+    ``key`` is the hash of a person's id.
+    """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
         self._redis = redis
@@ -125,7 +128,10 @@ class TopicStore:
         self._prefix = prefix
 
     def change(self, changes: Iterable[tuple[str, str, bool]], *, by: str) -> TopicChange:
-        """Takes a topic, a person's id, and whether they follow it. A repeat changes nothing."""
+        """Subscribes and unsubscribes people. A repeat changes nothing.
+
+        Each change has a topic, a person's id, and whether the person follows the topic.
+        """
         rest, added, removed = iter(changes), 0, 0
         while page := [*islice(rest, _PER_SCRIPT)]:
             parts = (p for topic, id, on in page for p in (topic, person_key(id), id if on else ""))

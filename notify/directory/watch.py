@@ -150,7 +150,7 @@ class ConsentWatch:
         return f"{self.seen}:{self._durable}"
 
     def note_durable(self, counter: int) -> None:
-        """Remembers a value of the counter below which Redis is a restored copy."""
+        """Remembers the highest durable counter. A lower one in Redis means a restore."""
         self._durable = max(self._durable, counter)
 
     def note(self, position: int, waiting: int) -> None:
@@ -175,8 +175,11 @@ class ConsentWatch:
         return self.waiting
 
     def holds_back(self, notification: Notification) -> bool:
-        """Whether it waits during a restore. An urgent one does only if it is older than the loss,
-        and so may have been cancelled or erased."""
+        """Whether the notification waits during a restore.
+
+        An urgent one does only if it is older than the loss, and so may have been cancelled or
+        erased.
+        """
         if notification.priority != "urgent":
             return True
         return self._intact_at is not None and notification.created_at < self._intact_at
@@ -204,7 +207,10 @@ class ConsentWatch:
         self._redis.run(_HOLD, [self.key], [])
 
     def end_hold(self, began: ConsentState) -> bool:
-        """Leaves only the wait for consent. Returns False if another hold has begun since."""
+        """Ends the hold, but not the wait for consent.
+
+        Returns False if another hold has begun since.
+        """
         return bool(self._redis.run(_END_HOLD, [self.key], [began.hold, int(began.is_marked)]))
 
     def end_wait(self, by: str) -> bool:

@@ -176,7 +176,7 @@ class DrillAccount:
 
 
 def take_account(evidence: Evidence) -> DrillAccount:
-    """Apply the rules of this module's docstring to the evidence."""
+    """Applies the rules of this module's docstring to the evidence."""
     in_flight = _in_flight(evidence)
     excused = _in_flight(evidence, late_log=LATE_LOG)
     accepted = _by_id(arrival for arrival in evidence.arrivals if arrival.accepted)
@@ -235,7 +235,7 @@ class RecordAccount:
 
 
 def take_record_account(evidence: Evidence, records: Iterable[tuple[str, State]]) -> RecordAccount:
-    """Check the records of a drill without receipts, each given as its id and its state."""
+    """Checks the records of a drill without receipts, each given as its id and its state."""
     states, wrong = defaultdict(list), defaultdict(list)
     for id, state in records:
         states[id].append(state)
@@ -327,7 +327,7 @@ class HostRecovery:
 
 
 def host_recoveries(evidence: Evidence) -> Iterator[HostRecovery]:
-    """Measure the recovery from each fault that struck a host."""
+    """Measures the recovery from each fault that struck a host."""
     scheduled: dict[str, list[float]] = {evidence.channel(id): [] for id in evidence.scheduled}
     urgent: dict[str, list[float]] = {
         queue: [] for queue in evidence.queues.values() if queue.endswith("-urgent")
@@ -408,7 +408,7 @@ def _windows(
 
 
 def _by_id(arrivals: Iterable[Arrival]) -> dict[str, list[Arrival]]:
-    """Group arrivals by id, each group in order of time."""
+    """Groups arrivals by id, each group in order of time."""
     found: dict[str, list[Arrival]] = {}
     for each in sorted(arrivals, key=lambda each: each.at):
         found.setdefault(each.id, []).append(each)
@@ -416,7 +416,7 @@ def _by_id(arrivals: Iterable[Arrival]) -> dict[str, list[Arrival]]:
 
 
 def _missing(in_flight: Collection[Arrival], evidence: Evidence) -> Iterator[MissingMessage]:
-    """Yield what the drill knows of each notification that was archived instead of sent."""
+    """Yields what the drill knows of each notification that was archived instead of sent."""
     arrivals = _by_id(evidence.arrivals)
     for letter in evidence.letters:
         id = letter.id or ""
@@ -438,7 +438,7 @@ def _missing(in_flight: Collection[Arrival], evidence: Evidence) -> Iterator[Mis
 
 
 def _needlessly_archived(excused: Collection[Arrival], evidence: Evidence) -> frozenset[str]:
-    """Return the archived ids that a spare provider should have sent."""
+    """Returns the archived ids that a spare provider should have sent."""
     arrivals = _by_id(evidence.arrivals)
     needless = set()
     for letter in evidence.letters:

@@ -40,7 +40,7 @@ class SmallDisk:
         self.clear()
 
     def fill(self) -> None:
-        """Take every free page."""
+        """Takes every free page."""
         with closing(self._connect()) as connection:
             connection.execute("BEGIN IMMEDIATE")
             while connection.execute("PRAGMA freelist_count").fetchone()[0]:
@@ -48,7 +48,7 @@ class SmallDisk:
             connection.execute("COMMIT")
 
     def clear(self) -> None:
-        """Free all pages that the archive does not use."""
+        """Frees all pages that the archive does not use."""
         with closing(self._connect()) as connection:
             connection.execute("DELETE FROM ballast")
 
@@ -57,7 +57,7 @@ class SmallDisk:
 
 
 def limit_pages(pages: int) -> None:
-    """Limit the database of every SQLite connection that this process opens from now on."""
+    """Limits the database of every SQLite connection that this process opens from now on."""
     connect = sqlite3.dbapi2.connect
 
     def connect_with_limit(*arguments: Any, **options: Any) -> sqlite3.Connection:

@@ -115,7 +115,7 @@ class FaultInjector:
         return pool[int(planned.draw * len(pool))] if pool else ""
 
     def inject(self, planned: PlannedFault, victim: str) -> Fault:
-        """Inject the fault, and return once it is repaired."""
+        """Injects the fault, and returns once it is repaired."""
         kind, at = planned.kind, time.time()
         if victim:
             gone = self._processes.kill(victim)
@@ -230,7 +230,7 @@ class DrillGateways:
         self._running.close()
 
     def recover(self) -> None:
-        """Accept, after a short delay, every recipient that has no script of its own."""
+        """Accepts, after a short delay, every recipient that has no script of its own."""
         self._accept(self.sandbox)
 
     def _accept(self, sandbox: Sandbox) -> None:
@@ -238,7 +238,7 @@ class DrillGateways:
         sandbox.script(EVERYONE, *answers * _REPEATS, then=answers[0])
 
     def accept_all(self) -> None:
-        """Accept every recipient at once, whatever its fate was."""
+        """Accepts every recipient at once, whatever its fate was."""
         for item, _ in self._fated():
             self.sandbox.script(item.address)
         self.sandbox.script(EVERYONE)
@@ -247,17 +247,17 @@ class DrillGateways:
         self.sandbox.script(EVERYONE, then=BUSY)
 
     def take_nothing(self) -> None:
-        """Answer "busy" at once, also to recipients that have a script of their own."""
+        """Answers "busy" at once, also to recipients that have a script of their own."""
         for item, _ in self._fated():
             self.sandbox.script(item.address, then=BUSY)
         self.be_busy()
 
     def cut_connections(self) -> None:
-        """Read every request, and hang up instead of answering."""
+        """Reads every request, and hangs up instead of answering."""
         self.sandbox.script(EVERYONE, then=RESET)
 
     def close(self) -> None:
-        """Hang up on whoever waits for an answer; new connections are refused."""
+        """Hangs up on whoever waits for an answer; new connections are refused."""
         if self._open:
             self._open = False
             self.sandbox.__exit__()
@@ -278,21 +278,21 @@ class DrillGateways:
         self._script_fates()
 
     def break_receivers(self) -> None:
-        """Make each noisy receiver fail in its own way."""
+        """Makes each noisy receiver fail in its own way."""
         for misbehaviour, sandbox in self.noisy.items():
             sandbox.script(EVERYONE, then=MISBEHAVIOURS[misbehaviour])
         for path in self._bad_paths:
             self.sandbox.script(path, then=MISBEHAVIOURS[ON_HEALTHY_HOST])
 
     def repair_receivers(self) -> None:
-        """Make the noisy receivers accept again."""
+        """Makes the noisy receivers accept again."""
         for sandbox in self.noisy.values():
             sandbox.script(EVERYONE)
         for path in self._bad_paths:
             self.sandbox.script(path)
 
     def received(self) -> list[Received]:
-        """Return every request so far: the main sandbox's, then those of the others."""
+        """Returns every request so far: the main sandbox's, then those of the others."""
         with self._lock:
             first = [*self._earlier, *self.sandbox.received()]
         others = [*self.noisy.values(), *([self.spare] if self.spare else [])]
@@ -318,5 +318,5 @@ class DrillGateways:
 
 
 def noisy_record(record: Path, misbehaviour: Misbehaviour) -> Path:
-    """Return the path of the record of a misbehaving receiver."""
+    """Returns the path of the record of a misbehaving receiver."""
     return record.with_name(f"{record.stem}-{misbehaviour}{record.suffix}")

@@ -77,7 +77,8 @@ class DrillHosts:
         self._resources.close()
 
     def start(self, environs: Mapping[str, Mapping[str, str]]) -> None:
-        """Start all servers, declare the queues, and run each host's processes in its environ."""
+        """Starts all servers, declares the queues, and runs each host's processes in its
+        environ."""
         self._environs, programs = environs, self.programs
         self.settings = {host: load_settings(environ=environs[host]) for host in HOSTS}
         self._nodes = {host: programs.rabbitmq(host) for host in HOSTS}
@@ -99,7 +100,7 @@ class DrillHosts:
         self._announce("hosts: every queue has a consumer on each host")
 
     def stop(self) -> None:
-        """Stop Notify's processes in order; the servers go on."""
+        """Stops Notify's processes in order; the servers go on."""
         for boots in self._boots.values():
             boots[-1].stop()
 
@@ -113,7 +114,7 @@ class DrillHosts:
         ]
 
     def victim(self, planned: PlannedFault) -> str:
-        """Return the host of Redis's primary, once it leads the queues and the schedules too."""
+        """Returns the host of Redis's primary, once it leads the queues and the schedules too."""
         address = self._ask_sentinel(FIRST_HOST, "MASTER")["ip"]
         (host,) = (name for name in HOSTS if HOSTS[name] == address)
         with self._network.on_host(address):
@@ -126,7 +127,7 @@ class DrillHosts:
             lock = f"{self.settings[host].redis.prefix}:beat::lock"
 
             def beat_leads() -> bool:
-                """Take the lock from every other beat that gets it."""
+                """Takes the lock from every other beat that gets it."""
                 redis.execute(holder := Command[str | None]("GET", lock))
                 if holder.reply and not holder.reply.startswith(f"{host}:"):
                     redis.execute(Command("DEL", lock))
@@ -139,7 +140,7 @@ class DrillHosts:
         return host
 
     def inject(self, planned: PlannedFault, host: str) -> Fault:
-        """Take the host away, bring it back, and return when it does its full share again."""
+        """Takes the host away, brings it back, and returns when it does its full share again."""
         killed, address, at = planned.kind is FaultKind.HOST_KILL, HOSTS[host], time.time()
         if killed:
             # Unplugged first, or the kernel would tell every peer that the connection has ended.
@@ -166,7 +167,7 @@ class DrillHosts:
         )
 
     def abort(self) -> None:
-        """Make a fault that is under way end with an error, instead of lasting for minutes."""
+        """Makes a fault that is under way end with an error, instead of lasting for minutes."""
         self._aborted.set()
 
     def _boot(self, *hosts: str) -> None:
@@ -197,7 +198,7 @@ class DrillHosts:
             processes.stop(kill=True)
 
     def _wait_for_servers(self) -> None:
-        """Wait until RabbitMQ and Redis could lose a host again, as seen from every host."""
+        """Waits until RabbitMQ and Redis could lose a host again, as seen from every host."""
 
         def nodes_run(host: str) -> bool:
             with closing(Management(self.settings[host].broker)) as api:

@@ -22,7 +22,7 @@ def take_receipt_account(
     suppressed: Collection[str],
     open_letters: Collection[str | None],
 ) -> RecordAccount:
-    """Compare each text with its case. All arguments name texts by their ids; nothing is excused.
+    """Compares each text with its case. All arguments name texts by their ids; nothing is excused.
 
     ``posted`` and ``callbacks`` come from the sandbox, the others from the archive and Redis.
     """

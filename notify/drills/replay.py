@@ -70,7 +70,7 @@ class ReplayReport:
 
 
 def expected(items: Sequence[TrafficItem]) -> dict[str, int]:
-    """Count the dead letters that these items should become, by reason."""
+    """Counts the dead letters that these items should become, by reason."""
     return dict(Counter(str(_DIES_OF[item.fate]) for item in items))
 
 
@@ -82,7 +82,7 @@ def replay(
     announce: Callable[[str], None],
     poll: Callable[[], object],
 ) -> ReplayReport:
-    """Count the dead letters, read one, make a dry run, and replay at this rate.
+    """Counts the dead letters, reads one, makes a dry run, and replays at this rate.
 
     The replay is killed in the middle, and started again with the same command. ``poll`` is
     called again and again meanwhile; it may raise.
@@ -136,7 +136,7 @@ def replay(
 
 
 def _run_json(site: DrillSite, *arguments: str) -> Any:
-    """Run a command and return its JSON output. Raises ``NotifyError`` if it fails."""
+    """Runs a command and returns its JSON output. Raises ``NotifyError`` if it fails."""
     done = subprocess.run(
         notify(*arguments, "--json"),
         env=dict(site.environ),

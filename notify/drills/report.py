@@ -275,7 +275,7 @@ class DrillScreen:
             )
 
     def show(self, total: int, **completed: int) -> None:
-        """Move the bars: ``published``, ``sent`` and ``archived``."""
+        """Moves the bars: ``published``, ``sent`` and ``archived``."""
         for name, bar in self._bars.items():
             self._progress.update(bar, completed=completed[name], total=total)
 

@@ -73,7 +73,7 @@ _SCHEDULED_EVERY: Final = 7
 
 
 def run_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
-    """Run the drill with its data below ``directory``; return whether it passed.
+    """Runs the drill with its data below ``directory``; returns whether it passed.
 
     Raises ``UsageError`` and ``Unavailable`` with one line that says what is wrong.
     """
@@ -179,7 +179,7 @@ class _DrillRun:
         self._api.close()
 
     def publish_with_faults(self) -> None:
-        """Inject faults until little is left to deliver and every kind has occurred.
+        """Injects faults until little is left to deliver and every kind has occurred.
 
         Whatever was broken is repaired when this returns.
         """
@@ -212,11 +212,11 @@ class _DrillRun:
             wait_until_consumed(self._site.settings)
 
     def wait_until_settled(self) -> None:
-        """Wait until nothing changes any more; ``settled`` says whether the queues are empty."""
+        """Waits until nothing changes any more; ``settled`` says whether the queues are empty."""
         self.settled = wait_until_settled(self._api, self._poll, self._screen.announce)
 
     def replay_dead_letters(self) -> None:
-        """Bring the provider back, and replay what died while urgent texts flow."""
+        """Brings the provider back, and replays what died while urgent texts flow."""
         site, announce = self._site, self._screen.announce
         site.gateways.accept_all()
         died = self._publishers[0].items
@@ -233,7 +233,7 @@ class _DrillRun:
             urgent.stop()
 
     def publish_during_power_loss(self) -> None:
-        """Publish further SMS while Redis is down. Everything earlier must have settled."""
+        """Publishes further SMS while Redis is down. Everything earlier must have settled."""
         site, items = self._site, power_loss_traffic(self._plan)
         earlier = (item for item in self._publishers[0].items if item.channel == "sms")
         sent = [item for item in earlier if self._states.get(item.id) is State.SENT]
@@ -243,7 +243,7 @@ class _DrillRun:
         self._last_faults.append(lose_power(site, sent, publisher))
 
     def result(self, seconds: float) -> DrillResult:
-        """Take the account; all processes must have ended."""
+        """Takes the account; all processes must have ended."""
         items = [item for each in self._publishers for item in each.items]
         arrivals, faults = self._read_arrivals(items), self._faults()
         channels = self._site.settings.channels
@@ -355,12 +355,12 @@ class _DrillRun:
         return [*self._fault_threads, *([self._stopper] if self._stopper else [])]
 
     def _changes(self, after: str) -> tuple[list[tuple[str, State]], str]:
-        """Return id and state of the records that changed after a cursor, and the next cursor."""
+        """Returns id and state of the records that changed after a cursor, and the next cursor."""
         records, after = changed_records(self._records, self._plan.application, after)
         return [(each.id, each.state) for each in records], after
 
     def _poll(self) -> DrillProgress:
-        """Show and return the progress; raise the error of a thread that failed."""
+        """Shows and returns the progress; raises the error of a thread that failed."""
         errors = [each.error for each in self._publishers]
         errors += [each.error for each in self._threads()]
         for error in filter(None, errors):
@@ -396,7 +396,7 @@ class _DrillRun:
         return sorted((*injected, *self._last_faults), key=lambda fault: fault.at)
 
     def _read_arrivals(self, items: Sequence[TrafficItem]) -> list[Arrival]:
-        """Read the records of all sandboxes."""
+        """Reads the records of all sandboxes."""
         main, spare = self._site.directory / RECORD, self._site.directory / SPARE_RECORD
         records = [main, *(noisy_record(main, each) for each in self._site.gateways.noisy)]
         if self._plan.drill.spare:

@@ -349,7 +349,7 @@ def _postgresql(directory: Path) -> Iterator[None]:
 
 
 def _clear_directory(directory: Path) -> None:
-    """Delete what the last drill left, except for accounts and servers."""
+    """Deletes what the last drill left, except for accounts and servers."""
     for part in ("log", "config"):
         shutil.rmtree(directory / part, ignore_errors=True)
     for path in [*directory.glob("archive.sqlite3*"), *directory.glob("received*.jsonl")]:

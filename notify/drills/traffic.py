@@ -146,7 +146,7 @@ class TrafficItem:
 
 
 def traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:
-    """Return the drill's notifications in the order of publishing."""
+    """Returns the drill's notifications in the order of publishing."""
     numbers, drill, items = range(plan.count), plan.drill, []
     if drill.noisy:
         items += _noisy_traffic(plan)
@@ -188,14 +188,14 @@ def _noisy_traffic(plan: DrillPlan) -> list[TrafficItem]:
 
 
 def urgent_traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:
-    """Return urgent texts, enough to flow at ``URGENT_RATE`` for longer than a replay takes."""
+    """Returns urgent texts, enough to flow at ``URGENT_RATE`` for longer than a replay takes."""
     count = round((_LONGEST_REPLAY + plan.count / plan.rate) * URGENT_RATE)
     numbers = range(plan.count, plan.count + count)
     return tuple(_item(plan, number, "sms", "urgent", "accepted") for number in numbers)
 
 
 def power_loss_traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:
-    """Return the SMS that are accepted while Redis is down."""
+    """Returns the SMS that are accepted while Redis is down."""
     numbers = zip(range(plan.count, plan.count + _SMS_WITHOUT_REDIS), cycle(PRIORITIES))
     return tuple(_item(plan, number, "sms", priority, "accepted") for number, priority in numbers)
 
@@ -213,7 +213,7 @@ def delays(seed: int) -> Iterator[float]:
 
 
 def refusal(item: TrafficItem, delay: float) -> Answer:
-    """Return the answer with which the item's gateway refuses it permanently."""
+    """Returns the answer with which the item's gateway refuses it permanently."""
     if item.channel == "email":
         return Answer(delay=delay, smtp_stage="rcpt", smtp_reply="550 5.1.1 no such user")
     return Answer(delay=delay, status=410 if item.channel == "webhook" else 400)
@@ -251,7 +251,7 @@ class TrafficPublisher(DrillThread):
         self.repeats = 0
 
     def finish(self) -> None:
-        """Publish no further items and drop them, but wait for the confirms of those begun."""
+        """Publishes no further items and drops them, but waits for the confirms of those begun."""
         self._finishing = True
         self._thread.join()
         self.items = self.items[: len(self.begun)]
@@ -318,7 +318,7 @@ class TrafficScheduler(TrafficPublisher):
         return [Sent(id=item.id) for item in items]
 
     def _schedule(self, item: TrafficItem, at: datetime) -> Schedule:
-        """Return a one-shot schedule whose name is the notification's id."""
+        """Returns a one-shot schedule whose name is the notification's id."""
         fields = item.notification(self._http_url).to_dict()
         names = ("channel", "recipient", "priority", "subject", "body")
         values: dict[str, Any] = {name: fields[name] for name in names if name in fields}

@@ -313,7 +313,8 @@ class ClaimSteps(LedgerBase):
             raise lack
 
     def _check_home(self) -> Command[list[int]]:
-        """Returns the command with which a claim on a cluster first checks the main Redis."""
+        """Returns the command that checks the main Redis for lost data before a claim on a
+        cluster."""
         home = self.partitions.home
         keys = home.marker, home.probe, self.consent.key
         command: Command[list[int]] = scripts.CHECK_HOME.command(keys, [self.consent.known])

@@ -91,7 +91,7 @@ class SampleApplication:
                 file.write(self.key.encode())
 
     def send(self, notification: Notification) -> Sent:
-        """Post a notification. An error is returned if it may be sent again, and else raised."""
+        """Posts a notification. An error is returned if it may be sent again, and else raised."""
         fields = {name: value for name, value in notification.to_dict().items() if name in _FIELDS}
         try:
             answer = self.request("POST", "/v1/notifications", fields)
@@ -112,7 +112,7 @@ class SampleApplication:
         return True
 
     def wait_for_api(self) -> None:
-        """Return when the API answers, or raise ``Unavailable``."""
+        """Returns when the API answers, or raises ``Unavailable``."""
         deadline = time.monotonic() + START_SECONDS
         while not self.api_answers():
             if time.monotonic() > deadline:
@@ -120,7 +120,7 @@ class SampleApplication:
             time.sleep(_POLL_SECONDS)
 
     def request(self, method: str, path: str, fields: object = None) -> Any:
-        """Return the response's JSON, also of an error. Raises ``Unavailable``."""
+        """Returns the response's JSON, also of an error. Raises ``Unavailable``."""
         body = None if fields is None else json.dumps(fields).encode()
         headers = {"Authorization": f"Bearer {self.key}", "Content-Type": "application/json"}
         try:
@@ -133,7 +133,7 @@ class SampleApplication:
 
 
 def free_address() -> str:
-    """Return HOST:PORT on loopback, with a port that is free."""
+    """Returns HOST:PORT on loopback, with a port that is free."""
     return f"{LOOPBACK}:{choose(['port'])['port']}"
 
 
@@ -144,12 +144,12 @@ def replies_urls(settings: Settings) -> list[str]:
 
 
 def callback_events(received: Iterable[Received]) -> list[dict[str, Any]]:
-    """Return the ``data`` of each callback among a sandbox's requests."""
+    """Returns the ``data`` of each callback among a sandbox's requests."""
     return [json.loads(each.body)["data"] for each in received if each.recipient == CALLBACK_PATH]
 
 
 def _secret_file(path: Path) -> str:
-    """Write a random secret to ``path`` unless it has one, and return the path."""
+    """Writes a random secret to ``path`` unless it has one, and returns the path."""
     if not path.exists():
         with private_file(path) as file:
             file.write(b64encode(secrets.token_bytes(32)))

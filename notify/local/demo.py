@@ -116,7 +116,7 @@ _HEADINGS = {
 
 
 def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> bool:
-    """Play the demo with its data below ``directory``; return whether the counts add up.
+    """Plays the demo with its data below ``directory``; returns whether the counts add up.
 
     With ``stay`` all goes on running afterwards, with the console, until SIGINT or SIGTERM.
     Raises ``Unavailable`` with one line that says what does not start.
@@ -324,7 +324,7 @@ class _Demo:
         ]
 
     def _narrate(self, item: Received) -> None:
-        """Announce a callback, a failure, a success after one, and the schedule."""
+        """Announces a callback, a failure, a success after one, and the schedule."""
         if is_for_a_person(item.id):
             self.people.narrate(item)
         elif events := callback_events([item]):
@@ -413,7 +413,7 @@ class _Demo:
         ]
 
     def _account(self) -> dict[str, Any]:
-        """Count at the sandbox and in the archive, without any of the pipeline's own counters."""
+        """Counts at the sandbox and in the archive, without any of the pipeline's own counters."""
         said = {
             each.id: each.status for each in self.sandbox.receipts() if each.id in self.published
         }

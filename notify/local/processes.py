@@ -90,7 +90,7 @@ class Supervisor:
         self.stop()
 
     def stop(self, *, kill: bool = False) -> None:
-        """End all processes without a restart, in order or by SIGKILL. Safe to repeat."""
+        """Ends all processes without a restart, in order or by SIGKILL. Safe to repeat."""
         self._stopping.set()
         self._watcher.join()
         if kill:
@@ -99,7 +99,7 @@ class Supervisor:
         self._stop_all()
 
     def kill(self, name: str) -> float:
-        """Kill a process and start a new one at once; return the time when the old one ended."""
+        """Kills a process and starts a new one at once; returns the time when the old one ended."""
         with self._lock:
             self._running[name].kill()
             gone = time.time()
@@ -107,7 +107,7 @@ class Supervisor:
         return gone
 
     def suspend(self, *names: str, kill: bool = False) -> None:
-        """End these processes, or all, until ``resume``."""
+        """Ends these processes, or all, until ``resume``."""
         with self._lock:
             ending = [self._running.pop(name) for name in names or [*self._running]]
         for process in ending:
@@ -116,7 +116,7 @@ class Supervisor:
             process.stop()
 
     def resume(self, *names: str) -> None:
-        """Start these suspended processes, or all."""
+        """Starts these suspended processes, or all."""
         with self._lock:
             for name in names or self._commands.keys() - self._running.keys():
                 self._start(name)

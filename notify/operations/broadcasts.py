@@ -25,7 +25,9 @@ from notify.stores import Stores
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BroadcastStatus:
-    """``state`` is ``sending`` until all its runs are published, and ``routed`` from then on.
+    """The progress and results of a broadcast or an event.
+
+    ``state`` is ``sending`` until all its runs are published, and ``routed`` from then on.
 
     ``audience`` is an upper bound, which is known once a worker has begun. ``Descendants``
     explains the counts.
@@ -54,7 +56,10 @@ class BroadcastStatus:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MissedPerson:
-    """``person`` is the person's id, or None if the directory lacks it."""
+    """A broadcast's run that did not reach its person.
+
+    ``person`` is the person's id, or None if the directory lacks it.
+    """
 
     id: str
     person: str | None

@@ -302,14 +302,20 @@ def _unless_full(notes: list[str]) -> Iterator[None]:
 
 
 def _has_children(record: Record, ledger: Ledger) -> bool:
-    """For one that has ended. A skipped event has the deliveries that disabled endpoints missed."""
+    """Whether a notification that has ended has children.
+
+    A skipped event has the deliveries that disabled endpoints missed.
+    """
     if record.state == State.SKIPPED:
         return bool(ledger.run_messages(record.id))
     return record.state == State.ROUTED
 
 
 def _is_parent(record: Record) -> bool:
-    """False once it is routed or skipped, because the ledger then forgets its channel."""
+    """Whether the record is of a kind that has children.
+
+    False once it is routed or skipped, because the ledger then forgets its channel.
+    """
     channel, labels = record.queue.partition(".")[0], record.details.get("labels") or {}
     return kind_from_labels(record.id, channel, labels) in PARENT_KINDS
 

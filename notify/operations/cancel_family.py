@@ -27,7 +27,10 @@ _UNSENT: Final = (State.WAITING, State.FAILED, State.CANCELLED)
 def cancel_family(
     id: str, stores: Stores, schedules: Schedules, *, by: str, dry_run: bool = False
 ) -> str | None:
-    """Returns a sentence that says what it is too late for, or None if it has taken effect."""
+    """Cancels a notification and its descendants.
+
+    Returns None if that has taken effect, or else a sentence that says why it came too late.
+    """
     with suppress(NotFound):
         if cancel_one(id, stores.ledger, schedules, by=by, dry_run=dry_run):
             return None
@@ -64,7 +67,7 @@ def cancel_broadcast(
 def _cancel_archived(
     id: str, stores: Stores, schedules: Schedules, by: str, dry_run: bool
 ) -> str | None:
-    """For what Redis has forgotten, or has compacted."""
+    """Like ``cancel_family``, for a notification that Redis has forgotten or compacted."""
 
     def store() -> None:
         if not dry_run:
@@ -102,7 +105,8 @@ def _stop_item(id: str, digest: str, stores: Stores, dry_run: bool) -> str | Non
 
 
 def _archived_descendants(id: str, stores: Stores, *labels: str) -> dict[str, State]:
-    """The states of a page of those that name it in one of the labels, and could still be sent."""
+    """Returns the states of a page of descendants that could still be sent, found by these
+    labels."""
     found: dict[str, State] = {}
     for label in labels:
         letters = stores.dead_letters.find(DeadLetterFilter(labels=((label, id),), state="open"))

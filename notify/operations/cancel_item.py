@@ -30,8 +30,11 @@ def digest_of(id: str, stores: Stores) -> str | None:
 
 
 def stop_item(id: str, digest: str, stores: Stores, *, dry_run: bool) -> str | None:
-    """Returns what it is too late for, as a clause. None means that the cancellation keeps the item
-    out of a message, and that no further message carries it. Raises ``Unavailable``."""
+    """Applies a cancellation to a digest's item.
+
+    Returns what it is too late for, as a clause. None means that the cancellation keeps the item
+    out of a message, and that no further message carries it. Raises ``Unavailable``.
+    """
     ledger = stores.ledger
     record = _between_steps(digest, stores)
     is_busy = record is not None and record.state == State.SENDING

@@ -26,7 +26,10 @@ _MISLEADING: Final = {
 
 
 def hash_of_recipient(text: str, settings: Settings) -> str:
-    """For an address in any spelling, ``person:ID`` or ``inbox:ID``. Raises ``UsageError``."""
+    """Returns the hash of an address in any spelling, of ``person:ID`` or of ``inbox:ID``.
+
+    Raises ``UsageError``.
+    """
     channel, _, recipient = text.strip().partition(":")
     if channel not in (PERSON, INBOX_CHANNEL):
         channel, recipient = channel_of(text), text
@@ -41,7 +44,10 @@ def hash_of_recipient(text: str, settings: Settings) -> str:
 
 
 def check_target(kind: str, value: str, schedules: Schedules) -> None:
-    """Raises a ``UsageError`` that names the right option, or ``LedgerUnavailable``."""
+    """Checks that the value to cancel by fits its option.
+
+    Raises a ``UsageError`` that names the right option, or ``LedgerUnavailable``.
+    """
     keys = schedules.settings.api_keys
     is_application = any(key.name == value for key in keys.values())
     if kind == LABEL:

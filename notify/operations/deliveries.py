@@ -42,7 +42,10 @@ class DeliveryAttempt:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Delivery:
-    """``id`` is the header ``webhook-id``. ``code`` is the HTTP status of the latest attempt."""
+    """The delivery of an event to one endpoint.
+
+    ``id`` is the header ``webhook-id``. ``code`` is the HTTP status of the latest attempt.
+    """
 
     id: str
     event: str | None
@@ -60,7 +63,7 @@ class Delivery:
 def list_deliveries(
     endpoint: StoredEndpoint, stores: Stores, *, limit: int, cursor: str | None = None
 ) -> Page[Delivery, str]:
-    """Returns those that have had an outcome, and the next page's cursor.
+    """Returns an endpoint's deliveries that have had an outcome, and the next page's cursor.
 
     The one that was sent or resent last comes first.
     """
@@ -90,7 +93,10 @@ def list_deliveries(
 def _page_with_conflicts(
     endpoint: StoredEndpoint, wanted: RecordFilter, stores: Stores
 ) -> tuple[RecordPage, list[DeadLetter]]:
-    """A delivery whose id was taken has only a dead letter. Both sources share the page's limit."""
+    """Returns a page of an endpoint's records, and the dead letters of its conflicts.
+
+    A delivery whose id was taken has only a dead letter. Both sources share the page's limit.
+    """
     page = stores.records.find(wanted)
     taken = DeadLetterFilter(
         channel="webhook",

@@ -56,7 +56,10 @@ def generalise_opt_outs(stores: Stores) -> int:
 
 
 def downgrade(settings: Settings, archive: Database, schema: int) -> None:
-    """Raises ``Unavailable``, and then the archive keeps its schema."""
+    """Migrates the archive back to ``schema``, after securing any opt-outs that this would lose.
+
+    Raises ``Unavailable``, and then the archive keeps its schema.
+    """
     with archive.reading() as connection:
         found = version(connection) or 0
     if schema < WITH_CONSENT <= found:

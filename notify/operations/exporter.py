@@ -126,7 +126,7 @@ class Sampler:
             self._metrics.looked.set(time.time())
 
     def _sample_redis(self) -> bool:
-        """Returns whether Redis answered."""
+        """Sets the metrics of Redis, and returns whether it answered."""
         try:
             health = self._ledger.health()
             # Like a worker, the exporter remembers what Redis had, and so notices a loss.
@@ -175,7 +175,10 @@ class Sampler:
             self._evicted[name] = server.evicted
 
     def _show_shards(self, shards: Sequence[ShardHealth]) -> None:
-        """After a failover a shard has another name, and its former one must vanish."""
+        """Replaces the metrics of all shards.
+
+        After a failover a shard has another name, and its former one must vanish.
+        """
         metrics = self._metrics
         for gauge in metrics.of_shards:
             gauge.clear()

@@ -22,7 +22,7 @@ from notify.stores import Stores
 
 
 def back_up(archive: Database) -> None:
-    """Copy an SQLite archive to ``schema-N.bak`` beside it. Raises ``StoreUnavailable``."""
+    """Copies an SQLite archive to ``schema-N.bak`` beside it. Raises ``StoreUnavailable``."""
     path = Path(archive.url.database or "")
     if archive.dialect != "sqlite" or not path.exists():
         return
@@ -40,7 +40,7 @@ def back_up(archive: Database) -> None:
 
 
 def _compaction_problems(settings: Settings) -> list[str]:
-    """Say why a release that cannot read compacted entries must not run yet."""
+    """Says why a release that cannot read compacted entries must not run yet."""
     if settings.redis.compact_after is not None:
         return ["redis.compact_after is set: remove it, and restart the archivers"]
     with Stores(settings) as stores:
@@ -51,7 +51,7 @@ def _compaction_problems(settings: Settings) -> list[str]:
 
 
 def run(options: argparse.Namespace, settings: Settings) -> list[str]:
-    """Run one step and return the problems that it finds. Raises ``NotifyError``."""
+    """Runs one step and returns the problems that it finds. Raises ``NotifyError``."""
     if options.step == "check-servers":
         reach(settings.broker)
         with Stores(settings) as stores:

@@ -13,7 +13,7 @@ from notify.stores import Stores, provision
 
 
 def prepare_move(stores: Stores, on_copied: Callable[[int], None] = lambda _: None) -> LedgerMove:
-    """Raises ``UsageError`` if there is no cluster."""
+    """Builds the site's ``LedgerMove``. Raises ``UsageError`` if there is no cluster."""
     if not stores.settings.redis.cluster_url:
         raise UsageError("redis.cluster_url is not set; a move in either direction needs it")
     return LedgerMove(

@@ -39,7 +39,10 @@ class OldWorkerGuard:
         self._found = False
 
     def check(self, run: Notification, settings: Settings) -> None:
-        """Raises ``InvalidNotification``. It can block for a second."""
+        """Refuses a run with conditions or ``channels`` while an old worker runs.
+
+        Raises ``InvalidNotification``. It can block for a second.
+        """
         if (run.channels or run.conditional) and self._finds_any(settings):
             problem = "cannot be used while a worker of an earlier release runs"
             if run.channels:

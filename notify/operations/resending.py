@@ -37,8 +37,11 @@ _PATIENCE: Final = 10.0
 
 
 class Resent(NamedTuple):
-    """``more`` says that the limit for one request was reached. ``hastened`` counts those of the
-    ``resent`` that were waiting for a retry."""
+    """The result of resending deliveries to an endpoint.
+
+    ``more`` says that the limit for one request was reached. ``hastened`` counts those of the
+    ``resent`` that were waiting for a retry.
+    """
 
     resent: int
     more: bool

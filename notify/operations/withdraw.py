@@ -52,7 +52,11 @@ class Withdrawal(Enum):
 
 
 def withdraw_items(stores: Stores, schedules: Schedules, id: str, *, dry_run: bool) -> Withdrawal:
-    """Cancel the notification first, so that it sends no item later. Raises ``Unavailable``."""
+    """Withdraws the inbox items of a notification and its descendants.
+
+    The caller must cancel the notification first, so that it sends no item later. Raises
+    ``Unavailable``.
+    """
     story = look_up(id, stores, schedules)
     if story.details.channel is None:  # An item is usually kept for longer than any record.
         if stores.inbox.with_ids([id]):

@@ -40,7 +40,7 @@ class Provider(Protocol):
     def name(self) -> str: ...
 
     def send(self, notification: Notification, *, deadline: float) -> Receipt:
-        """Make one attempt that ends within ``deadline`` seconds, everything included.
+        """Makes one attempt that ends within ``deadline`` seconds, everything included.
 
         Raises ``TemporaryFailure`` if the message was surely not taken,
         ``PermanentFailure`` if it was refused permanently, and ``UnknownOutcome`` if it may
@@ -60,7 +60,7 @@ class ReportingProvider(Protocol):
 def build_provider(
     settings: AnyProvider, attachments: AttachmentSettings | None = None
 ) -> Provider:
-    """Build the provider that a ``[[providers]]`` section describes. Raises ``ConfigError``.
+    """Builds the provider that a ``[[providers]]`` section describes. Raises ``ConfigError``.
 
     ``attachments`` names the folders from which mails take their files.
     """
@@ -79,7 +79,7 @@ def build_provider(
 
 
 def _from_class(settings: PythonProvider) -> Provider:
-    """Instantiate a third-party provider class with its name, values and secrets."""
+    """Instantiates a third-party provider class with its name, values and secrets."""
     prefix = f"provider {settings.name}: class {settings.class_name}"
     secrets = {n.removesuffix("_file"): s.get_secret_value() for n, s in settings.secrets.items()}
     try:

@@ -23,7 +23,7 @@ class Explanation(NamedTuple):
 
 
 def explain(reason: str, cause: str = "", channel: str | None = None) -> Explanation:
-    """Explain a reason, which may have been archived by a later version of Notify.
+    """Explains a reason, which may have been archived by a later version of Notify.
 
     Some reasons have several causes, which ``history.failure_cause`` and ``channel`` tell apart.
     """
@@ -42,7 +42,7 @@ def explain(reason: str, cause: str = "", channel: str | None = None) -> Explana
 
 
 def meaning(settings: Settings, channel: str | None, provider: str, code: str) -> str:
-    """Explain a provider's code by its profile, or else by its protocol; "" if neither knows it.
+    """Explains a provider's code by its profile, or else by its protocol; "" if neither knows it.
 
     The provider may have been removed from the configuration since it answered.
     """
@@ -60,7 +60,7 @@ def is_vendors_meaning(code: str, means: str) -> bool:
 
 
 def listed_meaning(answers: ResponseSpec, code: str) -> str:
-    """Return the meaning of the profile's first entry for a code.
+    """Returns the meaning of the profile's first entry for a code.
 
     If the status or text of the response selected a later entry, the attempt's detail has that
     entry's meaning.
@@ -77,7 +77,7 @@ def listed_meaning(answers: ResponseSpec, code: str) -> str:
 
 
 def http_meaning(code: str) -> str:
-    """Return the phrase of an HTTP status, or "" for any other code."""
+    """Returns the phrase of an HTTP status, or "" for any other code."""
     if not (code.isascii() and code.isdecimal()) or not 100 <= int(code) <= 599:
         return ""
     try:
@@ -87,7 +87,7 @@ def http_meaning(code: str) -> str:
 
 
 def smtp_meaning(code: str) -> str:
-    """Explain a mail server's reply code; "" unless it is a refusal."""
+    """Explains a mail server's reply code; "" unless it is a refusal."""
     known = _SMTP.get(code)
     if known or len(code) != 3 or not (code.isascii() and code.isdecimal()):
         return known or ""
@@ -97,13 +97,13 @@ def smtp_meaning(code: str) -> str:
 
 
 def enhanced_code(text: str) -> str:
-    """Find an enhanced status code (RFC 3463) anywhere in an attempt's detail or answer."""
+    """Finds an enhanced status code (RFC 3463) anywhere in an attempt's detail or answer."""
     found = _ENHANCED.search(text)
     return found[0] if found else ""
 
 
 def enhanced_meaning(code: str) -> str:
-    """Explain an enhanced status code such as 5.1.1; "" if it is unknown."""
+    """Explains an enhanced status code such as 5.1.1; "" if it is unknown."""
     kind, _, rest = code.partition(".")
     subject = rest.partition(".")[0]
     means = _DETAILS.get(rest) or _SUBJECTS.get(subject, "")

@@ -151,7 +151,7 @@ class HttpProvider:
         keys: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Receipt:
-        """Make one attempt. ``keys`` sign instead of the provider's, and ``headers`` are secret
+        """Makes one attempt. ``keys`` sign instead of the provider's, and ``headers`` are secret
         additions to its own. Raises ``DeliveryFailure``."""
         try:
             result = self.attempt(
@@ -170,7 +170,7 @@ class HttpProvider:
             del result
 
     def close(self) -> None:
-        """Close the pooled connections. Requests in flight are not affected."""
+        """Closes the pooled connections. Requests in flight are not affected."""
         self._client.drop_connections()
         self._sandbox_client.drop_connections()
 
@@ -183,7 +183,7 @@ class HttpProvider:
         keys: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> HttpAttempt:
-        """Make one attempt, and return the response together with the outcome.
+        """Makes one attempt, and returns the response together with the outcome.
 
         If only the token is refused, the request is repeated once with a new token. Raises
         ``DeliveryFailure`` if there is no response.
@@ -231,7 +231,7 @@ class HttpProvider:
         ends: float,
         *tokens: str,
     ) -> HttpAttempt:
-        """Send one request. ``tokens`` are all those used so far, which the response may quote."""
+        """Sends one request. ``tokens`` are all those used so far, which the response may quote."""
         remaining = ends - monotonic()
         if remaining <= 0:
             raise TemporaryFailure(Reason.CONNECTION_FAILED, "no time was left to send")
@@ -272,7 +272,7 @@ class HttpProvider:
         email: "Email | None",
         status: int,
     ) -> DeliveryFailure:
-        """Keep a publisher's choice of a template or a sender from stopping other messages."""
+        """Keeps a publisher's choice of a template or a sender from stopping other messages."""
         template = isinstance(failure, TemplateRefused) and self._template_for(notification)
         own_template = template and not template.is_default
         own_sender = isinstance(failure, SenderRefused) and email and email.has_own_sender
@@ -288,7 +288,7 @@ class HttpProvider:
         return refused
 
     def _send(self, request: Request, deadline: float, notification: Notification) -> Response:
-        """Send a request, or give it to the sandbox if there is one."""
+        """Sends a request, or gives it to the sandbox if there is one."""
         if self._sandbox:
             self._client.check(request)
             url = urlsplit(request.url)
@@ -306,13 +306,13 @@ class HttpProvider:
     def _private(
         self, notification: Notification, *tokens: str, receipts_to: ReceiptAddress | None = None
     ) -> PrivateData:
-        """Collect what must be redacted in an exchange about this notification."""
+        """Collects what must be redacted in an exchange about this notification."""
         logins = map(self._composer.credentials, tokens or (NO_TOKEN,))
         in_url = (receipts_to.token,) if receipts_to else ()
         return private_to(notification, (*self._secrets, *tokens, *logins, *in_url))
 
     def preview(self, notification: Notification) -> str:
-        """Return the request as text, with its content but without secrets and recipient.
+        """Returns the request as text, with its content but without secrets and recipient.
 
         Raises ``PermanentFailure`` if it cannot be sent.
         """
@@ -401,7 +401,7 @@ class RequestComposer:
         readable: bool = False,
         keys: Mapping[str, str] | None = None,
     ) -> Request:
-        """Build and sign the request for a notification. Raises ``DeliveryFailure``.
+        """Builds and signs the request for a notification. Raises ``DeliveryFailure``.
 
         ``email`` is the notification's email, if it has been prepared already. A ``readable``
         request is only for showing: its body is not encrypted.
@@ -465,12 +465,15 @@ class RequestComposer:
         return composed
 
     def credentials(self, token: str) -> str:
-        """Return the encoded credentials for basic authentication, or "" if there are none."""
+        """Returns the encoded credentials for basic authentication, or "" if there are none."""
         pair = self._login
         return _basic_credentials(pair, {**self._configured, TOKEN: token}) if pair else ""
 
     def _headers(self, values: Placeholders) -> dict[str, str]:
-        """Fill in the headers. Raises ``PermanentFailure`` for a value that no header can carry."""
+        """Fills in the headers.
+
+        Raises ``PermanentFailure`` for a value that no header can carry.
+        """
         request = self._profile.request
         headers = fill_pairs(request.headers, values)
         bearer = fill_text(request.bearer, values) if request.bearer else None
@@ -506,7 +509,7 @@ def _aws_role(settings: ProfileProvider, clock: Callable[[], float]) -> "AwsRole
 
 
 def _configured_secrets(settings: ProfileProvider) -> Iterator[str]:
-    """Yield the provider's credentials in each form in which a response may quote them."""
+    """Yields the provider's credentials in each form in which a response may quote them."""
     yield from url_credentials(settings.proxy or "")
     if settings.url_file is not None:
         yield from identifiers(settings.url_file.get_secret_value())

@@ -61,7 +61,7 @@ class PrivateData:
 
 
 def private_to(notification: Notification, secrets: Iterable[str] = ()) -> PrivateData:
-    """Collect a notification's recipient and content, and its provider's secrets."""
+    """Collects a notification's recipient and content, and its provider's secrets."""
     texts: tuple[str | None, ...] = (
         notification.subject,
         notification.body,
@@ -100,7 +100,7 @@ def private_to(notification: Notification, secrets: Iterable[str] = ()) -> Priva
 
 
 def _private_word(address: str) -> str | None:
-    """Return a local part that is a single word, unless a reply may use that word without meaning
+    """Returns a local part that is a single word, unless a reply may use that word without meaning
     the recipient: a common word, or any word of three letters."""
     local, at, _ = address.rpartition("@")
     is_short = local.isascii() and len(local) <= _MIN_LENGTH
@@ -109,7 +109,7 @@ def _private_word(address: str) -> str | None:
 
 
 def excerpt(answer: bytes, private: PrivateData) -> str:
-    """Return at most 300 redacted, printable characters from a response's first 2,000 bytes."""
+    """Returns at most 300 redacted, printable characters from a response's first 2,000 bytes."""
     if private.everything and answer:
         return _MASK
     text = answer[:_MAX_INPUT].decode(errors="replace")
@@ -128,12 +128,12 @@ def excerpt(answer: bytes, private: PrivateData) -> str:
 
 
 def hide(text: str, secrets: Iterable[str]) -> str:
-    """Mask the secrets in a text, in all their usual encodings."""
+    """Masks the secrets in a text, in all their usual encodings."""
     return _hide_whole(text, _encodings(secrets))
 
 
 def without_tokens(path: str) -> str:
-    """Mask each segment of a URL's path that is not made of words, versions and short numbers."""
+    """Masks each segment of a URL's path that is not made of words, versions and short numbers."""
     return "/".join(
         each if all(map(_PATH_WORD.fullmatch, re.split("[-_.]", each))) else _MASK
         for each in path.split("/")
@@ -141,7 +141,7 @@ def without_tokens(path: str) -> str:
 
 
 def identifiers(recipient: str) -> Iterator[str]:
-    """Yield a recipient or URL, and each part of it that would identify it."""
+    """Yields a recipient or URL, and each part of it that would identify it."""
     yield recipient
     if recipient.startswith("+"):
         yield recipient[1:]
@@ -160,7 +160,7 @@ def identifiers(recipient: str) -> Iterator[str]:
 
 
 def url_credentials(url: str) -> Iterator[str]:
-    """Yield the login and the query values of a URL that is otherwise public."""
+    """Yields the login and the query values of a URL that is otherwise public."""
     parts = urlsplit(url)
     user, password = unquote(parts.username or ""), unquote(parts.password or "")
     if password:
@@ -178,7 +178,7 @@ def _hide_whole(text: str, forms: Iterable[str]) -> str:
 
 
 def _hide_truncated(text: str, forms: Iterable[str]) -> str:
-    """Mask a secret that the end of the text cuts in two."""
+    """Masks a secret that the end of the text cuts in two."""
     folded = text.lower()
     for form in forms:
         secret = form.lower()
@@ -191,7 +191,7 @@ def _hide_truncated(text: str, forms: Iterable[str]) -> str:
 
 
 def _hide_runs(text: str, private: PrivateData) -> str:
-    """Mask partial quotations: the runs of characters shared with a private text or a secret."""
+    """Masks partial quotations: the runs of characters shared with a private text or a secret."""
     # Part of an email address is mostly its domain, which a reply may need to name.
     secrets = (each for each in private.secrets if not _MAILBOX.fullmatch(each))
     forms = [*_limit_total(dict.fromkeys(map(_folded, _encodings(secrets))))]
@@ -226,7 +226,7 @@ def _folded(text: str) -> str:
 
 
 def _limit_total(texts: Iterable[str]) -> Iterator[str]:
-    """Yield the texts, cut off at ``_MAX_SEARCHED`` characters in total."""
+    """Yields the texts, cut off at ``_MAX_SEARCHED`` characters in total."""
     remaining = _MAX_SEARCHED
     for text in texts:
         if remaining <= 0:
@@ -236,7 +236,7 @@ def _limit_total(texts: Iterable[str]) -> Iterator[str]:
 
 
 def _hide_codes(text: str, private: PrivateData) -> str:
-    """Mask words with digits that occur in a private text, such as codes and order numbers."""
+    """Masks words with digits that occur in a private text, such as codes and order numbers."""
 
     @cache
     def mask(word: str) -> str:
@@ -247,7 +247,7 @@ def _hide_codes(text: str, private: PrivateData) -> str:
 
 
 def _encodings(values: Iterable[str]) -> Iterator[str]:
-    """Yield each value in plain, JSON, URL, HTML and base64 encoding."""
+    """Yields each value in plain, JSON, URL, HTML and base64 encoding."""
     for value in values:
         if len(value) >= _MIN_LENGTH:
             yield value
@@ -259,7 +259,7 @@ def _encodings(values: Iterable[str]) -> Iterator[str]:
 
 
 def _json_variants(text: str) -> Iterator[str]:
-    """Yield a JSON string, and its variants as PHP, Go and .NET escape it."""
+    """Yields a JSON string, and its variants as PHP, Go and .NET escape it."""
     yield text
     yield text.replace("/", "\\/")
     for characters in ("[&<>]", "[&<>+'`]"):
@@ -267,7 +267,7 @@ def _json_variants(text: str) -> Iterator[str]:
 
 
 def _leaves(value: Any) -> Iterator[str]:
-    """Yield the strings and numbers in a JSON value of any depth."""
+    """Yields the strings and numbers in a JSON value of any depth."""
     stack = [value]
     while stack:
         item = stack.pop()

@@ -35,7 +35,7 @@ Signer = Callable[[Request, SigningContext], Request]
 
 
 def dingtalk(request: Request, signing: SigningContext) -> Request:
-    """Add ``timestamp`` in milliseconds and ``sign`` to the query. The secret is the HMAC key."""
+    """Adds ``timestamp`` in milliseconds and ``sign`` to the query. The secret is the HMAC key."""
     secret = signing.keys.get("secret")
     if not secret:
         return request
@@ -47,7 +47,7 @@ def dingtalk(request: Request, signing: SigningContext) -> Request:
 
 
 def feishu(request: Request, signing: SigningContext) -> Request:
-    """Add ``timestamp`` in seconds and ``sign`` to the body.
+    """Adds ``timestamp`` in seconds and ``sign`` to the body.
 
     Time and secret together are the HMAC key, and the signed message is empty.
     """
@@ -68,7 +68,7 @@ def feishu(request: Request, signing: SigningContext) -> Request:
 
 
 def standard_webhooks(request: Request, signing: SigningContext) -> Request:
-    """Add the Standard Webhooks headers, signed with the current and the previous secret."""
+    """Adds the Standard Webhooks headers, signed with the current and the previous secret."""
     # The import is lazy, so that workers that do not sign this way save the library's memory.
     from notify.providers.webhooks.standard_webhooks import headers
 
@@ -78,7 +78,7 @@ def standard_webhooks(request: Request, signing: SigningContext) -> Request:
 
 
 def web_push(request: Request, signing: SigningContext) -> Request:
-    """Encrypt the body for the recipient's browser, with random keys, and add a VAPID token."""
+    """Encrypts the body for the recipient's browser, with random keys, and adds a VAPID token."""
     # The import is lazy, for the same reason.
     from notify.providers.push.web_push import seal
 
@@ -86,7 +86,7 @@ def web_push(request: Request, signing: SigningContext) -> Request:
 
 
 def aliyun(request: Request, signing: SigningContext) -> Request:
-    """Sign query and headers with Alibaba Cloud's signature V3 (ACS3-HMAC-SHA256)."""
+    """Signs query and headers with Alibaba Cloud's signature V3 (ACS3-HMAC-SHA256)."""
     body_hash = sha256(request.body).hexdigest()
     nonce = sha256(f"{signing.id} {signing.now}".encode()).hexdigest()[:32]
     headers = {
@@ -112,7 +112,7 @@ def aliyun(request: Request, signing: SigningContext) -> Request:
 
 
 def aws(service: str, request: Request, signing: SigningContext) -> Request:
-    """Sign with AWS Signature Version 4, for the service in the provider's region."""
+    """Signs with AWS Signature Version 4, for the service in the provider's region."""
     time = f"{datetime.fromtimestamp(signing.now, UTC):%Y%m%dT%H%M%SZ}"
     headers = {**request.headers, "X-Amz-Date": time}
     if token := signing.keys.get("session_token"):
@@ -188,7 +188,7 @@ SIGNERS: Final[Mapping[str, Signer]] = {
 def _canonical(
     method: str, path: str, query: str, headers: Mapping[str, str], body_hash: str
 ) -> tuple[str, str]:
-    """Return the names of the signed headers and the canonical request, as all clouds want it."""
+    """Returns the names of the signed headers and the canonical request, as all clouds want it."""
     names = ";".join(sorted(headers))
     lines = "".join(f"{name}:{headers[name].strip()}\n" for name in sorted(headers))
     return names, f"{method}\n{path}\n{query}\n{lines}\n{names}\n{body_hash}"

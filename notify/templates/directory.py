@@ -114,7 +114,7 @@ class FollowedTemplates(Templates):
 
 
 def check_templates(directory: Path) -> list[str]:
-    """Load every template, render it with its samples, and return all problems."""
+    """Loads every template, renders it with its samples, and returns all problems."""
     problems = []
     for path in entries(directory):
         if path.name == SHARED:
@@ -145,7 +145,7 @@ def condition_warnings(directory: Path) -> Iterator[str]:
 
 
 def _try_samples(template: Template) -> Iterator[str]:
-    """Render each channel in each language with all samples, then with the required ones only."""
+    """Renders each channel in each language with all samples, then with the required ones only."""
     required = {n: value for n, value in template.samples.items() if template.variables[n].required}
     needs_tenant = template.workflow and template.workflow.requires_tenant
     least_tenant = Tenant(id=SAMPLE_TENANT.id) if needs_tenant else None

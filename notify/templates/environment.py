@@ -80,7 +80,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         self.tests = dict(TESTS)
 
     def add(self, name: str, text: str) -> ParsedFile:
-        """Check and compile a file, so that it can be rendered or included by its name."""
+        """Checks and compiles a file, so that it can be rendered or included by its name."""
         problems: list[tuple[int, str]] = []
         try:
             tree = self.parse(mark_mentions(text) if name.endswith(".json") else text, name, name)
@@ -122,7 +122,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         return meta.find_undeclared_variables(tree)
 
     def render(self, name: str, values: Mapping[str, Any], options: FormatOptions) -> str:
-        """Render a file. Raises ``ValueError`` with line and reason, but never with a value."""
+        """Renders a file. Raises ``ValueError`` with line and reason, but never with a value."""
         parts, size = [], 0
         token = OPTIONS.set(options)
         try:
@@ -204,7 +204,7 @@ class _CheckedLoader(jinja2.BaseLoader):
 
 @pass_context
 def _finalize(context: Context, value: Any) -> Any:
-    """Convert the result of a ``{{ }}`` expression for output."""
+    """Converts the result of a ``{{ }}`` expression for output."""
     if (context.name or "").endswith(".json"):
         # The spaces keep the value from merging with its neighbours.
         return f" {readable_json(_to_json(value))} "
@@ -237,7 +237,7 @@ def _check_depth(node: nodes.Node, depth: int = 0) -> None:
 
 
 def _check_syntax(tree: nodes.Template) -> Iterator[tuple[int, str]]:
-    """Yield the line and the problem of each filter, test and tag that is not available."""
+    """Yields the line and the problem of each filter, test and tag that is not available."""
     for node in tree.find_all((nodes.Filter, nodes.Test)):
         kind, known = ("filter", FILTERS) if isinstance(node, nodes.Filter) else ("test", TESTS)
         public = sorted(name for name in known if not name.startswith("_"))

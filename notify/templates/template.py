@@ -215,7 +215,7 @@ class Template:
             return False
 
     def read(self, texts: Mapping[str, str]) -> dict[str, Any]:
-        """Parse values that come as text, from an option or a file. Unparsable ones stay text."""
+        """Parses values that come as text, from an option or a file. Unparsable ones stay text."""
         values: dict[str, Any] = dict(texts)
         for name, text in texts.items():
             variable = self.variables.get(name)
@@ -227,7 +227,7 @@ class Template:
         return values
 
     def numbers_as_text(self, variables: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Convert the numbers that are given for lines and texts, such as a code, to strings."""
+        """Converts the numbers that are given for lines and texts, such as a code, to strings."""
         converted: Mapping[str, Any] = numbers_as_text(self.variables, variables)
         return converted
 
@@ -271,7 +271,7 @@ class Template:
         person: Person | None = None,
         tenant: Tenant | None = None,
     ) -> RenderedContent:
-        """Render one channel's content, for a recipient with this ``language`` and time ``zone``.
+        """Renders one channel's content, for a recipient with this ``language`` and time ``zone``.
 
         If the workflow has a digest and none is given, ``variables`` are its only item.
         Raises ``InvalidNotification``, which names the variable but never its value.
@@ -429,7 +429,7 @@ class Template:
         return self._folder.content(channel), own
 
     def _check_files(self, folder: Path, stored: Mapping[str, str] | None) -> Iterator[str]:
-        """Compile each file and the shared ones it includes; yield problems and unused
+        """Compiles each file and the shared ones it includes; yields problems and unused
         variables."""
         used = set(self.conditions.variables)
         valid = not self.conditions.problems
@@ -493,7 +493,7 @@ def _format_language(requested: str | None, written_in: str | None) -> str | Non
 
 
 def _read_toml(model: type[_Model], path: Path, text: str) -> _Model:
-    """Parse and validate ``template.toml`` or ``workflow.toml``. Raises ``ConfigError``."""
+    """Parses and validates ``template.toml`` or ``workflow.toml``. Raises ``ConfigError``."""
     try:
         values = parse_toml(text, Decimal if model is TemplateDeclaration else float)
     except ValueError as error:
@@ -510,7 +510,7 @@ def _read_toml(model: type[_Model], path: Path, text: str) -> _Model:
 
 
 def _key(location: tuple[int | str, ...]) -> str:
-    """Format an error's location, counting items from 1. A part that is no valid name is left out,
+    """Formats an error's location, counting items from 1. A part that is no valid name is left out,
     because it may be personal data that was passed as a key by mistake."""
     return ".".join(
         str(part + 1) if isinstance(part, int) else part

@@ -123,7 +123,7 @@ class VariableType(Strict):
     @model_validator(mode="before")
     @classmethod
     def _expand(cls, values: Any) -> Any:
-        """Expand the shorthand ``of = "line"``, and make a value with a default optional."""
+        """Expands the shorthand ``of = "line"``, and makes a value with a default optional."""
         if isinstance(values, str):
             return {"type": values}
         if isinstance(values, dict) and "default" in values:
@@ -221,13 +221,13 @@ class Variable(VariableType):
 
 
 def describe_value_error(item: ErrorDetails) -> str:
-    """Say what a value must be. The value itself is never quoted."""
+    """Says what a value must be. The value itself is never quoted."""
     message = _MESSAGES.get(item["type"])
     return message.format_map(item.get("ctx", {})) if message else describe_error(item)
 
 
 def check_printable(value: Any) -> Any:
-    """Return a value that a template may print as text. Raises ``TemplateRuntimeError``."""
+    """Returns a value that a template may print as text. Raises ``TemplateRuntimeError``."""
     printable = isinstance(value, str | int | Decimal | date | jinja2.Undefined)
     if not printable or isinstance(value, bool):
         problem = "only text, numbers and dates can be printed; use if, for or |join"
@@ -236,7 +236,7 @@ def check_printable(value: Any) -> Any:
 
 
 def values_type(items: Mapping[str, VariableType]) -> Any:
-    """Return a type that validates a mapping of values into an object with attributes.
+    """Returns a type that validates a mapping of values into an object with attributes.
 
     Templates must not get the mapping itself, because a name such as ``items`` would find its
     method.
@@ -270,7 +270,7 @@ def trusted_texts(items: Mapping[str, VariableType], values: Mapping[str, Any]) 
 
 
 def check_names(names: Mapping[str, Any]) -> None:
-    """Raise ``ValueError`` for an invalid name of a variable or field."""
+    """Raises ``ValueError`` for an invalid name of a variable or field."""
     for name in names:
         if not _NAME.fullmatch(name) or name in _RESERVED or iskeyword(name):
             raise ValueError(
@@ -279,7 +279,7 @@ def check_names(names: Mapping[str, Any]) -> None:
 
 
 def numbers_as_text(items: Mapping[str, VariableType], values: Any) -> Any:
-    """Return the values, with each number that is given for a line or a text as a string."""
+    """Returns the values, with each number that is given for a line or a text as a string."""
     if not isinstance(values, Mapping):
         return values
     return {
@@ -299,7 +299,7 @@ def _number_as_text(spec: VariableType, value: Any) -> Any:
 
 
 def _given_values(items: Mapping[str, VariableType], values: Any) -> Any:
-    """Drop the values that are None, and all undeclared ones but the first.
+    """Drops the values that are None, and all undeclared ones but the first.
 
     Only the first error is reported, and building thousands of others would stall the HTTP API.
     """
@@ -315,12 +315,12 @@ def _repair_line(value: Any) -> Any:
 
 
 def _cut_list(length: int, value: Any) -> Any:
-    """Keep enough of a list to find it too long. pydantic would first check every item."""
+    """Keeps enough of a list to find it too long. pydantic would first check every item."""
     return value[:length] if isinstance(value, list) else value
 
 
 def _from_iso(kind: type[date], value: Any) -> Any:
-    """Parse a date that arrives as a string, as it does from JSON, options and files."""
+    """Parses a date that arrives as a string, as it does from JSON, options and files."""
     try:
         return kind.fromisoformat(value) if isinstance(value, str) else value
     except ValueError:
@@ -332,7 +332,7 @@ def _to_the_second(value: datetime) -> datetime:
 
 
 def host_of(url: str) -> str | None:
-    """Return the URL's host, or None if programs might parse the URL in different ways."""
+    """Returns the URL's host, or None if programs might parse the URL in different ways."""
     if not _URL.fullmatch(url):
         return None
     try:

@@ -32,7 +32,7 @@ _one_at_a_time: Final = Lock()
 
 
 def version(connection: Connection) -> int | None:
-    """Return the schema version, or None if the database has no tables."""
+    """Returns the schema version, or None if the database has no tables."""
     if _VERSIONS not in inspect(connection).get_table_names():
         return None
     found = connection.execute(text(f"SELECT version_num FROM {_VERSIONS}")).scalar()
@@ -52,7 +52,7 @@ def check_version(connection: Connection) -> None:
 
 
 def check_path(connection: Connection, direction: Direction, to: int) -> int:
-    """Return the schema version, or 0.
+    """Returns the schema version, or 0.
 
     Raises ``StoreUnavailable`` if the archive is newer than this program, or if ``to`` lies in
     this direction and no migration leads there.
@@ -74,7 +74,7 @@ def _lies_ahead(found: int, direction: Direction, to: int) -> bool:
 
 
 def migrate(connection: Connection, direction: Direction, to: int) -> None:
-    """Migrate to schema ``to``, if that lies in this direction.
+    """Migrates to schema ``to``, if that lies in this direction.
 
     The first process does the work while the others wait. Raises as ``check_path`` does.
     """

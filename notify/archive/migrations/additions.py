@@ -219,19 +219,19 @@ ADDITIONS: Final = (
 
 
 def _read_catalog(connection: Connection) -> set[tuple[str, ...]]:
-    """Return the kind, the table and the name of every table, column and index."""
+    """Returns the kind, the table and the name of every table, column and index."""
     return {tuple(row) for row in connection.exec_driver_sql(_CATALOG[connection.dialect.name])}
 
 
 def are_complete(connection: Connection) -> bool:
-    """Return whether the database has every addition that this program knows."""
+    """Returns whether the database has every addition that this program knows."""
     found = _read_catalog(connection)
     made = all(each.is_made(found) for each in ADDITIONS)
     return made and _highest(connection) >= ADDITIONS[-1].number
 
 
 def add_missing(connection: Connection) -> None:
-    """Make the additions. The caller must hold the lock of ``migrate``."""
+    """Makes the additions. The caller must hold the lock of ``migrate``."""
     for addition in ADDITIONS:
         if not addition.is_made(_read_catalog(connection)):
             for statement in (addition.statement, *addition.then):

@@ -21,7 +21,7 @@ _SUCH_CALLBACKS: Final = f"state != 'opted_out' AND ({_CLOSED} OR {_HAS_SUCH_ID}
 
 
 class _Loss(NamedTuple):
-    """These rows came with the schema ``since``."""
+    """Rows that a downgrade deletes if it goes below the schema ``since``, which added them."""
 
     since: int
     rows: str
@@ -67,7 +67,7 @@ _KEEP_OPT_OUTS: Final = (
 
 
 def losses(connection: Connection, found: int, to: int) -> dict[str, int]:
-    """Count what a downgrade from the schema ``found`` deletes. This reads whole tables."""
+    """Counts what a downgrade from the schema ``found`` deletes. This reads whole tables."""
     counts = {
         loss.what: int(connection.execute(text(f"SELECT count(*) FROM {loss.rows}")).scalar_one())
         for loss in _LOSSES
@@ -77,7 +77,7 @@ def losses(connection: Connection, found: int, to: int) -> dict[str, int]:
 
 
 def remove_unreadable(connection: Connection, found: int, to: int) -> None:
-    """Prepare the rows for the migrations from the schema ``found`` back to ``to``."""
+    """Prepares the rows for the migrations from the schema ``found`` back to ``to``."""
     if to < _WITH_PEOPLE <= found:
         for statement in _REMOVALS:
             connection.execute(text(statement))

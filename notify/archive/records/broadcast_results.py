@@ -23,7 +23,7 @@ _RECORDS: Final = NOTIFICATIONS.c
 
 
 def count_results(archive: Database, id: str) -> Counter[Result]:
-    """Count the runs that have a stored result."""
+    """Counts the runs that have a stored result."""
     # SQLite counts five ranges in half the time that it takes to group one.
     counts = (select(func.count()).where(_has(id, each)).scalar_subquery() for each in Result)
     with archive.reading() as connection:
@@ -31,7 +31,7 @@ def count_results(archive: Database, id: str) -> Counter[Result]:
 
 
 def count_causes(archive: Database, id: str, result: Result) -> Counter[str]:
-    """Count the runs with one result by its cause, which is "" if there is none."""
+    """Counts the runs with one result by its cause, which is "" if there is none."""
     query = select(_RECORDS.result_cause, func.count()).where(_has(id, result))
     with archive.reading() as connection:
         rows = connection.execute(query.group_by(_RECORDS.result_cause))
@@ -39,7 +39,7 @@ def count_causes(archive: Database, id: str, result: Result) -> Counter[str]:
 
 
 def count_held(archive: Database, id: str, *, after: int, before: datetime) -> int:
-    """Count the runs ``after`` a page that were queued ``before``, and wait without a message."""
+    """Counts the runs ``after`` a page that were queued ``before``, and wait without a message."""
     # As expressions, the state and the time fit no index that spans all broadcasts.
     query = select(func.count()).where(
         _has(id, Result.PENDING),
@@ -61,7 +61,7 @@ def runs_with_result(
     after: int = 0,
     limit: int,
 ) -> Page[NotificationRecord, int]:
-    """Return a page of runs in the order in which they were recorded, and the next ``after``."""
+    """Returns a page of runs in the order in which they were recorded, and the next ``after``."""
     query = select(NOTIFICATIONS).where(_has(id, result), _RECORDS.seq > after)
     if cause is not None:
         query = query.where(func.coalesce(_RECORDS.result_cause, "") == clean(cause))

@@ -60,7 +60,7 @@ SELECT set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin'
 
 
 def count_descendants(archive: Database, id: str) -> StateCounts:
-    """Count all but the digests. One whose id was taken has no record, and counts as failed."""
+    """Counts all but the digests. One whose id was taken has no record, and counts as failed."""
     with _reading(archive) as connection:
         counts = _count_labelled(connection, id)
         if _has_digests(connection, id):
@@ -111,7 +111,7 @@ def _first_letter_with(column: str) -> Select[Any]:
 
 
 def _count_labelled(connection: Connection, id: str) -> StateCounts:
-    """Count each state and channel as a range of the index, which is much faster than grouping."""
+    """Counts each state and channel as a range of the index, which is much faster than grouping."""
     rows = connection.execute(
         _count_ranges(), {"id": clean(id), "label": label_key(BROADCAST_LABEL, id)}
     )
@@ -135,7 +135,7 @@ def _count_labelled(connection: Connection, id: str) -> StateCounts:
 
 @cache
 def _count_ranges() -> Select[Any]:
-    """Select each channel and state, with the number of records that have the parent's label."""
+    """Selects each channel and state, with the number of records that have the parent's label."""
     states, channels = table_of_names(STATES), table_of_names(CHANNELS)
     state, channel = states.c.name, channels.c.name
     entries = select(func.count()).where(
@@ -151,7 +151,7 @@ def _count_ranges() -> Select[Any]:
 
 
 def count_taken(archive: Database, id: str) -> Counter[str]:
-    """Count by channel the descendants whose ids unrelated notifications have."""
+    """Counts by channel the descendants whose ids unrelated notifications have."""
     with _reading(archive) as connection:
         if not _may_have_conflicts(connection, id):
             return Counter()
@@ -161,7 +161,7 @@ def count_taken(archive: Database, id: str) -> Counter[str]:
 
 
 def count_digests(archive: Database, id: str) -> Counter[str | None]:
-    """Count by state the digests that have one of a broadcast's runs."""
+    """Counts by state the digests that have one of a broadcast's runs."""
     links = _links(id)
     state = select(_RECORDS.state).where(_RECORDS.id == links.c.digest, _LATEST).scalar_subquery()
     states = select(state.label("state")).select_from(links).subquery().c.state
@@ -171,7 +171,7 @@ def count_digests(archive: Database, id: str) -> Counter[str | None]:
 
 
 def descendant_ids(archive: Database, id: str) -> list[str]:
-    """Return the ids outside digests, also those that were taken. For a small family."""
+    """Returns the ids outside digests, also those that were taken. For a small family."""
     recorded = _labelled(id).join(NOTIFICATIONS, _RECORDS.seq == _INDEX.seq)
     queries = recorded.add_columns(_RECORDS.id), _conflicts(id, _LETTERS.id)
     with _reading(archive) as connection:
@@ -181,7 +181,7 @@ def descendant_ids(archive: Database, id: str) -> list[str]:
 def open_failures(
     archive: Database, id: str, *, limit: int, cancelled_at: datetime | None = None
 ) -> list[NotificationRecord]:
-    """Return descendants that have failed unintentionally, and whose dead letter is not closed.
+    """Returns descendants that have failed unintentionally, and whose dead letter is not closed.
 
     Of a family that was cancelled, these are only the ones that were replayed afterwards.
     """
@@ -213,9 +213,9 @@ def _in_states(id: str, states: Collection[State]) -> list[Select[Any]]:
 def open_concerns(
     archive: Database, id: str, keep_sent: float, *, limit: int
 ) -> tuple[list[NotificationRecord], bool]:
-    """Return the ``Judgment.concerns`` of a broadcast's runs whose dead letters are not closed.
+    """Returns the ``Judgment.concerns`` of a broadcast's runs whose dead letters are not closed.
 
-    Also return whether records from before the upgrade still lack their results.
+    Also returns whether records from before the upgrade still lack their results.
     """
     runs = NOTIFICATIONS.alias("runs")
     named = runs.c.result_concerns
@@ -319,7 +319,7 @@ def _letter_state() -> ColumnElement[str]:
 
 
 def _conflicts(id: str, *columns: Any) -> Select[Any]:
-    """Select from the dead letters of the descendants whose ids unrelated notifications have."""
+    """Selects from the dead letters of the descendants whose ids unrelated notifications have."""
     links = _links(id)
     own = select(*columns).select_from(LABELS)
     own = own.where(LABELS.c.name == BROADCAST_LABEL, LABELS.c.value == clean(id))

@@ -36,7 +36,7 @@ _PAGE: Final = 1000
 
 
 def items_of(archive: Database, digest: str, limit: int | None = None) -> list[NotificationRecord]:
-    """Return a digest's items, newest first. Those that were taken out of it are cancelled."""
+    """Returns a digest's items, newest first. Those that were taken out of it are cancelled."""
     query = select(NOTIFICATIONS).where(_RECORDS.digest == clean(digest))
     query = query.order_by(_RECORDS.created_at.desc()).limit(limit)
     with archive.reading() as connection:
@@ -47,7 +47,8 @@ def items_of(archive: Database, digest: str, limit: int | None = None) -> list[N
 
 
 def _unlinked_items(connection: Connection, digest: str) -> list[NotificationRecord]:
-    """Those that ``link_remaining`` has not reached yet are among the runs of the same person."""
+    """Returns the digest's items that ``link_remaining`` has not reached, from its person's
+    runs."""
     if connection.execute(_select_unlinked(1)).first() is None:
         return []
     person = connection.scalar(select(_RECORDS.recipient_key).where(_RECORDS.id == clean(digest)))
@@ -57,7 +58,7 @@ def _unlinked_items(connection: Connection, digest: str) -> list[NotificationRec
 
 
 def digests_of(archive: Database, items: Collection[str]) -> dict[str, str]:
-    """Return the digest that each of these runs is in, or was taken out of, if any."""
+    """Returns the digest that each of these runs is in, or was taken out of, if any."""
     with archive.reading() as connection:
         query = select(_RECORDS.id, _RECORDS.digest).where(among(connection, _RECORDS.id, items))
         return {id: digest for id, digest in connection.execute(query) if digest}
@@ -73,7 +74,7 @@ def digests_of_broadcast(
 
 
 def select_links(broadcast: str) -> Select[Any]:
-    """Select the links of a broadcast's items from an index. No two of them share a digest."""
+    """Selects the links of a broadcast's items from an index. No two of them share a digest."""
     # As expressions they fit no index, so that a join has to begin with the links.
     columns = (
         func.coalesce(_RECORDS.digest, "").label("digest"),
@@ -88,8 +89,11 @@ def _is_of_broadcast(id: str) -> ColumnElement[bool]:
 
 
 def has_no_needed_link() -> ColumnElement[bool]:
-    """False for an item whose digest has a dead letter or an inbox item. Cancelling and withdrawing
-    find those through the link."""
+    """Returns the condition that a record has no link to a digest that is still needed.
+
+    False for an item whose digest has a dead letter or an inbox item. Cancelling and withdrawing
+    find those through the link.
+    """
     digest, letter = _RECORDS.digest, DEAD_LETTERS.c.id
     own, of_messages, in_inbox = (
         select(func.count()).where(each).correlate(NOTIFICATIONS).scalar_subquery()
@@ -103,7 +107,7 @@ def has_no_needed_link() -> ColumnElement[bool]:
 
 
 def link_written(connection: Connection, records: Iterable[NotificationRecord]) -> None:
-    """Update the links that these records bear on. The caller has locked and written them."""
+    """Updates the links that these records bear on. The caller has locked and written them."""
     ids = set[str]()
     for record in records:
         if record.kind is Kind.RUN and joined_digest(record.id, record.attempts):
@@ -122,7 +126,7 @@ def any_unlinked(archive: Database) -> bool:
 
 
 def link_remaining(connection: Connection) -> None:
-    """Link a page of the items that an earlier release has written. The caller has the lock."""
+    """Links a page of the items that an earlier release has written. The caller has the lock."""
     _link(connection, _select_unlinked(_PAGE))
 
 

@@ -22,14 +22,14 @@ _MAY_ARRIVE: Final = (State.WAITING, State.SENT, State.DELIVERED, State.UNKNOWN)
 
 
 def lacks_its_items(record: NotificationRecord) -> bool:
-    """Whether it has ended because Redis no longer had a digest's items."""
+    """Whether the notification has ended because Redis no longer had a digest's items."""
     return record.reason == Reason.EXPIRED and record.code == Memory.DIGEST_ITEMS
 
 
 def unsent_items(
     connection: Connection, written: Iterable[NotificationRecord]
 ) -> list[NotificationRecord]:
-    """Return the failed records that follow from these. A digest may come before its items."""
+    """Returns the failed records that follow from these. A digest may come before its items."""
     ids = set[str]()
     for each in written:
         if lacks_its_items(each) and each.kind is Kind.DIGEST:

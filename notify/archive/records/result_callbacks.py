@@ -24,7 +24,7 @@ _RECORDS: Final = NOTIFICATIONS.c
 def insert_result_callbacks(
     connection: Connection, seqs: Collection[int], subscriptions: Subscriptions
 ) -> None:
-    """Store the webhooks for these records, whose results this transaction has just changed."""
+    """Stores the webhooks for these records, whose results this transaction has just changed."""
     if not seqs:
         return
     own = among(connection, _RECORDS.seq, seqs), _RECORDS.callback.is_not(None)
@@ -57,9 +57,9 @@ def insert_result_callbacks(
 
 
 def delete_orphans(archive: Database, after: int) -> int:
-    """Delete, in one page, the rows whose records an earlier release has pruned or erased.
+    """Deletes, in one page, the rows whose records an earlier release has pruned or erased.
 
-    Return the ``after`` of the next page, which is 0 after the last.
+    Returns the ``after`` of the next page, which is 0 after the last.
     """
     same = _RECORDS.id == _OUTBOX.id, _RECORDS.generation == _OUTBOX.generation
     records = select(func.count()).where(*same).scalar_subquery()

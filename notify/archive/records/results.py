@@ -47,7 +47,7 @@ def has_unjudged(meta: Mapping[str, int]) -> bool:
 
 
 def update_results(archive: Database, keep_sent: float) -> bool:
-    """Judge a page of new changes, and one of earlier records. Return whether more remain."""
+    """Judges a page of new changes, and one of earlier records. Returns whether more remain."""
     pending = read_pending(archive)
     meta = pending.meta
     followed, unfilled, counter = meta.get(_FOLLOWED, 0), meta.get(_UNFILLED, 0), meta[LAST_RECORD]
@@ -62,9 +62,9 @@ def update_results(archive: Database, keep_sent: float) -> bool:
 def preview_results(
     connection: Connection, keep_sent: float
 ) -> tuple[list[tuple[FamilyRecord, Judgment]], bool]:
-    """Judge the newest changes that the archiver has not judged yet, and store nothing.
+    """Judges the newest changes that the archiver has not judged yet, and stores nothing.
 
-    Also return whether records from before the upgrade still lack their results.
+    Also returns whether records from before the upgrade still lack their results.
     """
     meta, judged = _read_cursors(connection), []
     if (followed := meta.get(_FOLLOWED, 0)) < (last := meta[LAST_RECORD]):
@@ -74,7 +74,7 @@ def preview_results(
 
 
 def note_conflicts(connection: Connection, letters: Iterable[DeadLetter]) -> None:
-    """Count it as a change of a run that its message's id was taken, which leaves no record."""
+    """Counts it as a change of a run that its message's id was taken, which leaves no record."""
     conflicts = (each for each in letters if each.reason == Reason.CONFLICT)
     if runs := {clean(id) for each in conflicts if (id := InternalLabels(each.labels).run)}:
         query = select(_RECORDS.seq, _RECORDS.latest).where(among(connection, _RECORDS.id, runs))
@@ -84,7 +84,7 @@ def note_conflicts(connection: Connection, letters: Iterable[DeadLetter]) -> Non
 
 
 def judge_again(connection: Connection, seqs: Sequence[int], keep_sent: float) -> None:
-    """Count these records as changed, and store the results that follow, without callbacks."""
+    """Counts these records as changed, and stores the results that follow, without callbacks."""
     numbers = _take_numbers(connection, len(seqs))
     rows = [{"seq": seq, "change": n} for seq, n in zip(seqs, numbers, strict=True)]
     update_rows(connection, NOTIFICATIONS, rows)
@@ -131,22 +131,22 @@ def _end_of_page(connection: Connection, after: int, counter: int) -> int:
 
 
 def _before_page(connection: Connection, last: int, size: int) -> int:
-    """Return the number of the change that precedes the ``size`` changes up to ``last``, or 0."""
+    """Returns the number of the change that precedes the ``size`` changes up to ``last``, or 0."""
     page = select(_RECORDS.change).where(_RECORDS.change <= last).order_by(_RECORDS.change.desc())
     return connection.scalar(page.offset(size).limit(1)) or 0
 
 
 def _move(connection: Connection, cursor: str, old: int, new: int) -> bool:
-    """Return False if another archiver has moved the cursor first."""
+    """Moves a cursor. Returns False if another archiver has moved it first."""
     return bool(connection.execute(_MOVE, {"cursor": cursor, "old": old, "value": new}).rowcount)
 
 
 def _store(
     connection: Connection, judged: Sequence[tuple[FamilyRecord, Judgment]], *, is_backfill: bool
 ) -> list[int]:
-    """Write the judgments that differ, unless their records have changed since they were read.
+    """Writes the judgments that differ, unless their records have changed since they were read.
 
-    Return the ``seq`` of each record with a new result.
+    Returns the ``seq`` of each record with a new result.
     """
     differing = {run.seq: (run, new) for run, new in judged if new != run.stored}
     if not differing:

@@ -68,13 +68,13 @@ _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 @lru_cache(1024)
 def label_key(name: str, value: str) -> int:
-    """Return the 64-bit hash that stands for a label in the table of labels."""
+    """Returns the 64-bit hash that stands for a label in the table of labels."""
     hashed = blake2b(f"{name}={value}".encode(errors="replace"), digest_size=8)
     return int.from_bytes(hashed.digest(), signed=True)
 
 
 def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) -> dict[str, Any]:
-    """Return the row of ``notifications`` for a record. No content makes this raise."""
+    """Returns the row of ``notifications`` for a record. No content makes this raise."""
     application, colon, _ = record.id.partition(":")
     texts = _get_texts(record)
     # One look at all texts together is enough for nearly every record.
@@ -101,7 +101,7 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
 
 
 def outcome_row(record: NotificationRecord, seq: int, change: int) -> dict[str, Any]:
-    """Return the columns of ``record_row`` that can differ if ``differ_in_outcome_only`` holds."""
+    """Returns the columns of ``record_row`` that can differ if ``differ_in_outcome_only`` holds."""
     return {
         "seq": seq,
         "change": change,
@@ -121,7 +121,7 @@ def copies_column(copies: Sequence[CopyRecord]) -> str | None:
 
 
 def label_row(label: tuple[str, str], row: dict[str, Any]) -> dict[str, Any]:
-    """Return the row of ``notification_labels`` for one label of a row of ``notifications``."""
+    """Returns the row of ``notification_labels`` for one label of a row of ``notifications``."""
     return {
         "label": label_key(*label),
         "state": row["state"],
@@ -132,7 +132,7 @@ def label_row(label: tuple[str, str], row: dict[str, Any]) -> dict[str, Any]:
 
 
 def record_from_row(row: Row[Any]) -> NotificationRecord:
-    """Read a row that begins with all columns of ``notifications``."""
+    """Reads a row that begins with all columns of ``notifications``."""
     # Reading a row's values by position takes a tenth of the time that names take.
     labels, attempts, copies, state, created_at, changed_at, sent_at = _get_encoded(row)
     record = NotificationRecord(
@@ -159,7 +159,7 @@ def _was_interrupted(record: NotificationRecord) -> bool:
 
 
 def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
-    """Return the record of a dead letter.
+    """Returns the record of a dead letter.
 
     A message without an id or a channel has none. Nor has a conflict, whose id is another's.
     """

@@ -49,7 +49,7 @@ class FamilyRecord(NamedTuple):
 def judge_changes(
     connection: Connection, after: int, last: int, kept_since: datetime
 ) -> list[tuple[FamilyRecord, Judgment]]:
-    """Judge the runs that these changes bear on. Records before ``kept_since`` may be purged."""
+    """Judges the runs that these changes bear on. Records before ``kept_since`` may be purged."""
     families = _Families(connection, kept_since)
     changed = families.read({*_changed_parents(connection, after, last)})
     if digests := [each.outcome.id for each in changed if each.kind is Kind.DIGEST]:
@@ -62,7 +62,7 @@ def judge_changes(
 
 
 def _changed_parents(connection: Connection, after: int, last: int) -> Iterator[str]:
-    """Yield the ids of the runs and digests that have changed, or whose messages have."""
+    """Yields the ids of the runs and digests that have changed, or whose messages have."""
     for id, channel in connection.execute(_CHANGED, {"first": after + 1, "last": last}).all():
         yield id if channel == PERSON else id.rpartition(":")[0]
 
@@ -77,7 +77,7 @@ class _Families:
         self._taken: set[str] = set()
 
     def read(self, ids: Collection[str]) -> list[FamilyRecord]:
-        """Read and return those that have a record, and were not read before."""
+        """Reads and returns the records of those ids that were not read before."""
         if not (new := [clean(id) for id in ids if id not in self._members]):
             return []
         query = select(*_RECORDS[_COLUMNS]).where(among(self._connection, _RECORDS.id, new))
@@ -103,7 +103,7 @@ class _Families:
         return [*found.values()]
 
     def read_messages(self, parents: Collection[FamilyRecord]) -> None:
-        """Read the messages, and the dead letters of those whose ids were taken."""
+        """Reads the messages, and the dead letters of those whose ids were taken."""
         owners = {id: each.outcome.id for each in parents for id in message_ids(each.history)}
         self.read(owners)
         if missing := [clean(id) for id, owner in owners.items() if not self._own(id, owner)]:

@@ -24,7 +24,8 @@ class LetterStanding(NamedTuple):
 
 
 def latest_records(archive: Database, since: datetime) -> Iterator[list[NotificationRecord]]:
-    """Yield pages of the latest generations that have changed since then, the last change first."""
+    """Yields pages of the latest generations that have changed since then, the last change
+    first."""
     page = query = select(NOTIFICATIONS).order_by(_RECORDS.change.desc()).limit(_PAGE)
     oldest = micros(since)
     while True:
@@ -49,7 +50,7 @@ def has_open_records(archive: Database, since: datetime, until: datetime) -> boo
 def letter_summaries(
     archive: Database, ids: Collection[str]
 ) -> dict[tuple[str, int], LetterStanding]:
-    """Return the dead letters of these ids, by id and generation. A conflict is another's."""
+    """Returns the dead letters of these ids, by id and generation. A conflict is another's."""
     letters = DEAD_LETTERS.c
     query = select(*letters["id", "generation", "digest", "state", "reason"])
     with archive.reading() as connection:
@@ -61,7 +62,7 @@ def letter_summaries(
 
 
 def close_replayed_letters(archive: Database, records: Iterable[NotificationRecord]) -> None:
-    """Mark the dead letters of these records' earlier generations as replayed."""
+    """Marks the dead letters of these records' earlier generations as replayed."""
     letters = DEAD_LETTERS.c
     unreplayed = (letters.state + "").in_((OPEN, DISMISSED)), letters.reason != str(Reason.CONFLICT)
     with archive.writing() as connection:

@@ -98,7 +98,7 @@ class RecordFilter:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecordPage:
-    """``next`` is None on the last page. A list of changes has no last page."""
+    """A page of records. ``next`` is None on the last page. A list of changes has no last page."""
 
     records: list[NotificationRecord] = field(default_factory=list)
     next: str | None = None
@@ -107,7 +107,7 @@ class RecordPage:
 
 
 def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
-    """Return one page. Raises ``InvalidInput`` for a cursor that no page has given."""
+    """Returns one page. Raises ``InvalidInput`` for a cursor that no page has given."""
     if wanted.changed_after is not None:
         return _changes(connection, wanted)
     horizon = None
@@ -131,12 +131,12 @@ def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
 
 
 def cursor_before(time: datetime) -> str:
-    """Return the cursor of the page that begins with the newest record before this time."""
+    """Returns the cursor of the page that begins with the newest record before this time."""
     return f"{micros(time)}_0"
 
 
 def cursor_time(wanted: RecordFilter) -> datetime | None:
-    """Return the time at which the filter's page begins. Raises ``InvalidInput``."""
+    """Returns the time at which the filter's page begins. Raises ``InvalidInput``."""
     position = _cursor_position(wanted)
     try:
         return instant(position[0]) if position else None
@@ -153,7 +153,7 @@ def _cursor_position(wanted: RecordFilter) -> Position | None:
 
 
 def _select_lookup(wanted: RecordFilter) -> Select[Any]:
-    """Select the positions of a page, and of one row more."""
+    """Selects the positions of a page, and of one row more."""
     columns = NOTIFICATIONS.c
     query = select(columns.created_at, columns.seq)
     query = query.where(*_conditions(wanted), *_within(columns.created_at, wanted))
@@ -182,7 +182,7 @@ def _listing(wanted: RecordFilter) -> Listing:
 
 
 def _select_newest(parts: Sequence[Select[Any]], limit: int) -> Select[Any]:
-    """Merge queries for positions, and select the records at the newest of them."""
+    """Merges queries for positions, and selects the records at the newest of them."""
     columns = NOTIFICATIONS.c
     merged = union_all(*(part.subquery().select() for part in parts)).subquery().c
     newest = select(merged.seq).order_by(merged.created_at.desc(), merged.seq.desc())
@@ -195,7 +195,7 @@ def _label_keys(wanted: RecordFilter) -> list[int]:
 
 
 def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
-    """Return the records that have changed since the filter's cursor, in that order."""
+    """Returns the records that have changed since the filter's cursor, in that order."""
     columns, after = NOTIFICATIONS.c, wanted.cursor or wanted.changed_after or "0"
     last = connection.execute(select(META.c.value).where(CHANGES)).scalar_one()
     # A cursor from the future is that of another archive, or from before a backup was restored.
@@ -221,7 +221,7 @@ def _is_lookup(wanted: RecordFilter) -> bool:
 
 
 def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
-    """Return the filter's conditions on a row, except those on its time."""
+    """Returns the filter's conditions on a row, except those on its time."""
     columns = NOTIFICATIONS.c
     found = [
         columns[name] == clean(value, MAX_TEXT)

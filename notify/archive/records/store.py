@@ -60,12 +60,12 @@ class RecordStore(Database):
     """Adds, finds and purges records. Every method raises ``StoreUnavailable``."""
 
     def add(self, records: Iterable[NotificationRecord]) -> int:
-        """Save the records in one transaction, and return how many of them were news."""
+        """Saves the records in one transaction, and returns how many of them were news."""
         with self.writing() as connection:
             return len(save_records(connection, records, self.subscriptions))
 
     def add_receipts(self, receipts: Iterable[DeliveryReceipt], *, writers: int = 1) -> int:
-        """Save the receipts and apply them; return how many were new.
+        """Saves the receipts and applies them; returns how many were new.
 
         That is one transaction, unless there are several ``writers`` on PostgreSQL.
         """
@@ -86,7 +86,7 @@ class RecordStore(Database):
             return new + save_receipts(connection, receipts, self.subscriptions)
 
     def link_digest_items(self) -> bool:
-        """Link some items that an earlier release has written; return whether there were any."""
+        """Links some items that an earlier release has written; returns whether there were any."""
         if found := digest_items.any_unlinked(self):
             with self.writing() as connection:
                 lock_records(connection)
@@ -94,7 +94,7 @@ class RecordStore(Database):
         return found
 
     def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
-        """Return the receipts of those notifications that have any, oldest first."""
+        """Returns the receipts of those notifications that have any, oldest first."""
         columns, records = RECEIPTS.c, NOTIFICATIONS.c
         query = select(RECEIPTS).where(
             columns.id.in_([clean(id) for id in ids]), ~columns.unmatched
@@ -114,7 +114,8 @@ class RecordStore(Database):
         return found
 
     def due_receipts(self, limit: int, after: DueReceipt | None = None) -> list[DueReceipt]:
-        """Return the oldest receipts whose effects on Redis are pending, or those ``after`` one."""
+        """Returns the oldest receipts whose effects on Redis are pending, or those ``after``
+        one."""
         order = RECEIPTS.c.received_at, RECEIPTS.c.identity
         query = select(RECEIPTS).where(RECEIPTS.c.due).order_by(*order).limit(limit)
         if after:
@@ -132,7 +133,7 @@ class RecordStore(Database):
             ]
 
     def finish_receipts(self, receipts: Iterable[DueReceipt]) -> None:
-        """Record that the effects of these receipts were applied."""
+        """Records that the effects of these receipts were applied."""
         done = RECEIPTS.c.identity.in_([each.identity for each in receipts])
         with self.writing() as connection:
             connection.execute(update(RECEIPTS).where(done).values(due=False))
@@ -140,7 +141,7 @@ class RecordStore(Database):
     def sweep_receipts(
         self, *, stray_before: datetime, delete_before: datetime, limit: int
     ) -> tuple[Sequence[str], int]:
-        """Mark unmatched receipts as stray, and delete old strays; at most ``limit`` of each.
+        """Marks unmatched receipts as stray, and deletes old strays; at most ``limit`` of each.
 
         Returns the provider of each new stray, and the number of deleted ones.
         """
@@ -156,7 +157,7 @@ class RecordStore(Database):
         return providers, deleted
 
     def callbacks(self, id: str) -> list[CallbackEvent]:
-        """Return the states, and then the results, that are reported to a notification's
+        """Returns the states, and then the results, that are reported to a notification's
         application, each oldest first."""
         found: list[CallbackEvent] = []
         with self.reading() as connection:
@@ -176,7 +177,7 @@ class RecordStore(Database):
         return found
 
     def get(self, id: str) -> list[NotificationRecord]:
-        """Return the generations of a notification, oldest first."""
+        """Returns the generations of a notification, oldest first."""
         query = select(NOTIFICATIONS).where(NOTIFICATIONS.c.id == clean(id))
         with self.reading() as connection:
             return [*map(record_from_row, connection.execute(query.order_by("generation")))]
@@ -191,45 +192,45 @@ class RecordStore(Database):
         return found
 
     def find(self, wanted: RecordFilter) -> RecordPage:
-        """Return one page. Raises ``InvalidInput`` for a cursor that no page has given."""
+        """Returns one page. Raises ``InvalidInput`` for a cursor that no page has given."""
         with self.reading() as connection:
             return find_records(connection, wanted)
 
     def activity(self, since: datetime, until: datetime) -> list[ActivityCount]:
-        """Return the counts of the quarters of an hour that overlap this time, oldest first."""
+        """Returns the counts of the quarters of an hour that overlap this time, oldest first."""
         return self.activity_by_period(sums.quarters(since, until))
 
     def activity_by_period(self, periods: Periods) -> list[ActivityCount]:
-        """Return the counts of each period, oldest first."""
+        """Returns the counts of each period, oldest first."""
         with self.reading() as connection:
             return sums.read_activity(connection, periods)
 
     def application_activity(
         self, periods: Periods, names: Collection[str], states: Collection[State]
     ) -> list[ApplicationCount]:
-        """Return how many notifications of these applications reached these states."""
+        """Returns how many notifications of these applications reached these states."""
         with self.reading() as connection:
             return sums.read_application_activity(connection, periods, names, states)
 
     def provider_errors(self, periods: Periods) -> dict[tuple[str, str], int]:
-        """Return the number of failed attempts, by channel and provider."""
+        """Returns the number of failed attempts, by channel and provider."""
         with self.reading() as connection:
             return sums.read_provider_errors(connection, periods)
 
     def deliveries(self, periods: Periods) -> list[DeliveryCount]:
-        """Return how many messages were sent in each period, and what their receipts say."""
+        """Returns how many messages were sent in each period, and what their receipts say."""
         with self.reading() as connection:
             return sums.read_deliveries(connection, periods)
 
     def recent_prefixes(self) -> dict[str, int]:
-        """Return the prefixes of recent ids, each with a measure of its use, the busiest first."""
+        """Returns the prefixes of recent ids, each with a measure of its use, the busiest first."""
         with self.reading() as connection:
             return sums.recent_prefixes(connection)
 
     def purge(
         self, before: datetime, stop: Callable[[], bool] = lambda: False, *, writers: int = 1
     ) -> int:
-        """Delete the records that last changed before that time, and return their number.
+        """Deletes the records that last changed before that time, and returns their number.
 
         An id stays as long as it has a dead letter, which would otherwise look as if it had never
         been sent again. So does an item while its digest has a dead letter or an inbox item,

@@ -316,7 +316,10 @@ def _add(connection: Connection, table: Table, sums: Mapping[Any, Sequence[float
 
 @cache
 def _upsert(table: Table) -> TextClause:
-    """SQLAlchemy would compile its own form anew for each transaction."""
+    """Returns the statement that inserts a row of sums, or adds to the existing row.
+
+    SQLAlchemy would compile its own form anew for each transaction.
+    """
     names = table.c.keys()
     keys = ", ".join(each.name for each in table.primary_key)
     sums = (each.name for each in table.c if not each.primary_key)

@@ -56,7 +56,10 @@ class NeedsAllPartitions(Exception):
 
 
 class WriteTurn:
-    """``change`` is the last number that it has used. The sums are written at its end."""
+    """A transaction's right to write the records of some partitions, with a block of numbers.
+
+    ``change`` is the last change number that the turn has used. The sums are written at its end.
+    """
 
     def __init__(self, partitions: Collection[int], block: int, counter: int) -> None:
         self.partitions = partitions
@@ -136,7 +139,10 @@ def write_in_turns(
 
 
 def _lock_partitions(connection: Connection, wanted: list[int], most: int) -> list[int]:
-    """It waits only while it holds no partition and no block, so turns cannot deadlock."""
+    """Locks and returns up to ``most`` free partitions, or else waits for the first wanted one.
+
+    It waits only while it holds no partition and no block, so turns cannot deadlock.
+    """
     connection.execute(_SHARE_GATE)
     connection.execute(_COUNTER.with_for_update(read=True, key_share=True))
     if free := [*connection.scalars(_TRY_PARTITIONS, {"numbers": wanted, "most": most})]:

@@ -75,7 +75,7 @@ _COUNT: Final = update(META).where(CHANGES)
 
 
 def lock_records(connection: Connection) -> int:
-    """Keep other writers out until the transaction ends, and return the last change's number.
+    """Keeps other writers out until the transaction ends, and returns the last change's number.
 
     Call it before locking any dead letter, or a receipt that closes that letter would deadlock.
     Within a ``WriteTurn``, only that turn's partitions are locked.
@@ -107,7 +107,7 @@ class _StoredRecords:
 def save_records(
     connection: Connection, records: Iterable[NotificationRecord], subscriptions: Subscriptions
 ) -> list[NotificationRecord]:
-    """Write the records in the caller's transaction, and return those that were news.
+    """Writes the records in the caller's transaction, and returns those that were news.
 
     Repeats and order make no difference, and a state never goes back. An id that is used again
     after the ledger has forgotten it begins anew: the records of its earlier use are deleted.
@@ -127,7 +127,8 @@ def save_records(
 def save_receipts(
     connection: Connection, receipts: Iterable[DeliveryReceipt], subscriptions: Subscriptions
 ) -> int:
-    """Write and apply the receipts in the caller's transaction, and return how many were new."""
+    """Writes and applies the receipts in the caller's transaction, and returns how many were
+    new."""
     change, columns = lock_records(connection), NOTIFICATIONS.c
     new = new_receipts(connection, receipts)
     ids = {each.id for each in new.values() if each.id}
@@ -155,7 +156,7 @@ def save_receipts(
 def receipts_by_partition(
     connection: Connection, receipts: Collection[DeliveryReceipt]
 ) -> dict[int | None, list[DeliveryReceipt]]:
-    """Group receipts by the partitions of their records; None has those that are not known yet."""
+    """Groups receipts by the partitions of their records; None has those that are not known yet."""
     columns, ids = NOTIFICATIONS.c, {}
     if named := {clean(e.provider_id, MAX_TEXT) for e in receipts if e.provider_id and not e.id}:
         theirs = among(connection, columns.provider_id, named), columns.provider_id.is_not(None)
@@ -186,7 +187,10 @@ def _merge(
     change: int,
     subscriptions: Subscriptions,
 ) -> list[NotificationRecord]:
-    """``before`` and the last ``change`` were read under the lock. ``before.known`` is updated."""
+    """Merges records into the stored ones, and returns those that are new or further advanced.
+
+    ``before`` and the last ``change`` were read under the lock. ``before.known`` is updated.
+    """
     columns, known, numbers = NOTIFICATIONS.c, before.known, dict(before.numbers)
     news, counted, failures, replaced = [], [], [], []
     for record in records:
@@ -238,7 +242,7 @@ def _merge(
 def _write_changes(
     connection: Connection, stored: _StoredRecords, numbers: dict[tuple[str, int], tuple[int, int]]
 ) -> None:
-    """Write those of ``stored.known`` whose ``numbers`` have changed."""
+    """Writes those of ``stored.known`` whose ``numbers`` have changed."""
     changed = dict.fromkeys(key[0] for key in numbers if numbers[key] != stored.numbers.get(key))
     rows, labels, outcomes, rewritten = [], [], [], set()
     with_history = []
@@ -275,7 +279,10 @@ def _write_changes(
 
 
 def _progress(record: NotificationRecord) -> tuple[int, datetime]:
-    """An item ends after it was routed if it is withdrawn from its digest, or that expires."""
+    """Returns a sort key for how far a record has advanced.
+
+    An item ends after it was routed if it is withdrawn from its digest, or that expires.
+    """
     withdrawn = record.state is State.CANCELLED and left_its_digest(record.attempts)
     expired = lacks_its_items(record) and record.kind is Kind.RUN
     return len(STATES) if withdrawn or expired else STATES.index(record.state), record.changed_at
@@ -299,7 +306,7 @@ def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool
 def delete_records(
     connection: Connection, ids: Collection[str], *conditions: ColumnElement[bool]
 ) -> int:
-    """Delete the records of these ids that meet the conditions, and return their number."""
+    """Deletes the records of these ids that meet the conditions, and returns their number."""
     if not ids:
         return 0
     lock_records(connection)
@@ -316,7 +323,7 @@ def delete_records(
 
 
 def delete_records_of_letters(connection: Connection, ids: Iterable[str | None]) -> None:
-    """Delete the records that were kept for dead letters of these ids which are gone now."""
+    """Deletes the records that were kept for dead letters of these ids which are gone now."""
     columns, letters = NOTIFICATIONS.c, DEAD_LETTERS.c
     delete_records(
         connection,

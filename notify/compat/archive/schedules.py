@@ -55,7 +55,7 @@ class ScheduleTables(Database):
     """Every method raises ``StoreUnavailable``."""
 
     def numbers(self) -> dict[str, int]:
-        """Return the ``identity`` of the database, its last ``change``, and its ``pulse``, which
+        """Returns the ``identity`` of the database, its last ``change``, and its ``pulse``, which
         counts comparisons with Redis. Empty if there is nothing to take over."""
         query = text("SELECT name, value FROM meta WHERE name LIKE 'schedules%'")
         with self.reading() as connection:
@@ -85,7 +85,7 @@ class ScheduleTables(Database):
         }
 
     def histories(self, names: Sequence[str]) -> dict[str, list[OccurrenceRow]]:
-        """Return the latest occurrences of each schedule, newest first."""
+        """Returns the latest occurrences of each schedule, newest first."""
         query = text(
             "SELECT * FROM (SELECT *, row_number() OVER"
             " (PARTITION BY schedule ORDER BY planned DESC) AS place"
@@ -99,7 +99,7 @@ class ScheduleTables(Database):
         return found
 
     def recently_fired(self) -> Iterator[OccurrenceRow]:
-        """Yield the occurrences whose notifications may still wait in a queue."""
+        """Yields the occurrences whose notifications may still wait in a queue."""
         query = text(
             "SELECT * FROM occurrences WHERE ref LIKE 'schedule:%'"
             " AND actual > (SELECT max(actual) FROM occurrences) - :wait"
@@ -109,7 +109,7 @@ class ScheduleTables(Database):
             yield from map(_occurrence, rows)
 
     def finish(self) -> None:
-        """Note that the schedules are in Redis, so that one which is removed there stays removed.
+        """Notes that the schedules are in Redis, so that one which is removed there stays removed.
 
         The content of one-offs is deleted, as it would have been when they fired.
         """

@@ -13,7 +13,7 @@ _NAMES: Final = ("care_cases", "care_digests", "care_state", "occurrences", "rep
 
 
 def kept_tables(connection: Connection) -> dict[str, Table]:
-    """Return those that this archive has, by name, in types that both databases know."""
+    """Returns those that this archive has, by name, in types that both databases know."""
     found, metadata = inspect(connection), MetaData()
     tables = {}
     for name in sorted({*_NAMES} & {*found.get_table_names()}):

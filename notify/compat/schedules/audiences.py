@@ -16,7 +16,7 @@ _GENERATED: Final = ("v", "template", "template_version")
 
 
 def needs_no_fingerprint(batch: Batch, snapshot: Path) -> bool:
-    """Prepare the snapshot of an old batch, and return whether any rows in it are the right ones.
+    """Prepares the snapshot of an old batch, and returns whether any rows in it are the right ones.
 
     That is so if the batch had not read its rows yet. It is also so for a function's rows, whose
     fingerprint covers the old format: only the snapshot that the batch began with may be used.

@@ -11,7 +11,7 @@ from notify.schedules.store import Schedules
 
 
 def drain_warning(settings: Settings) -> str:
-    """Return what to drain first if 4202b41 ran here last and messages wait, else "".
+    """Returns what to drain first if 4202b41 ran here last and messages wait, else "".
 
     The messages are not looked at, because that would count as a delivery of each. Raises
     ``BrokerUnavailable``.

@@ -14,7 +14,7 @@ WATERMARK: Final = "w"
 
 
 def current_texts(definition: str, meta: str, watermark: str) -> tuple[str, str]:
-    """Return an entry's definition and meta in today's form. Others are returned as they are."""
+    """Returns an entry's definition and meta in today's form. Others are returned as they are."""
     if not watermark:
         return definition, meta
     try:
@@ -30,7 +30,7 @@ def current_texts(definition: str, meta: str, watermark: str) -> tuple[str, str]
 
 
 def current_values(spec: dict[str, Any]) -> dict[str, Any]:
-    """Return a schedule's JSON form as it is today: a file with an encoding was an object."""
+    """Returns a schedule's JSON form as it is today: a file with an encoding was an object."""
     file = spec.get("file")
     if isinstance(file, dict):
         return spec | {"file": file["path"], "encoding": file.get("encoding", "")}

@@ -189,7 +189,7 @@ class ClusterPrograms:
 
 
 def evaluate(node: Program, expression: str) -> str:
-    """Return what ``rabbitmqctl eval`` prints for a running node. Raises ``Unavailable``."""
+    """Returns what ``rabbitmqctl eval`` prints for a running node. Raises ``Unavailable``."""
     control = Path(node.command[0]).with_name("rabbitmqctl")
     try:
         return subprocess.check_output(

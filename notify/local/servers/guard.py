@@ -69,7 +69,7 @@ def keep_descriptors_from_children() -> None:
 
 
 def spawn(command: list[str]) -> int:
-    """Start the command; return once it runs, so that no signal to it can be lost."""
+    """Starts the command; returns once it runs, so that no signal to it can be lost."""
     guard = os.getpid()
     running, closed_by_exec = os.pipe()
     child = os.fork()
@@ -82,7 +82,7 @@ def spawn(command: list[str]) -> int:
 
 
 def exec_command(command: list[str], guard: int) -> None:
-    """Turn this fork into the command; never returns."""
+    """Turns this fork into the command; never returns."""
     try:
         os.setsid()
         prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -97,7 +97,7 @@ def exec_command(command: list[str], guard: int) -> None:
 
 
 def reap(child: int) -> int | None:
-    """Reap whatever has ended; the child's exit code if it is among them."""
+    """Reaps whatever has ended; the child's exit code if it is among them."""
     with suppress(ChildProcessError):
         while True:
             pid, status = os.waitpid(-1, os.WNOHANG)
@@ -109,7 +109,7 @@ def reap(child: int) -> int | None:
 
 
 def watch(child: int, parent: int, signals: int) -> int | None:
-    """Wait for the child's exit code, or for a reason to stop it (None)."""
+    """Waits for the child's exit code, or for a reason to stop it (None)."""
     while os.getppid() == parent:
         ready, _, _ = select.select([0, signals], [], [], TICK)
         if 0 in ready or (signals in ready and STOPPING.intersection(os.read(signals, 512))):
@@ -121,7 +121,7 @@ def watch(child: int, parent: int, signals: int) -> int | None:
 
 
 def stop(child: int, signals: int) -> int:
-    """End the child: with SIGTERM, and after the grace period with SIGKILL."""
+    """Ends the child: with SIGTERM, and after the grace period with SIGKILL."""
     signal_group(child, signal.SIGTERM)
     deadline = time.monotonic() + GRACE
     while (code := reap(child)) is None and (left := deadline - time.monotonic()) > 0:
@@ -138,7 +138,7 @@ def signal_group(leader: int, number: signal.Signals) -> None:
 
 
 def sweep() -> None:
-    """Kill and reap all that is left below this process; orphans come to it to be reaped."""
+    """Kills and reaps all that is left below this process; orphans come to it to be reaped."""
     with suppress(ChildProcessError):
         while True:
             for pid in descendants(os.getpid()):

@@ -53,7 +53,7 @@ class PrivateNetwork:
         self._entered.close()
 
     def plug_in(self, address: str, hostname: str) -> None:
-        """Add a host. As after a boot, it knows no connection that its address had before."""
+        """Adds a host. As after a boot, it knows no connection that its address had before."""
         bridge = f"/proc/{os.getpid()}/fd/{self._namespaces[BRIDGE_ADDRESS][0]}"
         with _namespaces_restored():
             self._create_namespaces(address)
@@ -64,12 +64,12 @@ class PrivateNetwork:
             _ip(f"link set dev to-{address} master eth0 up")
 
     def unplug(self, address: str) -> None:
-        """Permanently remove a host from the network; its processes are not touched."""
+        """Permanently removes a host from the network; its processes are not touched."""
         with self.on_host(BRIDGE_ADDRESS):
             _ip(f"link delete dev to-{address}")
 
     def partition(self, address: str, *, cut: bool) -> None:
-        """Cut a host off from the other hosts, or reconnect it. The caller still reaches all."""
+        """Cuts a host off from the other hosts, or reconnects it. The caller still reaches all."""
         others = [each for each in self._addresses if each != address]
         for host, peers in ((address, others), *((each, [address]) for each in others)):
             with self.on_host(host):
@@ -77,7 +77,7 @@ class PrivateNetwork:
 
     @contextmanager
     def on_host(self, address: str) -> Iterator[None]:
-        """Move the calling thread to that host for the time of the block."""
+        """Moves the calling thread to that host for the time of the block."""
         with _namespaces_restored():
             for descriptor in self._namespaces[address]:
                 _libc("setns", descriptor, 0)
@@ -99,7 +99,7 @@ class PrivateNetwork:
 
 @contextmanager
 def _namespaces_restored() -> Iterator[None]:
-    """Bring the calling thread back to its present namespaces at the end of the block."""
+    """Brings the calling thread back to its present namespaces at the end of the block."""
     with ExitStack() as stack:
         for descriptor in _open_namespaces(stack):
             stack.callback(_libc, "setns", descriptor, 0)
@@ -107,7 +107,7 @@ def _namespaces_restored() -> Iterator[None]:
 
 
 def _open_namespaces(stack: ExitStack) -> list[int]:
-    """Return descriptors of the calling thread's namespaces, which close with the stack."""
+    """Returns descriptors of the calling thread's namespaces, which close with the stack."""
     descriptors = [os.open(f"/proc/thread-self/ns/{name}", os.O_RDONLY) for name in _NAMESPACES]
     for descriptor in descriptors:
         stack.callback(os.close, descriptor)
@@ -115,7 +115,7 @@ def _open_namespaces(stack: ExitStack) -> list[int]:
 
 
 def _libc(function: str, *arguments: int) -> None:
-    """Call ``unshare`` or ``setns``, which the module ``os`` has only from Python 3.12 on."""
+    """Calls ``unshare`` or ``setns``, which the module ``os`` has only from Python 3.12 on."""
     if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
         raise Unavailable(
             f"cannot use network namespaces: {os.strerror(ctypes.get_errno())}; they need root,"

@@ -70,7 +70,7 @@ def _lock(port: int, held: ExitStack) -> bool:
 
 
 def _bind(port: int, held: ExitStack) -> int | None:
-    """Hold the port until the stack closes; None when somebody has it."""
+    """Holds the port until the stack closes; None when somebody has it."""
     listener = held.enter_context(socket.socket())
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:

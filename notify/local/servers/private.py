@@ -80,7 +80,7 @@ class PrivateServers:
         self._redis: ServerProcess | None = None
 
     def __enter__(self) -> Servers:
-        """Start the servers. Raises ``Unavailable`` with one line that says what is wrong."""
+        """Starts the servers. Raises ``Unavailable`` with one line that says what is wrong."""
         try:
             with ExitStack() as starting:
                 servers = self._start(starting)
@@ -118,13 +118,13 @@ class PrivateServers:
         self.start_broker()
 
     def replace_broker(self) -> None:
-        """Kill RabbitMQ, and start it without its data."""
+        """Kills RabbitMQ, and starts it without its data."""
         self.stop_broker(kill=True)
         shutil.rmtree(self.directory / "rabbitmq" / "data")
         self.start_broker()
 
     def replace_redis(self, snapshot: Path | None) -> None:
-        """Kill Redis, and start it from a snapshot, or empty."""
+        """Kills Redis, and starts it from a snapshot, or empty."""
         self.stop_redis(kill=True)
         folder = self.directory / "redis"
         for each in folder.glob("appendonly*"):
@@ -177,7 +177,7 @@ class PrivateServers:
         )
 
     def _launch(self, *servers: ServerProcess) -> None:
-        """Start the servers side by side and wait for them; if one fails, stop them all."""
+        """Starts the servers side by side and waits for them; if one fails, stops them all."""
         started = time.monotonic()
         with ExitStack() as undo:
             for server in servers:
@@ -190,7 +190,7 @@ class PrivateServers:
             undo.pop_all()
 
     def _stop(self) -> None:
-        """Stop RabbitMQ and Redis side by side; then epmd, which the node needs to its end."""
+        """Stops RabbitMQ and Redis side by side; then epmd, which the node needs to its end."""
         running = [server for server in (self._broker, self._redis) if server]
         if not self._fresh:
             self._progress("stopping " + " and ".join(server.name for server in running))
@@ -208,7 +208,7 @@ def _require(server: ServerProcess | None) -> ServerProcess:
 
 @contextmanager
 def lock_directory(directory: Path) -> Iterator[int]:
-    """Lock a data directory, and yield the lock's descriptor for the servers' guards to share.
+    """Locks a data directory, and yields the lock's descriptor for the servers' guards to share.
 
     A directory whose owner was killed thus stays locked until its servers are gone, and two
     servers never work on the same files.

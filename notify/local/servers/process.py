@@ -77,7 +77,7 @@ class GuardedProcess:
         self._signal(signal.SIGTERM)
 
     def stop(self, timeout: float = STOP_SECONDS) -> None:
-        """Ask the command to end, wait for it, and kill what does not."""
+        """Asks the command to end, waits for it, and kills what does not."""
         self.ask_to_stop()
         try:
             self._guard.wait(timeout)
@@ -88,13 +88,13 @@ class GuardedProcess:
             self.abandon()
 
     def kill(self) -> None:
-        """End the command the way a crash would."""
+        """Ends the command the way a crash would."""
         self._signal(signal.SIGKILL)
         self._guard.wait()
         self.abandon()
 
     def abandon(self) -> None:
-        """Let go of the guard's pipe: it stops the command by itself, whatever we do next."""
+        """Lets go of the guard's pipe: it stops the command by itself, whatever we do next."""
         if self._guard.stdin is not None:
             with suppress(BrokenPipeError):
                 self._guard.stdin.close()
@@ -136,7 +136,7 @@ class ServerProcess:
         return self._process.pid
 
     def start(self) -> None:
-        """Start the server, without waiting until it is ready."""
+        """Starts the server, without waiting until it is ready."""
         if self._process is not None and self._process.alive():
             raise Unavailable(f"{self.name} is running already")
         program = self._program
@@ -164,13 +164,13 @@ class ServerProcess:
             self._process.ask_to_stop()
 
     def stop(self, *, kill: bool = False) -> None:
-        """End the server, in order or by SIGKILL, and wait for the end."""
+        """Ends the server, in order or by SIGKILL, and waits for the end."""
         process, self._process = self._process, None
         if process is not None:
             process.kill() if kill else process.stop()
 
     def _check_alive(self) -> None:
-        """Raise unless our process runs: the server that answers on our port may be another."""
+        """Raises unless our process runs: the server that answers on our port may be another."""
         if self._process is None or not self._process.alive():
             log = self._program.log
             output = log.read_text(errors="replace") if log.exists() else ""
@@ -178,7 +178,7 @@ class ServerProcess:
 
 
 def failure_reason(output: str) -> str:
-    """Say why a server ended: a known failure, else its last error line, else its last line."""
+    """Says why a server ended: a known failure, else its last error line, else its last line."""
     for pattern, reason in _KNOWN_FAILURES.items():
         if re.search(pattern, output, re.IGNORECASE):
             return reason

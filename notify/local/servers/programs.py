@@ -104,7 +104,7 @@ class Identity:
 
     @classmethod
     def load_or_create(cls, directory: Path) -> Self:
-        """Return the directory's identity, with new ports if one of the old ones is taken."""
+        """Returns the directory's identity, with new ports if one of the old ones is taken."""
         path = directory / IDENTITY_FILE
         try:
             saved = cls(**json.loads(path.read_text()))
@@ -136,7 +136,7 @@ class Identity:
 def rabbitmq_program(
     executable: Path, directory: Path, identity: Identity, advanced: str = ""
 ) -> Program:
-    """Write a node's configuration into ``directory``, and return how to run the node."""
+    """Writes a node's configuration into ``directory``, and returns how to run the node."""
     for part in ("home", "data", "log", "conf.d"):
         (directory / part).mkdir(parents=True, exist_ok=True)
     config = RABBITMQ_CONFIG.format(
@@ -190,7 +190,7 @@ def rabbitmq_program(
 
 
 def epmd_program(executable: Path, directory: Path, identity: Identity) -> Program:
-    """Return how to run a port mapper for our nodes alone."""
+    """Returns how to run a port mapper for our nodes alone."""
     directory.mkdir(parents=True, exist_ok=True)
     port = identity.ports["epmd"]
     return Program(
@@ -205,7 +205,7 @@ def epmd_program(executable: Path, directory: Path, identity: Identity) -> Progr
 def redis_program(
     executable: Path, directory: Path, identity: Identity, settings: Sequence[str] = ()
 ) -> Program:
-    """Write Redis's configuration into ``directory``, and return how to run it there.
+    """Writes Redis's configuration into ``directory``, and returns how to run it there.
 
     ``settings`` are further lines of it, which take precedence.
     """
@@ -227,7 +227,7 @@ def redis_program(
 
 
 def write_secret(path: Path, text: str) -> None:
-    """Replace a file by one that only its owner can read."""
+    """Replaces a file by one that only its owner can read."""
     path.unlink(missing_ok=True)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "w") as file:
@@ -235,7 +235,7 @@ def write_secret(path: Path, text: str) -> None:
 
 
 def _erlang_environment() -> dict[str, str]:
-    """Inherit next to nothing: many variables change what RabbitMQ and Erlang do."""
+    """Inherits next to nothing: many variables change what RabbitMQ and Erlang do."""
     kept = {name: os.environ[name] for name in ("TZ", "TMPDIR") if name in os.environ}
     return kept | {"PATH": search_path(), "LANG": "C.UTF-8"}
 
@@ -282,7 +282,7 @@ class Executables:
 
 
 def find_executables(*, rabbitmq: bool, redis: bool) -> Executables:
-    """Find what these servers need. Raises ``Unavailable`` with what to install."""
+    """Finds what these servers need. Raises ``Unavailable`` with what to install."""
     found = Executables(
         rabbitmq=find_rabbitmq() if rabbitmq else None,
         epmd=find("epmd", EPMD_PATTERNS) if rabbitmq else None,

@@ -1,1 +1,1 @@
-"""What ``ops/backup`` does. ``taking`` orders the steps, and each store has a module."""
+"""Takes backups for ``ops/backup``. ``taking`` orders the steps, and each store has a module."""

@@ -29,7 +29,7 @@ class ArchiveSummary:
 
     @classmethod
     def of(cls, url: str) -> Self:
-        """Raises ``StoreUnavailable``."""
+        """Summarizes the archive at this URL. Raises ``StoreUnavailable``."""
         with closing(Database(url)) as archive, archive.reading() as connection:
             numbers = meta_rows(connection)
             return cls(

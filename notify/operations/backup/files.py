@@ -102,7 +102,10 @@ def _add(tar: tarfile.TarFile, entry: tarfile.TarInfo, content: bytes) -> None:
 
 
 def _below(path: Path, above: tuple[Path, ...] = ()) -> Iterator[Path]:
-    """Follows links. Skips git's history, which may hide keys, and Kubernetes' second copy."""
+    """Yields a path and all files and folders below it.
+
+    Follows links. Skips git's history, which may hide keys, and Kubernetes' second copy.
+    """
     if path.is_file():
         yield path
     elif path.is_dir() and path.resolve() not in above:

@@ -11,7 +11,10 @@ SQLITE_COPY: Final = "archive.sqlite3"
 
 
 def copy_sqlite(file: Path, folder: Path) -> None:
-    """Copies and checks it as of one instant, while others write. Raises ``StoreUnavailable``."""
+    """Copies an SQLite archive as of one instant, while others write, and checks the copy.
+
+    Raises ``StoreUnavailable``.
+    """
     try:
         with (
             closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)) as source,

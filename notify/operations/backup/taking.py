@@ -49,7 +49,7 @@ class BackupRequest:
 
 
 def take_backup(request: BackupRequest, warn: Callable[[str], None]) -> Path:
-    """Returns the new backup's folder. Raises ``NotifyError`` and ``OSError``."""
+    """Takes a backup, and returns its folder. Raises ``NotifyError`` and ``OSError``."""
     _check_apart(request)
     settings = load_settings(request.config)
     with Stores(settings) as stores:
@@ -163,7 +163,10 @@ def _copy_files(
 
 
 def _write_checksums(folder: Path) -> None:
-    """Also makes the files private and durable, whichever tool has written them."""
+    """Writes ``SHA256SUMS`` for the folder's files.
+
+    Also makes the files private and durable, whichever tool has written them.
+    """
     lines = []
     for path in sorted(folder.iterdir()):
         path.chmod(0o600)

@@ -22,7 +22,10 @@ def installed(name: str, folders: Iterable[Path] = ()) -> list[str]:
 
 
 def run_tool(program: str, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
-    """Returns its output. Raises ``NotifyError`` with its last lines if it fails."""
+    """Runs a program, and returns its output.
+
+    Raises ``NotifyError`` with its last lines if it fails.
+    """
     done = subprocess.run(
         [program, *arguments],
         env={**os.environ, **(variables or {})},

@@ -10,7 +10,10 @@ _MAX_AUTHOR: Final = 64
 
 
 class DirectoryEditor:
-    """Has the connections, and the author of the changes. ``People`` describes the arguments."""
+    """The base class of ``People``, ``Tenants`` and ``Topics``: connections and author of changes.
+
+    ``People`` describes the arguments.
+    """
 
     def __init__(
         self,

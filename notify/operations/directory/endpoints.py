@@ -53,7 +53,9 @@ _Change = Callable[[StoredEndpoint, Credentials], tuple[StoredEndpoint, Credenti
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Endpoint:
-    """``events`` are the types that it gets; empty for all. ``profile`` names a chat service.
+    """A tenant's webhook endpoint.
+
+    ``events`` are the types that it gets; empty for all. ``profile`` names a chat service.
 
     ``secret`` is set only when it has just been made. ``disabled_reason`` is ``disabled``,
     ``endpoint_gone``, ``endpoint_failing``, or ``url_suppressed``, which enabling does not lift.
@@ -130,7 +132,7 @@ class Endpoints(DirectoryEditor):
         return replace(self._describe_all([stored])[0], secret=secret)
 
     def get(self, tenant: str | int, id: str) -> Endpoint:
-        """Raises ``NotFound``."""
+        """Returns one of a tenant's endpoints. Raises ``NotFound``."""
         return self._describe_all([self.stored(tenant, id)])[0]
 
     def list(self, tenant: str | int) -> Sequence[Endpoint]:
@@ -180,8 +182,11 @@ class Endpoints(DirectoryEditor):
     def rotate(
         self, tenant: str | int, id: str, *, secret: str | None = None, end_old: bool = False
     ) -> Endpoint:
-        """Gives it a new secret, and returns it with that. The old one signs too for a day, unless
-        ``end_old`` is set. With a ``secret`` of your own, the call is safe to repeat."""
+        """Replaces an endpoint's secret, and returns the endpoint with the new one.
+
+        The old secret signs too for a day, unless ``end_old`` is set. With a ``secret`` of your
+        own, the call is safe to repeat.
+        """
         new = new_secret() if secret is None else _read_secret(secret)
 
         def change(old: StoredEndpoint, held: Credentials) -> tuple[StoredEndpoint, Credentials]:
@@ -197,7 +202,7 @@ class Endpoints(DirectoryEditor):
         return replace(self.get(tenant, id), secret=new)
 
     def secret(self, tenant: str | int, id: str) -> str | None:
-        """Returns its secret, and records that in the audit log. Needs the archive."""
+        """Returns an endpoint's secret, and records that in the audit log. Needs the archive."""
         from notify.archive.actions import note_action
 
         stored = self.stored(tenant, id)
@@ -206,7 +211,10 @@ class Endpoints(DirectoryEditor):
         return self._open(stored).secret
 
     def delete(self, tenant: str | int, id: str) -> bool:
-        """Returns whether it existed. Its deliveries that still wait are skipped."""
+        """Deletes an endpoint, and returns whether it existed.
+
+        Its deliveries that still wait are skipped.
+        """
         tenant, id = read_tenant_id(tenant), read_endpoint_id(id)
         while not self._dry_run and (stored := self._stores.endpoints.get(tenant, id)):
             if self._write(stored, None):
@@ -217,7 +225,7 @@ class Endpoints(DirectoryEditor):
         return False
 
     def test(self, tenant: str | int, id: str) -> str:
-        """Sends an example event to it alone, and returns the delivery's id.
+        """Sends an example event to this endpoint alone, and returns the delivery's id.
 
         A disabled endpoint gets one attempt, and stays disabled. Needs a worker's RabbitMQ user.
         """
@@ -228,7 +236,7 @@ class Endpoints(DirectoryEditor):
         return send_test(self.stored(tenant, id), self._stores, client)
 
     def deliveries(self, tenant: str | int, id: str, *, limit: int = 50) -> "Sequence[Delivery]":
-        """Returns its latest deliveries, each with its attempts. Needs the archive."""
+        """Returns an endpoint's latest deliveries, each with its attempts. Needs the archive."""
         from notify.operations.deliveries import list_deliveries
 
         return list_deliveries(self.stored(tenant, id), self._stores, limit=limit)[0]
@@ -261,7 +269,7 @@ class Endpoints(DirectoryEditor):
         return count
 
     def stored(self, tenant: str | int, id: str) -> StoredEndpoint:
-        """Returns it as it is stored, without decrypting it. Raises ``NotFound``."""
+        """Returns an endpoint as it is stored, without decrypting it. Raises ``NotFound``."""
         tenant, id = read_tenant_id(tenant), read_endpoint_id(id)
         if self._dry_run or (found := self._stores.endpoints.get(tenant, id)) is None:
             raise self._missing(f"the tenant {tenant} has no endpoint {id}")
@@ -289,7 +297,7 @@ class Endpoints(DirectoryEditor):
                 return
 
     def _write(self, seen: StoredEndpoint | None, new: StoredEndpoint | None) -> bool:
-        """Returns False if the endpoint has changed since it was ``seen``."""
+        """Stores or deletes an endpoint. Returns False if it has changed since it was ``seen``."""
         result = self._stores.endpoints.write(seen, new, by=self._by)
         if result == "full":
             raise InvalidNotification("tenant", f"has {MAX_ENDPOINTS} endpoints, which is the most")

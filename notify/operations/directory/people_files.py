@@ -142,14 +142,20 @@ def _filled_cells(row: TableRow) -> dict[str, Any]:
 
 
 def _property(cell: Any, text: str, row: TableRow) -> Any:
-    """A boolean or a number keeps its type. A workbook has every number as a float."""
+    """Converts a cell to the value of a property.
+
+    A boolean or a number keeps its type. A workbook has every number as a float.
+    """
     if isinstance(cell, int | float) and abs(cell) <= MAX_PROPERTY_NUMBER:
         return json.loads(text) if isinstance(cell, float) else cell
     return text if row.is_json else property_from_text(text)
 
 
 def _is_empty(column: str, text: str) -> bool:
-    """As a preference, "None" may mean that the person wants nothing."""
+    """Whether a cell stands for no value.
+
+    As a preference, "None" may mean that the person wants nothing.
+    """
     return not text or (text in NULLS and not (text == "None" and column.startswith(_PREFERENCE)))
 
 
@@ -190,7 +196,10 @@ def _update(row: TableRow, settings: Settings) -> PersonUpdate:
 
 
 def identity_of(row: TableRow, key: Any) -> tuple[str | None, str]:
-    """A key identifies a person whose id is unknown, and reveals an id that was changed."""
+    """Returns the id and the hash of a row's person.
+
+    A key identifies a person whose id is unknown, and reveals an id that was changed.
+    """
     if key is not None and not (isinstance(key, str) and _KEY.fullmatch(key)):
         raise InvalidNotification("key", "must be a key from notify person export, or empty")
     cell = row.cells.get("id")
@@ -249,7 +258,10 @@ def _choice(column: str, cell: Any, settings: Settings) -> dict[str, dict[str, b
 
 
 def _exported_preference(item: Any) -> Preference:
-    """Its category need not be configured: an opt-out must survive a move to another site."""
+    """Parses a preference from an export.
+
+    Its category need not be configured: an opt-out must survive a move to another site.
+    """
     match item:
         case {"category": str(name), "channel": channel, "enabled": bool(enabled), "by": str(by)}:
             is_known = CATEGORY_NAME.fullmatch(name) and channel in (

@@ -106,7 +106,7 @@ class PersonReport:
 
     @property
     def suppression(self) -> Suppression | None:
-        """That of the recipient whom the request names."""
+        """The suppression of the recipient whom the request names."""
         return next(
             (each for each in self.suppressions if each.recipient_key == self.person.key), None
         )
@@ -145,9 +145,12 @@ class PersonReport:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ErasureResult:
-    """``counts`` says how much was erased where. ``shredded`` is true if the database's files are
+    """The result of erasing a person.
+
+    ``counts`` says how much was erased where. ``shredded`` is true if the database's files are
     known to hold no old bytes of it. ``redis_file`` says why Redis's append-only file still holds
-    them, or is None. ``left`` lists what the operator has yet to do."""
+    them, or is None. ``left`` lists what the operator has yet to do.
+    """
 
     counts: Mapping[str, int]
     shredded: bool
@@ -181,7 +184,9 @@ class PersonalData:
         self._stores.close()
 
     def find(self, person: DataSubject, *, search: bool = True) -> PersonReport:
-        """With ``search``, this reads all people, all schedules and the whole archive.
+        """Reports what is stored about a person.
+
+        With ``search``, this reads all people, all schedules and the whole archive.
 
         The report's ``person`` also has the people and addresses that belong to the given one.
         """
@@ -408,7 +413,10 @@ class PersonalData:
         return ErasureResult(counts=counts, shredded=shredded, redis_file=redis_file, left=left)
 
     def _erase_suppressions(self, person: DataSubject, actor: str) -> None:
-        """Also forgets failures, and the history of suppressions that were lifted."""
+        """Erases the person's addresses from suppressions and throttle holds.
+
+        Also forgets failures, and the history of suppressions that were lifted.
+        """
         for part in person.parts:
             self._ledger.holds.erase(part.channel, part.recipient)
         for channel, key in self._recipients(person, self._addressed(person)):
@@ -462,7 +470,7 @@ def _distinct(records: Iterable[NotificationRecord]) -> list[NotificationRecord]
 
 
 def _suppression_facts(suppression: Suppression) -> dict[str, Any]:
-    """The export calls the recipient's hash ``digest``."""
+    """Returns a suppression for the export, which calls the recipient's hash ``digest``."""
     facts = asdict(suppression)
     facts["digest"] = facts.pop("recipient_key")
     return facts

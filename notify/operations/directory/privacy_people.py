@@ -59,7 +59,10 @@ class PeopleReport:
 
 
 class PeopleData:
-    """Methods raise ``StoreUnavailable`` and ``LedgerUnavailable``."""
+    """Finds, exports and erases what is stored under people's ids.
+
+    Methods raise ``StoreUnavailable`` and ``LedgerUnavailable``.
+    """
 
     def __init__(self, stores: Stores) -> None:
         self._stores = stores
@@ -132,7 +135,10 @@ class PeopleData:
         return replace(address, sharing=sharing), whole
 
     def find(self, subject: DataSubject, labels: Sequence[Labels]) -> PeopleReport:
-        """``labels`` are those of all the subject's notifications."""
+        """Reports what is stored under the ids of the subject's people.
+
+        ``labels`` are those of all the subject's notifications.
+        """
         stores, keys = self._stores, subject.people
         runs = {id: stores.runs.get(id) for id in _run_ids(labels)}
         return PeopleReport(
@@ -146,7 +152,10 @@ class PeopleData:
         )
 
     def export(self, subject: DataSubject, report: PeopleReport) -> dict[str, Any]:
-        """Of another person's run, this shows only the messages to the subject's addresses."""
+        """Returns the report's data for an export.
+
+        Of another person's run, this shows only the messages to the subject's addresses.
+        """
         steps = [
             {"run": run, "id": id, "channel": channel, "recipient": recipient}
             for run, state in report.steps.items()

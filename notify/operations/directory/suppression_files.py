@@ -109,7 +109,10 @@ def _entries(row: TableRow, cells: dict[str, str], region: str | None) -> list[I
 
 
 def _exported(channel: str, written: str, key: str) -> str:
-    """A recipient with a matching key is taken as it is: its number may no longer be valid."""
+    """Returns the spelling of an exported recipient that matches its key.
+
+    The recipient is not validated, because its number may no longer be valid.
+    """
     # The export puts an apostrophe before what a spreadsheet would run as a formula.
     for spelling in (*possible_texts(written), _ESCAPED.sub(r"\1", written)):
         if hash_recipient(channel, spelling) == key:

@@ -104,7 +104,7 @@ class Tenants(DirectoryEditor):
         raise InvalidNotification(name, "is not a field of a tenant")
 
     def get(self, id: str | int) -> Tenant:
-        """Raises ``NotFound``."""
+        """Returns a stored tenant. Raises ``NotFound``."""
         id = read_tenant_id(id, "id")
         if self._dry_run or not (tenant := self._stores.tenants.get(id)).stored:
             raise NotFound(unknown_tenant_text(id))

@@ -18,7 +18,7 @@ _CURSOR: Final = re.compile(r"[0-9a-f]{32}")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SubscriptionPage:
-    """``next`` is the cursor of the next page, or None on the last one."""
+    """A page of subscriptions. ``next`` is the cursor of the next page, or None on the last one."""
 
     subscriptions: tuple[Subscription, ...] = ()
     next: str | None = None

@@ -68,7 +68,10 @@ def _ask_health(listen: str) -> int:
 
 
 def check_addresses(settings: Settings, held: Mapping[str, str]) -> Iterator[Finding]:
-    """``held`` has the addresses of the sockets that systemd holds, for "api" and "console"."""
+    """Warns if the API or the console is exposed, or its ``listen`` setting is not used.
+
+    ``held`` has the addresses of the sockets that systemd holds, for "api" and "console".
+    """
     for name, section in (("api", settings.api), ("console", settings.console)):
         listen = held.get(name, section.listen)
         if "listen" in section.model_fields_set and listen != section.listen:

@@ -24,8 +24,11 @@ _MAX_BACKLOG: Final = 10_000
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ArchiveFacts:
-    """``version`` is None if there are no tables yet. ``waiting`` counts the dead letters that are
-    not yet archived; it is None if RabbitMQ does not answer."""
+    """The input of the archive's checks.
+
+    ``version`` is None if there are no tables yet. ``waiting`` counts the dead letters that are not
+    yet archived; it is None if RabbitMQ does not answer.
+    """
 
     version: int | None
     newest: int
@@ -38,7 +41,10 @@ class ArchiveFacts:
 
 
 def gather(settings: Settings) -> ArchiveFacts:
-    """Raises ``StoreUnavailable``. Makes neither tables nor a file."""
+    """Collects the facts about the archive.
+
+    Raises ``StoreUnavailable``. Makes neither tables nor a file.
+    """
     url = settings.archive.url
     path, write_problem = sqlite_file(url), ""
     if path is not None and not path.exists():

@@ -9,9 +9,12 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """``name`` identifies the check in JSON, monitoring and runbooks, and never changes.
-    ``runbook`` is a file in ops/runbooks, without its suffix. ``impact`` says what happens if
-    nobody acts. ``causes`` names the checks whose failure can make this one fail."""
+    """One of the doctor's checks.
+
+    ``name`` identifies the check in JSON, monitoring and runbooks, and never changes. ``runbook``
+    is a file in ops/runbooks, without its suffix. ``impact`` says what happens if nobody acts.
+    ``causes`` names the checks whose failure can make this one fail.
+    """
 
     name: str
     runbook: str
@@ -20,7 +23,10 @@ class Check:
 
 
 class Severity(IntEnum):
-    """A ``NOTE`` needs no action: something could not be checked, or is good to know."""
+    """How serious a finding is.
+
+    A ``NOTE`` needs no action: something could not be checked, or is good to know.
+    """
 
     FINE = 0
     NOTE = 1

@@ -24,8 +24,11 @@ _COMPLETE: Final = "Redis has every archived change to people and suppressions"
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConsentFacts:
-    """``lacking`` says whether Redis lacks archived changes; None if the archive cannot tell.
-    ``backlog`` counts the changes that wait for the archiver."""
+    """The input of the checks that compare Redis with the archive.
+
+    ``lacking`` says whether Redis lacks archived changes; None if the archive cannot tell.
+    ``backlog`` counts the changes that wait for the archiver.
+    """
 
     state: ConsentState
     lacking: bool | None
@@ -37,7 +40,9 @@ class ConsentFacts:
 
 
 def gather(settings: Settings, *, compare: bool = True) -> ConsentFacts:
-    """Raises ``LedgerUnavailable``. Makes neither tables nor a file.
+    """Collects the facts about consent in Redis and in the archive.
+
+    Raises ``LedgerUnavailable``. Makes neither tables nor a file.
 
     ``compare`` is false if the archive is not the site's, and so proves nothing about Redis.
     """

@@ -12,7 +12,7 @@ _NAMED: Final = 10
 
 
 def check(settings: Settings) -> Finding:
-    """Raises ``LedgerUnavailable``."""
+    """Checks that every stored endpoint can be decrypted. Raises ``LedgerUnavailable``."""
     unreadable = []
     with Stores(settings, create_tables=False) as stores:
         for each in all_endpoints(stores):

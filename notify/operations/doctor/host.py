@@ -88,7 +88,9 @@ def check_secrets(paths: Iterable[Path]) -> Iterator[Finding]:
 
 
 def _is_private_mount(path: Path) -> bool:
-    """No other account sees a container's files, and platforms mount secrets with mode 0644.
+    """Whether a file is in a container or in a Kubernetes mount.
+
+    No other account sees a container's files, and platforms mount secrets with mode 0644.
 
     Kubernetes's mounts are known by their link ``..data``.
     """
@@ -124,7 +126,10 @@ def check_disk(directory: Path) -> Iterator[Finding]:
 
 
 def check_units(states: Sequence[UnitState] | None, wanted: Sequence[str]) -> Iterator[Finding]:
-    """``wanted`` names the units that together run the whole configuration on one host."""
+    """Checks that the systemd units are installed, enabled and running.
+
+    ``wanted`` names the units that together run the whole configuration on one host.
+    """
     if states is None:
         yield note("units", "not looked at: this machine is not run by systemd, or has no D-Bus")
         return

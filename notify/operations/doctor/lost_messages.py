@@ -20,7 +20,10 @@ _IDS_SHOWN: Final = 3
 
 
 def check(settings: Settings) -> list[Finding]:
-    """Makes neither tables nor a file."""
+    """Checks that unclaimed notifications are still in RabbitMQ.
+
+    Makes neither tables nor a file.
+    """
     try:
         if (path := sqlite_file(settings.archive.url)) and not path.exists():
             return [note(_CHECK, "not looked at: this machine has no archive")]

@@ -11,7 +11,10 @@ from notify.templates import Templates
 
 
 def check(settings: Settings) -> Finding:
-    """An old worker is normal during an upgrade, so it is a warning only beside conditions."""
+    """Checks for running workers of an earlier release.
+
+    They are normal during an upgrade, so this warns only if a workflow has conditions.
+    """
     if (hosts := old_worker_hosts(settings, CONDITIONS)) is None:
         return note("workers-current", "not looked at: RabbitMQ did not list its connections")
     if not hosts:

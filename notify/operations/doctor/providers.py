@@ -12,7 +12,7 @@ from notify.stores import Stores
 
 
 def check(settings: Settings) -> list[Finding]:
-    """Raises ``LedgerUnavailable``."""
+    """Checks the providers' states, quotas and pending changes. Raises ``LedgerUnavailable``."""
     findings: list[Finding] = []
     with Stores(settings) as stores:
         for name, channel in settings.channels.items():
@@ -27,7 +27,9 @@ def check(settings: Settings) -> list[Finding]:
 def check_channel(
     channel: str, providers: Sequence[tuple[AnyProvider, ProviderState]]
 ) -> Iterator[Finding]:
-    """A provider that is out of use is critical if its channel or purpose has no other left.
+    """Reports a channel's providers that are out of use, failing or slowed down.
+
+    A provider that is out of use is critical if its channel or purpose has no other left.
 
     Push providers cannot stand in for each other.
     """

@@ -10,14 +10,17 @@ from notify.stores import Stores
 
 
 def check(settings: Settings) -> list[Finding]:
-    """Raises ``LedgerUnavailable``."""
+    """Checks for recreated queues and saturated workers. Raises ``LedgerUnavailable``."""
     with Stores(settings) as stores:
         enough = "no backlog is caused by a worker's concurrency"
         return [_recreated(stores), *unless_fine("workers-concurrency", _saturated(stores), enough)]
 
 
 def _saturated(stores: Stores) -> Iterator[Finding]:
-    """A backlog is usual in a bulk queue."""
+    """Reports the backlogs that a worker's concurrency causes.
+
+    A bulk queue gets only a note, because a backlog is usual there.
+    """
     queues = {work_queue(*each): each for each in stores.settings.queues()}
     for name, concurrency in stores.ledger.saturations([*queues]).items() if queues else ():
         channel, priority = queues[name]

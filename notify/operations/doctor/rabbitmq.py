@@ -77,7 +77,10 @@ class RabbitFacts:
 
 
 def gather(settings: Settings) -> RabbitFacts:
-    """Raises ``BrokerUnavailable`` and ``ManagementUnavailable``."""
+    """Collects the facts about RabbitMQ.
+
+    Raises ``BrokerUnavailable`` and ``ManagementUnavailable``.
+    """
     broker = settings.broker
     answering = reach(broker)
     plan = provision.wanted(settings)
@@ -203,7 +206,10 @@ def check_go_live(facts: RabbitFacts) -> Iterator[Finding]:
 
 
 def _check_policies(facts: RabbitFacts) -> Iterator[Finding]:
-    """Delay queues are no exception: their time to live is an argument, not a policy."""
+    """Reports the queues that have a harmful policy.
+
+    Delay queues are no exception: their time to live is an argument, not a policy.
+    """
     for queue in facts.queues:
         policy = queue.get("effective_policy_definition") or {}
         for key in sorted(policy.keys() & set(_HARMFUL_POLICY_KEYS)):
@@ -261,7 +267,10 @@ def _check_permissions(facts: RabbitFacts) -> Iterator[Finding]:
 
 
 def _allows(pattern: str, name: str) -> bool:
-    """RabbitMQ's patterns are Erlang's, and the empty one matches nothing but the empty name."""
+    """Whether a permission's pattern matches a name.
+
+    RabbitMQ's patterns are Erlang's, and the empty one matches nothing but the empty name.
+    """
     try:
         return bool(pattern) and re.search(pattern, name) is not None
     except re.error:
@@ -269,7 +278,10 @@ def _allows(pattern: str, name: str) -> bool:
 
 
 def _check_consumer_timeout(facts: RabbitFacts) -> Iterator[Finding]:
-    """Only a policy's timeout can be read; for the server's own, the default is assumed."""
+    """Checks that the consumer timeout is longer than a worker may hold a message.
+
+    Only a policy's timeout can be read; for the server's own, the default is assumed.
+    """
     for queue in facts.queues:
         policy = queue.get("effective_policy_definition") or {}
         seconds = float(policy.get("consumer-timeout", _DEFAULT_CONSUMER_TIMEOUT * 1000)) / 1000

@@ -51,7 +51,10 @@ _TAKEOVER_SECONDS: Final = 60.0
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RedisFacts:
-    """``info`` is the answer of INFO; ``config`` that of CONFIG GET, None where that is refused."""
+    """The input of a Redis server's checks.
+
+    ``info`` is the answer of INFO; ``config`` that of CONFIG GET, None where that is refused.
+    """
 
     version: tuple[int, ...]
     info: Mapping[str, Any]
@@ -75,7 +78,7 @@ class RedisFacts:
 
 
 def gather(settings: Settings) -> RedisFacts:
-    """Raises ``LedgerUnavailable``."""
+    """Collects the facts about the main Redis. Raises ``LedgerUnavailable``."""
     with Stores(settings) as stores:
         return gather_server(settings, settings.redis.url, stores.ledger.health())
 
@@ -262,8 +265,11 @@ def _check_replicas(facts: RedisFacts) -> Iterator[Finding]:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ScheduleFacts:
-    """``behind`` is true if a schedule has been due for longer than a takeover takes. ``lost``
-    counts the schedules that are in this host's last export and not in Redis."""
+    """The input of the schedules' checks.
+
+    ``behind`` is true if a schedule has been due for longer than a takeover takes. ``lost`` counts
+    the schedules that are in this host's last export and not in Redis.
+    """
 
     schedules: int
     quarantined: int
@@ -275,7 +281,7 @@ class ScheduleFacts:
 
 
 def gather_schedules(settings: Settings) -> ScheduleFacts:
-    """Raises ``LedgerUnavailable``."""
+    """Collects the facts about the schedules. Raises ``LedgerUnavailable``."""
     with Schedules(settings) as schedules:
         counts = schedules.counts()
         with translated(schedules.redis):

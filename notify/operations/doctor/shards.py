@@ -17,7 +17,10 @@ _CHECK: Final = "ledger-shards"
 
 
 def check(settings: Settings, go_live: bool) -> list[Finding]:
-    """Raises ``LedgerUnavailable`` if the Redis of ``redis.url`` does not answer."""
+    """Checks each shard of the ledger's cluster.
+
+    Raises ``LedgerUnavailable`` if the Redis of ``redis.url`` does not answer.
+    """
     with Stores(settings) as stores:
         cluster, shards = stores.ledger.partitions.cluster, stores.ledger.health().shards
         findings = [

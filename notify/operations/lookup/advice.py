@@ -63,7 +63,10 @@ _NO_CONTENT: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    """``text`` starts in lower case. ``command`` helps to follow it, and ``runbook`` says more."""
+    """What an operator should do about a notification.
+
+    ``text`` starts in lower case. ``command`` helps to follow it, and ``runbook`` says more.
+    """
 
     text: str
     command: str = ""
@@ -155,7 +158,10 @@ def _advise_failures(run: Story, now: datetime) -> Advice | None:
 
 
 def _advise_given_up(run: Story) -> Advice | None:
-    """A cancellation that came too late to stop anything still says that it is no longer wanted."""
+    """Advises doing nothing about the failures of a parent that somebody has cancelled.
+
+    A cancellation that came too late to stop anything still says that it is no longer wanted.
+    """
     if not run.cancelled_at:
         return None
     if failed := failures(run):
@@ -339,7 +345,10 @@ def _advise_pending(story: Story, now: datetime) -> Advice:
 
 
 def explain_letter(letter: DeadLetter) -> Explanation:
-    """A letter without attempts was refused as it came, and has never reached the router."""
+    """Explains why a notification became a dead letter.
+
+    A letter without attempts was refused as it came, and has never reached the router.
+    """
     channel = letter.channel if letter.attempts else None
     last = letter.attempts[-1] if letter.attempts else {}
     cause = failure_cause(last | {"reason": letter.reason, "detail": letter.detail})

@@ -88,7 +88,10 @@ class WaitingRun:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Agenda:
-    """``items`` begin with the soonest that is active. ``gaps`` say what may be missing."""
+    """Everything that is scheduled or waiting for a recipient.
+
+    ``items`` begin with the soonest that is active. ``gaps`` say what may be missing.
+    """
 
     items: Sequence[AgendaItem] = ()
     waiting: Sequence[WaitingRun] = ()
@@ -96,7 +99,7 @@ class Agenda:
 
 
 def read_agenda(who: Identities, stores: Stores, schedules: Schedules, limit: int) -> Agenda:
-    """Looks up by index only. Raises ``Unavailable``."""
+    """Returns what is scheduled for a recipient, using only indexes. Raises ``Unavailable``."""
     gaps, topics, index = [], {}, schedules.by_recipient
     for key in who.person_keys:
         most = max(MAX_TOPICS, limit) // len(who.people)

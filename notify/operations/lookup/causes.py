@@ -45,7 +45,7 @@ def cause_text(cause: str | None) -> str:
 def explain_for(
     kind: Kind, reason: str, cause: str = "", channel: str | None = None
 ) -> Explanation:
-    """Like ``explain``."""
+    """Explains a reason as ``explain`` does, in words that fit the kind of notification."""
     general = explain(reason, cause, channel)
     if kind in PARENT_KINDS and reason == Reason.WORKER_DIED:
         return Explanation("our worker stopped while evaluating it", "nothing", "process-restarts")

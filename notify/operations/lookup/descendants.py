@@ -38,7 +38,7 @@ _EXAMINED: Final = 100
 
 
 def with_descendants(story: Story, stores: Stores, schedules: Schedules) -> Story:
-    """Takes a result of ``family.with_children``."""
+    """Adds the counts of its descendants to a story from ``family.with_children``."""
     match kind := story.kind:
         case Kind.RUN | Kind.DIGEST:
             return replace(story, descendants=_of_small_family(story, None, stores))
@@ -97,7 +97,10 @@ def _of_broadcast(parent: Story, stores: Stores, schedules: Schedules) -> Descen
 def _results(
     broadcast: Story, counts: StateCounts, without_record: str, stores: Stores, schedules: Schedules
 ) -> dict[str, int]:
-    """A run that has no stored result yet is pending. One whose id was taken is missed."""
+    """Counts a broadcast's runs by result.
+
+    A run that has no stored result yet is pending. One whose id was taken is missed.
+    """
     results = current_results(broadcast.id, broadcast.cancelled_at, stores, schedules)
     if counts[PERSON, State.FAILED]:
         results[Result.MISSED] += archived.count_taken(stores.database, broadcast.id)[PERSON]
@@ -135,7 +138,8 @@ def _summary(
 
 
 def _without_record(parent: Story, kept: float) -> str:
-    """A child without a record is still queued, unless its record may be gone by now."""
+    """Returns the state of a child without a record: queued, unless its record may be gone by
+    now."""
     last = parent.ledger or parent.record
     is_recent = kept and last and datetime.now(UTC) - last.changed_at < timedelta(seconds=kept)
     return State.QUEUED if is_recent else UNRECORDED
@@ -152,7 +156,9 @@ def recorded_progress(history: Sequence[Mapping[str, Any]]) -> FanOutProgress | 
 
 
 def _needing_attention(broadcast: Story, stores: Stores, *, is_well: bool) -> Iterator[Descendant]:
-    """``is_well`` says that no descendant has failed.
+    """Yields the broadcast's descendants that need attention.
+
+    ``is_well`` says that no descendant has failed.
 
     If the runs' results are not stored, every open failure counts.
     """
@@ -176,13 +182,19 @@ def _needing_attention(broadcast: Story, stores: Stores, *, is_well: bool) -> It
 
 
 def _named(records: Sequence[NotificationRecord], stores: Stores) -> Iterator[Descendant]:
-    """Leaves out the cancelled ones. One that was not examined is rather named than hidden."""
+    """Yields a ``Descendant`` for each record that is not cancelled.
+
+    Records beyond the first ``_EXAMINED`` are included unchecked, so that none is hidden.
+    """
     for each in (*not_cancelled(records[:_EXAMINED], stores), *records[_EXAMINED:]):
         yield Descendant(id=each.id, kind=each.kind, state=each.state, reason=each.reason)
 
 
 def _failures_of_unlinked_digests(id: str, stores: Stores) -> Iterator[NotificationRecord]:
-    """If routed runs are not recorded, only Redis knows the items of the latest failed digests."""
+    """Yields the records of recently failed digests that have one of this broadcast's items.
+
+    If routed runs are not recorded, only Redis knows the items of the latest failed digests.
+    """
     wanted = DeadLetterFilter(
         labels=((DIGEST_LABEL, "true"),), needs_attention=True, limit=_EXAMINED
     )

@@ -14,7 +14,10 @@ MAX_MATCHES: Final = 20
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DirectoryMatches:
-    """Of tenants and of subscribers, it has the first ``MAX_MATCHES``."""
+    """The tenants, endpoints and topic that match a search text.
+
+    Tenants and subscribers are limited to the first ``MAX_MATCHES``.
+    """
 
     tenants: Sequence[Tenant] = ()
     more_tenants: bool = False
@@ -29,7 +32,7 @@ class DirectoryMatches:
 
 
 def match_directory(text: str, stores: Stores) -> DirectoryMatches:
-    """Looks up by key and index only. Raises ``LedgerUnavailable``."""
+    """Searches the directory, using only keys and indexes. Raises ``LedgerUnavailable``."""
     search, limit = stores.tenant_search, MAX_MATCHES + 1
     at_url = search.at_url(text, limit) if channel_of(text) == "webhook" else []
     found = [stores.tenants.get(text)] if TENANT_ID.fullmatch(text) else []

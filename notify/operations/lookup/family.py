@@ -98,7 +98,10 @@ def _with_messages(parent: Story, read: Reader, stores: Stores) -> Story:
 
 
 def _unrecorded_messages(parent: Story, stores: Stores) -> list[dict[str, Any]]:
-    """An event's history does not name its deliveries, and the archive may not keep a run's."""
+    """Builds history entries for a parent's messages or deliveries.
+
+    An event's history does not name its deliveries, and the archive may not keep a run's.
+    """
     names_them = parent.state is State.ROUTED or parent.kind is Kind.EVENT
     ids = stores.ledger.run_messages(parent.id) if names_them else []
     if parent.kind is Kind.EVENT and not ids and (parent.ledger or parent.record):

@@ -237,7 +237,10 @@ def find(
 
 
 def addressed_records(records: _Records, wanted: RecordFilter) -> RecordPage:
-    """Finds by a recipient. A person may have a broadcast's placeholder as their id."""
+    """Finds a recipient's records, without broadcasts.
+
+    A person may have a broadcast's placeholder as their id.
+    """
     page = records.find(wanted)
     return replace(page, records=[each for each in page.records if each.kind is not Kind.BROADCAST])
 

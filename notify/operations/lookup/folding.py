@@ -70,7 +70,7 @@ def _continues(successor: NotificationRecord, run_id: str) -> bool:
 
 
 def _is_selected(record: NotificationRecord, wanted: RecordFilter) -> bool:
-    """Whether another page of this list has it. A digest lacks the labels of its items."""
+    """Whether another page of this list has the record. A digest lacks the labels of its items."""
     return (
         dict(wanted.labels).items() <= record.labels.items()
         and wanted.template in (None, record.template)

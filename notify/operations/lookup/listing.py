@@ -35,7 +35,10 @@ class Upcoming:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ListedPage:
-    """``next`` is None on the last page. ``searched_to`` is that of ``RecordPage``."""
+    """A page of scheduled and recorded notifications.
+
+    ``next`` is None on the last page. ``searched_to`` is that of ``RecordPage``.
+    """
 
     scheduled: list[Upcoming]
     records: list[NotificationRecord]

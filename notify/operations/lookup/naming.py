@@ -43,7 +43,7 @@ def masked_in_prose(recipient: str) -> str:
 
 
 def kind_or_channel(kind: Kind, channel: str | None) -> str | None:
-    """What goes to a provider is named by its channel, and anything else by its kind."""
+    """Returns the channel of a plain notification, a message or a delivery, and else the kind."""
     match kind:
         case Kind.PLAIN | Kind.MESSAGE | Kind.DELIVERY:
             return channel
@@ -54,7 +54,7 @@ def kind_or_channel(kind: Kind, channel: str | None) -> str | None:
 
 
 def shown_labels(kind: Kind, labels: Mapping[str, str] | None) -> dict[str, str]:
-    """An event and its deliveries only borrow the label of broadcasts."""
+    """Returns the labels to show, without the broadcast label that events and deliveries borrow."""
     borrowed = [BROADCAST_LABEL] if kind in (Kind.EVENT, Kind.DELIVERY) else []
     return without_labels(labels or {}, *borrowed)
 

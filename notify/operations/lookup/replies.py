@@ -25,7 +25,10 @@ _IN_A_TIMELINE: Final = 50
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecordedReply:
-    """``id`` and ``state`` are those of the webhook that takes the reply to ``callback``."""
+    """A reply to an SMS, without its text.
+
+    ``id`` and ``state`` are those of the webhook that takes the reply to ``callback``.
+    """
 
     id: str
     at: datetime
@@ -47,7 +50,7 @@ class RecordedReply:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReplyList:
-    """``items`` begin with the newest. ``gaps`` say what may be missing."""
+    """A list of SMS replies. ``items`` begin with the newest. ``gaps`` say what may be missing."""
 
     items: Sequence[RecordedReply] = ()
     gaps: Sequence[str] = ()

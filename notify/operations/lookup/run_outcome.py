@@ -34,7 +34,10 @@ def run_wait(run: Story) -> Wait | None:
 
 
 def routed_headline(run: Story) -> str:
-    """Such as "routed: its workflow has finished; email skipped: no address"."""
+    """Returns the headline of a routed parent.
+
+    An example is "routed: its workflow has finished; email skipped: no address".
+    """
     parts = [each.text for each in run.run if each.kind == HistoryKind.BROADCAST][-1:]
     parts = parts or [*map(_digest_state, run.digests)]
     parts = parts or [_PUBLISHED.get(run.kind, "its workflow has finished")]

@@ -10,7 +10,10 @@ from notify.operations.lookup.story import Story
 
 
 def judge_story(run: Story, kept_since: datetime) -> Judgment:
-    """Takes a story with its children. What is older than ``kept_since`` may be forgotten."""
+    """Derives a run's result from its story, which must include its children.
+
+    What is older than ``kept_since`` may be forgotten.
+    """
     if run.state is None:
         return Judgment()
     record = run.record

@@ -145,7 +145,7 @@ def known_acceptance(
     note: Admission | None,
     hold: ThrottleHold | None,
 ) -> AcceptedAs | None:
-    """Returns None if no store says when the notification was accepted."""
+    """Returns when and how the notification was accepted, or None if no store knows."""
     if record:
         queued = datetime.fromisoformat(record.first_queued)
         return AcceptedAs.queued(id, details.labels, queued, record.generation)

@@ -310,7 +310,10 @@ def _current_letter(
 def merged_attempts(
     ledger: Record | None, records: Sequence[NotificationRecord]
 ) -> list[dict[str, Any]]:
-    """The ledger has the latest attempts, and forgets them all when the notification is sent."""
+    """Combines the attempts in the archive with those in the ledger.
+
+    The ledger has the latest attempts, and forgets them all when the notification is sent.
+    """
     latest = ledger.attempts if ledger else ()
     covered = {attempt["generation"] for attempt in latest}
     earlier = [each for each in records if each.generation not in covered]

@@ -73,7 +73,7 @@ def outcome_facts(story: Story) -> dict[str, Any]:
 
 
 def explained_facts(story: Story) -> dict[str, Any]:
-    """The same, with the texts that ``notify status`` prints about it."""
+    """Like ``outcome_facts``, with the texts that ``notify status`` prints."""
     return outcome_facts(story) | {
         "headline": story.headline,
         "run_timeline": [*map(asdict, story.run)],
@@ -130,7 +130,10 @@ def format_status(
     obstacles: Iterable[str] = (),
     replies: ReplyList | None = None,
 ) -> str:
-    """The same as text. The providers' ``obstacles`` are read only if nothing else is known."""
+    """Formats the story as ``notify status`` prints it.
+
+    The providers' ``obstacles`` are read only if nothing else is known.
+    """
     lines = [f"{story.id}: {story.headline}"]
     if story.state is not None:
         lines += filter(None, [_describe(story)])

@@ -86,7 +86,7 @@ class RunEvent:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Descendant:
-    """One that needs attention."""
+    """A descendant that needs attention."""
 
     id: str
     kind: Kind
@@ -300,7 +300,10 @@ class Story:
 
     @property
     def letter_is_erased(self) -> bool:
-        """An erasure leaves a failed notification's entry without history, tags and details."""
+        """Whether the notification's dead letter has been erased.
+
+        An erasure leaves a failed notification's entry without history, tags and details.
+        """
         entry = self.ledger
         if entry is None or self.state not in DEAD_STATES or self.letter or self.record:
             return False
@@ -373,7 +376,10 @@ Reader = Callable[[str], Story]
 def copy_status(
     record: NotificationRecord, copy: CopyRecord, receipts: Iterable[DeliveryReceipt]
 ) -> CopyStatus:
-    """A copy shares the state of its email until it is left out, or a receipt names it."""
+    """Returns the status of one ``cc`` or ``bcc`` of an email.
+
+    A copy shares the state of its email until it is left out, or a receipt names it.
+    """
     if copy.is_left_out:
         state, reason, code = "left_out", copy.reason, copy.code
     else:

@@ -180,7 +180,10 @@ def _holds(story: Story, generation: int) -> list[Mapping[str, Any]]:
 def _attempts(
     attempts: Sequence[Mapping[str, Any]], holds: Sequence[Mapping[str, Any]]
 ) -> list[Event]:
-    """The ledger counts each look at a held message as an attempt, so those are numbered anew."""
+    """Merges attempts and holds into one list of events.
+
+    The ledger counts each look at a held message as an attempt, so those are numbered anew.
+    """
     if holds:
         attempts = [{**each, "attempt": number} for number, each in enumerate(attempts, 1)]
     held = (Event(at=read_time(each.get("at")), title=str(each.get("detail"))) for each in holds)
@@ -252,7 +255,10 @@ def _ending(letter: Mapping[str, Any]) -> Iterator[Event]:
 
 
 def _ending_without_letter(story: Story) -> Iterator[Event]:
-    """The letter is on its way to the archive, or the notification ended before any queue."""
+    """Yields the final event of a notification that was given up, but has no archived dead letter.
+
+    The letter is on its way to the archive, or the notification ended before any queue.
+    """
     ledger, record = story.ledger, story.record
     if story.state not in DEAD_STATES or story.cancellation or left_its_digest(story.history):
         return
@@ -288,7 +294,10 @@ def _aftermath(letter: Mapping[str, Any]) -> Iterator[Event]:
 
 
 def _acceptance(story: Story, generation: int) -> Iterator[Event]:
-    """Where only a receipt has shown that it arrived, no provider was seen to accept it."""
+    """Yields the events for a provider's acceptance of a generation, and for copies left out.
+
+    There are none if only a receipt has shown that the notification arrived.
+    """
     ledger, records = story.ledger, (*story.records, story.record)
     sent = [each for each in records if each and each.generation == generation and each.sent_at]
     if sent:

@@ -22,7 +22,10 @@ _MAX_ITEMS: Final = 5
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Relative:
-    """A node. A channel that was skipped has no ``id``, and ``person`` is a hash."""
+    """A node of a notification's family tree.
+
+    A channel that was skipped has no ``id``, and ``person`` is a hash.
+    """
 
     id: str | None
     kind: Kind

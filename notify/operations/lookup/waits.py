@@ -37,7 +37,10 @@ _HOLDS: Final[Mapping[str, WaitReason]] = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Wait:
-    """``text`` completes "it is", as in "held for quiet hours until 07:00 Europe/Berlin"."""
+    """Why a notification waits, and until when.
+
+    ``text`` completes "it is", as in "held for quiet hours until 07:00 Europe/Berlin".
+    """
 
     reason: WaitReason
     text: str
@@ -45,7 +48,10 @@ class Wait:
 
 
 def wait_of(ledger: Record, stores: Stores) -> Wait | None:
-    """Returns None unless the ledger says that it waits. Raises ``LedgerUnavailable``."""
+    """Returns why a notification waits, or None unless the ledger says that it waits.
+
+    Raises ``LedgerUnavailable``.
+    """
     return _read_waits([ledger], stores).get(ledger.id)
 
 
@@ -72,7 +78,10 @@ def describe_wait(
     step: FixedStep | None = None,
     due: datetime | None = None,
 ) -> Wait:
-    """Pure. ``step`` is a run's current one, and ``due`` is when a worker sees it next."""
+    """Derives from a notification's history why it waits.
+
+    Pure. ``step`` is a run's current one, and ``due`` is when a worker sees it next.
+    """
     last = history[-1] if history else {}
     if last.get("outcome") != EVENT and (last or not is_run):
         return Wait(reason=WaitReason.RETRY, text="waiting for a retry", until=due)

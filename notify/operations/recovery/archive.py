@@ -47,8 +47,11 @@ def reconcile_archive(stores: Stores, *, apply: bool, examined: OnExamined) -> I
 def advance_change_counter(
     stores: Stores, *, apply: bool, examined: OnExamined, restored_at: datetime | None = None
 ) -> Iterator[Repair]:
-    """Acts if Redis knows a later state of the archive. If both come from one backup, neither
-    shows the restore, and the caller says when they were ``restored_at``."""
+    """Advances a restored archive's change counter, so that ``changed_after`` cursors stay valid.
+
+    Acts if Redis knows a later state of the archive. If both come from one backup, neither shows
+    the restore, and the caller says when they were ``restored_at``.
+    """
     known = stores.consent_sync.records_checkpoint()
     if restored_at is None and not is_archive_restored(stores):
         return
@@ -75,7 +78,10 @@ def _deleted_among(sent_at: dict[ItemKey, datetime], stores: Stores) -> list[Ite
 
 
 def _erase_again(note: ErasureNote, archive: PrivacyStore, stores: Stores) -> None:
-    """Spares what is newer than the erasure. The proof comes last, and shows that this is done."""
+    """Repeats an erasure in a restored archive.
+
+    Spares what is newer than the erasure. The proof comes last, and shows that this is done.
+    """
     at = instant(note.at)
     records = [each for each in archive.records(note.keys, note.people) if each.created_at <= at]
     archive.erase_records([*{e.recipient_key for e in records}], [each.id for each in records])

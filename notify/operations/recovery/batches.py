@@ -42,7 +42,10 @@ def _advice(batch: Batch, waiting: int, evidence: LossEvidence) -> str:
 
 
 def _was_queued(batch: Batch, evidence: LossEvidence) -> bool:
-    """A replay's rows have entries in the ledger, and are ended like any others."""
+    """Whether a batch may have had rows in a lost queue.
+
+    False for a replay, whose rows have entries in the ledger, and are ended like any others.
+    """
     begun, last = batch.created_at or evidence.now, batch.changed_at or evidence.now
     if batch.is_replay or batch.state in (CANCELLED, FINISHED) or last < evidence.horizon:
         return False

@@ -35,7 +35,10 @@ from notify.stores import Stores
 
 
 def of_entry(entry: Record, archived: NotificationRecord | None) -> NotificationRecord:
-    """Only the archive has the recipient's hash and the callback, and all of a routed parent."""
+    """Builds a record from the ledger's entry and the archived record.
+
+    Only the archive has the recipient's hash and the callback, and all of a routed parent.
+    """
     if archived and entry.created_at and archived.changed_at < entry.created_at:
         # It is of an earlier use of the id, unless a replay has followed it.
         archived = archived if archived.generation < entry.generation else None
@@ -59,7 +62,7 @@ def of_entry(entry: Record, archived: NotificationRecord | None) -> Notification
 
 
 def of_note(note: Admission) -> NotificationRecord:
-    """A ``send_at`` is queued at its time."""
+    """Builds a record from the HTTP API's note. A ``send_at`` is queued at its time."""
     return replace(
         _queued(note.id, note.channel, note.priority, max(note.at, note.send_at or note.at)),
         recipient=note.recipient or "",
@@ -82,7 +85,7 @@ def of_hold(id: str, hold: ThrottleHold) -> NotificationRecord:
 
 
 def of_digest(digest: Digest, stores: Stores) -> NotificationRecord:
-    """All its items have the same person, tenant and callback."""
+    """Builds a digest's record. All its items have the same person, tenant and callback."""
     item = next((e for page in stores.digests.members(digest.id) for e in page.values()), None)
     tenant = InternalLabels(item.labels).tenant if item else None
     return replace(
@@ -146,7 +149,10 @@ def _message(run: NotificationRecord, id: str, kind: Kind) -> NotificationRecord
 def _child(
     parent: NotificationRecord, id: str, channel: str, labels: dict[str, str]
 ) -> NotificationRecord:
-    """For cancellations and erasures, a child is as old as its parent."""
+    """Builds a child's record from its parent's.
+
+    For cancellations and erasures, a child is as old as its parent.
+    """
     return replace(
         _queued(id, channel, parent.priority, parent.created_at),
         changed_at=parent.changed_at,

@@ -203,7 +203,8 @@ def mark_ancestors(endings: Sequence[FinalState], evidence: LossEvidence) -> Non
 def resend_callbacks(
     evidence: LossEvidence, *, apply: bool, examined: OnExamined
 ) -> Iterator[Repair]:
-    """The archive has a callback's content, so one that was certainly not sent needs no repeat."""
+    """Queues the lost callbacks again that were certainly not sent. The archive has their
+    content."""
     stores, oldest = evidence.stores, evidence.now - evidence.retention("webhook")
     pages = ((e, page) for e in OUTBOXES for page in published_callbacks(stores.database, e))
     for outbox, page in pages if evidence.queues else ():

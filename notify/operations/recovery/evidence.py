@@ -67,16 +67,17 @@ class LossEvidence:
 
     @property
     def horizon(self) -> datetime:
-        """The ledger has forgotten whatever last changed before this time."""
+        """The start of the longest retention. The ledger has forgotten what last changed
+        earlier."""
         return self.now - max(map(self.retention, ("", *self.stores.settings.channels)))
 
     def retention(self, channel: str) -> timedelta:
-        """That of a channel, or the default if it has been removed."""
+        """Returns a channel's retention, or the default if the channel has been removed."""
         settings = self.stores.settings.channels.get(channel)
         return timedelta(seconds=(settings.send if settings else SendSettings()).retention)
 
     def seconds_left(self, record: NotificationRecord) -> float:
-        """For how long the ledger should still know it."""
+        """Returns for how many more seconds the ledger should know the notification."""
         expiry = (record.sent_at or record.changed_at) + self.retention(record.channel)
         return (expiry - self.now).total_seconds()
 
@@ -143,7 +144,10 @@ def _with_restored(evidence: LossEvidence, restored: set[Partition]) -> LossEvid
 def _new_to_archive(
     names: Sequence[str], identities: Identities, evidence: LossEvidence
 ) -> dict[str, datetime]:
-    """An empty Redis knows no earlier RabbitMQ. Records that are older than every queue do."""
+    """Returns the queues with the time of their loss, if open records are older than all of them.
+
+    This detects a replaced RabbitMQ when Redis is empty, and so knows no earlier one.
+    """
     if not identities.keys() >= {*names}:
         return {}
     archive, created = evidence.stores.database, min(map(min, identities.values()))

@@ -44,7 +44,10 @@ def resumed_digest(ending: FinalState, evidence: LossEvidence) -> Envelope | Non
 
 
 def publish_digest(envelope: Envelope, stores: Stores) -> None:
-    """The note has the time from before publishing, so that a worker's claim is always later."""
+    """Publishes a digest's run again, and notes that in Redis.
+
+    The note has the time from before publishing, so that a worker's claim is always later.
+    """
     now = stores.ledger.now()
     stores.publisher.publish(*direct_to_queue(encode(envelope, now=now)))
     stores.digests.mark_published(envelope.notification.id, resumed_at=now)
@@ -53,7 +56,10 @@ def publish_digest(envelope: Envelope, stores: Stores) -> None:
 def _earlier_route(
     digest: Digest, entry: Record | None, stores: Stores
 ) -> Mapping[str, Any] | None:
-    """Releases up to 0.5 store no route. The entry's hash shows whether the usual one is right."""
+    """Reconstructs the route of a digest that has none stored, or returns None.
+
+    Releases up to 0.5 store no route. The entry's hash shows whether the usual one is right.
+    """
     item = next((e for page in stores.digests.members(digest.id) for e in page.values()), None)
     person = stores.people.get_many([digest.person])[digest.person]
     if not (entry and item and person.id):

@@ -40,7 +40,10 @@ class Suspect(NamedTuple):
 
 
 class PossibleLosses:
-    """Iterating scans the ledger, for about ``seconds`` at most. It raises ``Unavailable``."""
+    """Finds the unclaimed notifications whose work queues are empty.
+
+    Iterating scans the ledger, for about ``seconds`` at most. It raises ``Unavailable``.
+    """
 
     def __init__(
         self,

@@ -56,7 +56,10 @@ class RepairAction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Repair:
-    """``subject`` is an id, a schedule's name or a hash. No field holds personal data."""
+    """One change that a recovery makes, or would make.
+
+    ``subject`` is an id, a schedule's name or a hash. No field holds personal data.
+    """
 
     action: RepairAction
     subject: str

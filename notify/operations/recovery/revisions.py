@@ -14,7 +14,10 @@ from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 
 
 def revise_lost(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Iterator[Repair]:
-    """It must precede ``keep``, after which the restore no longer counts as news."""
+    """Changes ``lost`` to ``unknown`` for the notifications that may have been sent after all.
+
+    It must precede ``keep``, after which the restore no longer counts as news.
+    """
     stores = evidence.stores
     if not (evidence.restored and (evidence.unnoticed_since or evidence.queues)):
         return
@@ -36,8 +39,11 @@ def revise_lost(evidence: LossEvidence, *, apply: bool, examined: OnExamined) ->
 
 
 def _is_doubtful(entry: Record, evidence: LossEvidence) -> bool:
-    """Either a recovery has judged it without knowing of the restore, or it is from the snapshot
-    of a lost host, on which a repeat may have sent it."""
+    """Whether a notification that has ended as lost may have been sent.
+
+    Either a recovery has judged it without knowing of the restore, or it is from the snapshot of a
+    lost host, on which a repeat may have sent it.
+    """
     if evidence.stores.ledger.partitions.of(entry.id) not in evidence.restored:
         return False
     if evidence.unnoticed_since and entry.changed_at >= evidence.unnoticed_since:

@@ -141,7 +141,7 @@ def _add_archived(stops: Stops, entries: Sequence[Entry], stores: Stores) -> Non
 
 
 def _remove_lifted(cancellations: dict[str, Cancellation], stores: Stores) -> None:
-    """Removes those that Redis has only until it is restored."""
+    """Removes the cancellations that Redis still has, but that the archive shows as lifted."""
     selectors = {cancellation_subject(each): each for each in cancellations}
     with stores.database.reading() as connection:
         for each in current_states(connection, selectors):

@@ -22,7 +22,10 @@ from notify.stores import Stores
 
 
 def copy_results(stores: Stores, *, apply: bool, examined: OnExamined) -> Iterator[Repair]:
-    """It must precede ``advance_change_counter``, after which nothing shows the restore."""
+    """Copies to a restored archive the results that only the ledger has.
+
+    It must precede ``advance_change_counter``, after which nothing shows the restore.
+    """
     if not is_archive_restored(stores):
         return
     began = stores.ledger.now()

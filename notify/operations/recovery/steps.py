@@ -81,7 +81,10 @@ def _end_hold(evidence: LossEvidence) -> None:
 
 
 def _repairs(evidence: LossEvidence, apply: bool, examined: OnExamined) -> Iterator[Repair]:
-    """What stops a send comes first, then the results. Only what neither explains is lost."""
+    """Runs the steps of a recovery in order, and yields their repairs.
+
+    What stops a send comes first, then the results. Only what neither explains is lost.
+    """
     stores = evidence.stores
     yield from copy_results(stores, apply=apply, examined=examined)
     # If all stores come from one backup, none of them shows that the archive is old.

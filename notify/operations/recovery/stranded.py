@@ -29,7 +29,10 @@ from notify.schedules.store import Schedules
 
 @dataclass(frozen=True, slots=True)
 class Stranded:
-    """``record`` has what is known of it. Its ``changed_at`` is when that was last true."""
+    """A notification whose message is gone.
+
+    ``record`` has what is known of it. Its ``changed_at`` is when that was last true.
+    """
 
     record: NotificationRecord
     entry: Record | None = None
@@ -43,7 +46,10 @@ _Pages = Iterator[list[Stranded]]
 
 
 def find_stranded(evidence: LossEvidence, schedules: Schedules, examined: OnExamined) -> _Pages:
-    """Children come before their parents, so that an interruption leaves none of them behind."""
+    """Yields pages of the notifications whose messages are gone.
+
+    Children come before their parents, so that an interruption leaves none of them behind.
+    """
     if max(evidence.intact_since.values()) > evidence.horizon:
         yield from _from_archive(evidence, examined)
     if evidence.unnoticed_since:
@@ -175,7 +181,7 @@ def _from_notes(evidence: LossEvidence, schedules: Schedules, examined: OnExamin
 
 
 def _from_holds(evidence: LossEvidence, examined: OnExamined) -> _Pages:
-    """A throttle has put these into a delay queue without a claim."""
+    """Finds the lost notifications that a throttle had put into a delay queue without a claim."""
     ledger = evidence.stores.ledger
     for ids in ledger.holds.all_ids():
         notes, found = ledger.admissions(ids), []
@@ -274,7 +280,10 @@ def _unclaimed(
 
 
 def _is_gone(record: NotificationRecord, evidence: LossEvidence, *, delayed: bool = False) -> bool:
-    """A ``delayed`` one may be in any delay queue."""
+    """Whether the notification's message may have been in a lost queue.
+
+    A ``delayed`` one may be in any delay queue.
+    """
     delays = evidence.stores.settings.broker.retry_delays if delayed else ()
     return any(
         evidence.queues.cover(record.channel, record.priority, record.changed_at, delay)

@@ -55,7 +55,7 @@ class DkimSigner:
         self._tags = _FOLD.join(each.encode() for each in tags)
 
     def sign(self, mail: bytes) -> bytes:
-        """Prepend the signature. Raises ``PermanentFailure``, so that no mail leaves unsigned."""
+        """Prepends the signature. Raises ``PermanentFailure``, so that no mail leaves unsigned."""
         head, _, body = mail.partition(b"\r\n\r\n")
         body_hash = b64encode(hashlib.sha256(_relaxed_body(body)).digest())
         value = b"%s\r\n t=%d; bh=%s;\r\n b=" % (self._tags, time.time(), body_hash)

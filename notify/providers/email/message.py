@@ -247,7 +247,7 @@ class MailComposer:
         )
 
     def _add_content(self, message: MIMEPart, email: Email, *, eight_bit: bool) -> None:
-        """Add the texts, inline images and attachments, in as few MIME parts as possible."""
+        """Adds the texts, inline images and attachments, in as few MIME parts as possible."""
         notification, files = email.notification, email.files
         images = [
             _file_part(attachment, content) for attachment, content in files if attachment.inline
@@ -298,7 +298,7 @@ _POLICY: Final = _HeadersAsGiven()
 def _read_files(
     attachments: Sequence[Attachment], settings: AttachmentSettings
 ) -> list[tuple[Attachment, bytes]]:
-    """Read the attachments, and verify that they have not changed since they were published."""
+    """Reads the attachments, and verifies that they have not changed since they were published."""
     if sum(each.size for each in attachments) > settings.max_bytes:
         raise PermanentFailure(
             Reason.INVALID, f"attachments: more than {settings.max_bytes} bytes together"
@@ -345,7 +345,7 @@ def _file_part(attachment: Attachment, content: bytes) -> MIMEPart:
 
 
 def _filename(name: str) -> str:
-    """Return the ``filename`` parameter, folded: ``email`` would write any name on one line."""
+    """Returns the ``filename`` parameter, folded: ``email`` would write any name on one line."""
     if len(name) <= _MAX_NAME_PIECE and _PLAIN_NAME.fullmatch(name) and "=?" not in name:
         return f'filename="{name}"'
     pieces = [""]
@@ -362,14 +362,14 @@ def _filename(name: str) -> str:
 
 
 def _encode_header(name: str, text: str) -> str:
-    """Encode a header's text as RFC 2047 words, unless it is short and unambiguous ASCII."""
+    """Encodes a header's text as RFC 2047 words, unless it is short and unambiguous ASCII."""
     if len(text) <= _MAX_PLAIN_HEADER and _PLAIN.fullmatch(text) and "=?" not in text:
         return text
     return Header(text, "utf-8", header_name=name).encode(linesep="\r\n")
 
 
 def _other_header(name: str, value: str) -> str:
-    """Encode a header that programs read. ASCII stays as it is, because few of them decode."""
+    """Encodes a header that programs read. ASCII stays as it is, because few of them decode."""
     if name == "List-Unsubscribe":
         return value.replace(", ", ",\r\n ")
     if name.lower() in THREAD_HEADERS:
@@ -382,7 +382,7 @@ def _mailbox_header(name: str, mailboxes: Sequence[Mailbox]) -> str:
 
 
 def encode_mailbox(mailbox: Mailbox, header: str = "", *, folding: str = " ") -> str:
-    """Return a mailbox with its name quoted or encoded (RFC 2047), by default on one line."""
+    """Returns a mailbox with its name quoted or encoded (RFC 2047), by default on one line."""
     address, name = mailbox
     if not name:
         return address
@@ -395,7 +395,7 @@ def encode_mailbox(mailbox: Mailbox, header: str = "", *, folding: str = " ") ->
 
 
 def _own_mailbox(field: str, text: str | None) -> Mailbox | None:
-    """Read a notification's sender or reply address, which must be usable with every server."""
+    """Reads a notification's sender or reply address, which must be usable with every server."""
     if text is None:
         return None
     address, name = Mailbox.parse(text)
@@ -405,7 +405,7 @@ def _own_mailbox(field: str, text: str | None) -> Mailbox | None:
 
 
 def _ascii_address(address: str) -> str | None:
-    """Return the address in ASCII, or None if a header cannot carry it so."""
+    """Returns the address in ASCII, or None if a header cannot carry it so."""
     with suppress(ValueError):
         address = _with_ascii_domain(address)
         if address.isascii() and address.isprintable() and not _NOT_IN_ADDRESSES.search(address):
@@ -432,7 +432,7 @@ def _encode_recipient(address: str) -> str:
 
 
 def _configured_address(settings: SenderSettings, key: str) -> str:
-    """Return a configured address in ASCII, or "" if it is not set. Raises ``ConfigError``."""
+    """Returns a configured address in ASCII, or "" if it is not set. Raises ``ConfigError``."""
     configured: str | None = getattr(settings, key)
     if configured is None:
         return ""

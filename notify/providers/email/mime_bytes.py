@@ -15,7 +15,7 @@ _CONTROLS: Final = bytes({*range(32), 127} - {*b"\t\n"})
 
 
 def set_text(part: MIMEPart, text: str, subtype: str, *, eight_bit: bool) -> None:
-    """Set the part's content, in a transfer encoding that no server will need to change."""
+    """Sets the part's content, in a transfer encoding that no server will need to change."""
     data = text.encode()
     if b"\r" in data:
         data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")

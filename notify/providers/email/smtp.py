@@ -91,7 +91,7 @@ class MailProvider:
         deadline: float,
         receipts_to: ReceiptAddress | None = None,
     ) -> Receipt:
-        """Hand one mail over. Raises ``DeliveryFailure``."""
+        """Hands one mail over. Raises ``DeliveryFailure``."""
         headers = {}
         if receipts_to and self._profile:
             headers = self._profile.headers_for(notification.id, receipts_to)
@@ -142,7 +142,7 @@ class MailProvider:
             raise
 
     def close(self) -> None:
-        """Close the idle connections."""
+        """Closes the idle connections."""
         self._pool.close()
 
 
@@ -200,7 +200,7 @@ class SmtpPool:
         self._reset()
 
     def _reset(self) -> None:
-        """Start with an empty pool that belongs to this process."""
+        """Starts with an empty pool that belongs to this process."""
         self._pid = os.getpid()
         self._lock = Lock()
         # The most recently used connection is taken first, so that surplus ones expire.
@@ -209,7 +209,7 @@ class SmtpPool:
         weakref.finalize(self, _close_all, self._idle).atexit = False
 
     def lend(self, use: Callable[["SmtpConnection"], Receipt], seconds: float) -> Receipt:
-        """Call ``use`` with an open connection. Opening and using it must end within ``seconds``.
+        """Calls ``use`` with an open connection. Opening and using it must end within ``seconds``.
 
         If the connection fails, this raises ``TemporaryFailure`` when the mail was surely not
         taken, and ``UnknownOutcome`` when it may have been. A refusal raises ``SmtpRefusal``.
@@ -303,7 +303,7 @@ class SmtpConnection(OwnSocketSMTP):
         return monotonic() < self.replaceable_until
 
     def failure(self, error: OSError, *, timed_out: bool) -> DeliveryFailure:
-        """Return the failure that an error means at the current stage."""
+        """Returns the failure that an error means at the current stage."""
         # smtplib wraps the socket's error in one of its own, which may quote the server.
         cause = error.__context__ if isinstance(error.__context__, OSError) else error
         hint = connection_hint(
@@ -318,7 +318,7 @@ class SmtpConnection(OwnSocketSMTP):
         )
 
     def open(self) -> None:
-        """Connect, secure and log in."""
+        """Connects, secures and logs in."""
         self._check(self.connect(self.host, self._settings.port))
         self._greeted = True
         self._greet()
@@ -337,7 +337,7 @@ class SmtpConnection(OwnSocketSMTP):
         self.reusable = True
 
     def _log_in(self, username: str) -> None:
-        """Log in with the password or a token. A refused token is replaced once."""
+        """Logs in with the password or a token. A refused token is replaced once."""
         try:
             if self._tokens is None:
                 code, text = self.login(_Utf8(username), _Utf8(self._secrets[0]))
@@ -385,7 +385,7 @@ class SmtpConnection(OwnSocketSMTP):
         return self.has_extn("smtputf8") and self.has_extn("8bitmime")
 
     def deliver(self, mail: Mail) -> tuple[int, str, dict[str, SmtpRefusal]]:
-        """Send one mail. Return the code and text of the final reply, and the refused copies.
+        """Sends one mail. Returns the code and text of the final reply, and the refused copies.
 
         Raises ``PermanentFailure`` if the server's capabilities rule the mail out, and otherwise
         ``SmtpRefusal``, ``OSError`` or ``_Stale``.
@@ -412,7 +412,7 @@ class SmtpConnection(OwnSocketSMTP):
         return reply[0], reply[1].decode(errors="replace"), refused_copies
 
     def _ask(self, commands: list[_Command]) -> None:
-        """Send the commands, together if the server allows it. The first refusal is raised."""
+        """Sends the commands, together if the server allows it. The first refusal is raised."""
         if any("\r" in line or "\n" in line for _, line in commands):
             raise ValueError("a command must be one line")
         for group in [commands] if self.has_extn("pipelining") else [[each] for each in commands]:
@@ -446,7 +446,7 @@ class SmtpConnection(OwnSocketSMTP):
         self.ends = ends
 
     def _skip_replies(self, commands: Sequence[_Command]) -> None:
-        """Read the replies to the commands behind a refused one. They change nothing about it.
+        """Reads the replies to the commands behind a refused one. They change nothing about it.
 
         A server may answer 354 all the same. Closing the connection then ends that mail unsent.
         """
@@ -457,7 +457,7 @@ class SmtpConnection(OwnSocketSMTP):
             self.reusable = False
 
     def _add_copies(self, addresses: Sequence[str]) -> dict[str, SmtpRefusal]:
-        """Name each copy to the server, and return its refusals by address.
+        """Names each copy to the server, and returns its refusals by address.
 
         Even a temporary refusal leaves the copy out: a retry would either delay the recipient's
         mail or send it twice.
@@ -475,7 +475,7 @@ class SmtpConnection(OwnSocketSMTP):
         return refused
 
     def _mail_parameters(self, mail: Mail) -> str:
-        """Return the parameters of the MAIL command, checked against the server's capabilities."""
+        """Returns the parameters of the MAIL command, checked against the server's capabilities."""
         options = ""
         size = len(mail.content)
         if self.has_extn("size"):
@@ -534,7 +534,7 @@ class SmtpConnection(OwnSocketSMTP):
     # The following overrides limit each step of smtplib to the remaining time.
 
     def open_socket(self, host: str, port: int) -> socket.socket:
-        """Connect to the first address that answers, giving each an equal share of the time."""
+        """Connects to the first address that answers, giving each an equal share of the time."""
         addresses = _resolve(host, port, _remaining(self.ends))
         for position, (family, kind, protocol, _, address) in enumerate(addresses):
             opened = socket.socket(family, kind, protocol)
@@ -560,7 +560,7 @@ class SmtpConnection(OwnSocketSMTP):
         return secured
 
     def send(self, s: Any) -> None:
-        """Write a command (which smtplib passes as text) or the mail (as bytes).
+        """Writes a command (which smtplib passes as text) or the mail (as bytes).
 
         The server cannot have accepted the mail until its last byte, the end of the final dot, is
         written.
@@ -579,7 +579,7 @@ class SmtpConnection(OwnSocketSMTP):
             self.stage = SmtpStage.DOT
 
     def getreply(self) -> tuple[int, bytes]:
-        """Read the next reply, which must be complete by the deadline."""
+        """Reads the next reply, which must be complete by the deadline."""
         if self.file is None and self.sock is not None:
             self.file = _ReplyReader(self.sock)
         if self.file is not None:
@@ -613,7 +613,7 @@ class _ReplyReader:
         self.unread = b""
 
     def begin(self, ends: float) -> None:
-        """Set the deadline (monotonic) and reset the size limit for the next reply."""
+        """Sets the deadline (monotonic) and resets the size limit for the next reply."""
         self._ends = ends
         self._allowed = _MAX_REPLY
 
@@ -640,7 +640,7 @@ def _close_all(connections: deque[SmtpConnection]) -> None:
 
 
 def _remaining(ends: float) -> float:
-    """Return the seconds until the deadline. Raises ``TimeoutError`` if it has passed."""
+    """Returns the seconds until the deadline. Raises ``TimeoutError`` if it has passed."""
     remaining = ends - monotonic()
     if remaining <= 0:
         raise TimeoutError("the deadline has passed")
@@ -648,7 +648,7 @@ def _remaining(ends: float) -> float:
 
 
 def _resolve(host: str, port: int, seconds: float) -> list[Any]:
-    """Resolve a host within ``seconds``.
+    """Resolves a host within ``seconds``.
 
     A lookup cannot be interrupted, so it runs in a thread, which we abandon if it takes too long.
     """
@@ -667,7 +667,7 @@ def _resolve(host: str, port: int, seconds: float) -> list[Any]:
 
 
 def _describe(error: OSError) -> str:
-    """Describe a connection error without naming host or content."""
+    """Describes a connection error without naming host or content."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"certificate not verified ({error.verify_code})"
     if isinstance(error, ssl.SSLError):

@@ -124,7 +124,7 @@ _FROM_RCPT: Final = frozenset({SmtpStage.RCPT, SmtpStage.DATA, SmtpStage.DOT})
 
 
 def phrases(*each: str) -> re.Pattern[str]:
-    """Compile a pattern that finds any of these phrases in the words of a reply.
+    """Compiles a pattern that finds any of these phrases in the words of a reply.
 
     A phrase is a regular expression in which " ... " stands for up to four words, and "*" after a
     letter for the rest of the word.
@@ -637,7 +637,7 @@ class Verdict:
 def judge(
     stage: SmtpStage, code: int, text: str, *, recipient: str = "", subject: str = ""
 ) -> Verdict:
-    """Decide what a 4yz or 5yz reply means.
+    """Decides what a 4yz or 5yz reply means.
 
     ``recipient`` and ``subject`` are those of the email, and are ignored where the reply quotes
     them.
@@ -660,7 +660,7 @@ def refusal(
     subject: str = "",
     own_sender: bool = False,
 ) -> DeliveryFailure:
-    """Return the failure that an unexpected reply means; its detail quotes only codes.
+    """Returns the failure that an unexpected reply means; its detail quotes only codes.
 
     ``own_sender`` says that the email's From address is not the provider's.
     """
@@ -724,7 +724,7 @@ def connection_failure(
     tls: Reason = Reason.TLS_FAILED,
     hint: str = "",
 ) -> DeliveryFailure:
-    """Return the failure that a broken connection means.
+    """Returns the failure that a broken connection means.
 
     ``timed_out`` says that our deadline ended it. ``tls`` is the reason to use if it broke during
     the handshake. ``hint`` names a setting that may be wrong.
@@ -804,7 +804,7 @@ def enhanced_code(text: str) -> str:
 
 
 def own_words(text: str) -> str:
-    """Return the server's own words, in lower case and separated by single spaces.
+    """Returns the server's own words, in lower case and separated by single spaces.
 
     Addresses, hosts, URLs and ids are dropped, because outsiders may have chosen them.
     """
@@ -814,7 +814,7 @@ def own_words(text: str) -> str:
 
 
 def _unquoted(text: str, recipient: str, subject: str) -> str:
-    """Drop the subject and anything in angle brackets, and replace the recipient by a marker."""
+    """Drops the subject and anything in angle brackets, and replaces the recipient by a marker."""
     text = text[:_MAX_EXAMINED]
     if subject and subject in text:
         # A part of a word, a code or a dotted name is no quotation. Not all scripts use spaces.
@@ -830,14 +830,14 @@ def _unquoted(text: str, recipient: str, subject: str) -> str:
 
 
 def _without_hosts(found: re.Match[str]) -> str:
-    """Drop a dotted name, unless it is an exception of Exchange, which no host name resembles."""
+    """Drops a dotted name, unless it is an exception of Exchange, which no host name resembles."""
     name = found[0]
     kept = name.startswith("RESOLVER.") or "Exception" in name.rpartition(".")[2]
     return name if kept else " "
 
 
 def readable(text: str) -> str:
-    """Decode the encoded words (RFC 2047) in a reply, its only way to name a charset."""
+    """Decodes the encoded words (RFC 2047) in a reply, its only way to name a charset."""
     return _ENCODED.sub(_decoded, text)
 
 
@@ -850,7 +850,7 @@ def _decoded(found: re.Match[str]) -> str:
 
 
 def queue_id(text: str) -> str:
-    """Return the server's id for the mail from its final reply, or "" if we recognise none."""
+    """Returns the server's id for the mail from its final reply, or "" if we recognise none."""
     for pattern in _QUEUE_IDS:
         found = pattern.search(text)
         if found:

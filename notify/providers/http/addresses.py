@@ -120,7 +120,7 @@ def _within(address: IPv4Address | IPv6Address, networks: Iterable[Network]) -> 
 
 
 def _parse(text: str) -> IPv4Address | IPv6Address | None:
-    """Parse an IP address, ignoring its zone; None if the text is not one."""
+    """Parses an IP address, ignoring its zone; None if the text is not one."""
     try:
         return ip_address(text.partition("%")[0])
     except ValueError:

@@ -121,7 +121,7 @@ def classify(
     to_recipient: bool = False,
     recipient: str = "",
 ) -> DeliveryFailure | None:
-    """Return the failure that a response means, or None if the message was accepted.
+    """Returns the failure that a response means, or None if the message was accepted.
 
     An unlisted code could be personal data, so the failure quotes it only if ``may_quote`` agrees.
     ``to_recipient`` means that the response came from the recipient's own URL.
@@ -163,7 +163,7 @@ def _partly_accepted(
 def lookup(
     codes: Sequence[CodeRule], status: int | None, parsed: ParsedBody, recipient: str = ""
 ) -> CodeRule | None:
-    """Return the first entry of the profile's table that matches. A receipt has no ``status``."""
+    """Returns the first entry of the profile's table that matches. A receipt has no ``status``."""
 
     def matches(entry: CodeRule) -> bool:
         if entry.status is not None and status != entry.status:
@@ -183,7 +183,7 @@ def lookup(
 def _classify_listed(
     listed: CodeRule, response: Response, parsed: ParsedBody, now: datetime
 ) -> DeliveryFailure | None:
-    """Classify a response by its entry in the profile's table."""
+    """Classifies a response by its entry in the profile's table."""
     if listed.outcome == "sent":
         return None
     rate_limited = listed.action in ("slow_down", "back_off")
@@ -216,7 +216,7 @@ def _classify_unlisted(
     *,
     to_recipient: bool,
 ) -> DeliveryFailure | None:
-    """Classify a response that has no entry in the profile's table."""
+    """Classifies a response that has no entry in the profile's table."""
     status = response.status
     detail, code = f"HTTP {status}", str(status)
     if 200 <= status <= 299:
@@ -250,7 +250,7 @@ def _classify_unlisted(
 
 
 def _signature_problem(response: Response, now: datetime) -> str:
-    """Explain a refused signature by comparing the server's clock with ours."""
+    """Explains a refused signature by comparing the server's clock with ours."""
     server_time = _parse_date(response.headers.get("date", ""))
     if server_time is None:
         return "the signing secret is wrong, or the clock"
@@ -263,7 +263,7 @@ def _signature_problem(response: Response, now: datetime) -> str:
 
 
 def same_code(value: Any, expected: bool | int | float | str) -> bool:
-    """Compare codes, which gateways write as numbers or strings: "0" is 0, but 1 is not true."""
+    """Compares codes, which gateways write as numbers or strings: "0" is 0, but 1 is not true."""
     if isinstance(value, bool) or isinstance(expected, bool):
         return value is expected
     return isinstance(value, int | float | str) and _normalise_code(value) == _normalise_code(
@@ -286,7 +286,7 @@ def _normalise_code(value: int | float | str) -> str:
 
 
 def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
-    """Read the fields that the profile names. An incomplete body has no fields."""
+    """Reads the fields that the profile names. An incomplete body has no fields."""
     parsed = _read_fields(response, answers)
     if answers.id_header and not parsed.id:
         id = response.headers.get(answers.id_header.lower(), "")
@@ -342,7 +342,7 @@ def _read_fields(response: Response, answers: ResponseSpec) -> ParsedBody:
 
 
 def _read_results(value: Any, answers: ResponseSpec) -> list[tuple[Any, Any]]:
-    """Return the code and the message, for each part of a long SMS if the response lists them."""
+    """Returns the code and the message, for each part of a long SMS if the response lists them."""
     items = find(value, answers.per_part) if answers.per_part else None
     if not isinstance(items, list) or len(items) < 2:
         return [(first(value, answers.code), first(value, answers.message))]
@@ -360,14 +360,14 @@ def _is_success(code: Any, answers: ResponseSpec) -> bool:
 
 
 def read_parts(value: Any, paths: Sequence[str]) -> int | None:
-    """Return the number of parts of an SMS that is at one of the paths, if it is possible."""
+    """Returns the number of parts of an SMS that is at one of the paths, if it is possible."""
     found = first(value, paths)
     text = str(found) if isinstance(found, int | str) else ""
     return int(text) if _PARTS.fullmatch(text) and int(text) <= _MAX_PARTS else None
 
 
 def _read_xml(body: bytes) -> Any:
-    """Return the root element's content like JSON, without namespaces. Raises ``ValueError``."""
+    """Returns the root element's content like JSON, without namespaces. Raises ``ValueError``."""
 
     def content(element: ElementTree.Element, depth: int) -> Any:
         if not len(element) or depth == _MAX_XML_DEPTH:
@@ -385,7 +385,7 @@ def _read_xml(body: bytes) -> Any:
 
 
 def find(value: Any, path: str) -> Any:
-    """Return the value at a path such as ``messages.0.id``, or None.
+    """Returns the value at a path such as ``messages.0.id``, or None.
 
     In a list of objects with ``name`` and ``value``, such as a mail's headers, a step is a name.
     """
@@ -404,7 +404,7 @@ def find(value: Any, path: str) -> Any:
 
 
 def first(value: Any, paths: Sequence[str]) -> Any:
-    """Return the value at the first of the paths that has one, or None."""
+    """Returns the value at the first of the paths that has one, or None."""
     found = (find(value, path) for path in paths)
     return next((item for item in found if item is not None), None)
 
@@ -415,7 +415,7 @@ def first(value: Any, paths: Sequence[str]) -> Any:
 def _requested_wait(
     response: Response, parsed: ParsedBody, now: datetime, *, rate_limited: bool
 ) -> float | None:
-    """Return the wait from the headers, or else from the body."""
+    """Returns the wait from the headers, or else from the body."""
     requested = retry_after(response.headers, now, rate_limited=rate_limited)
     return _parse_wait(parsed.wait, now) if requested is None else requested
 
@@ -431,7 +431,7 @@ def _overrides_header(in_body: str, response: Response, now: datetime) -> bool:
 def retry_after(
     headers: Mapping[str, str], now: datetime, *, rate_limited: bool = False
 ) -> float | None:
-    """Return the seconds that ``Retry-After`` asks for, at most a day, or None.
+    """Returns the seconds that ``Retry-After`` asks for, at most a day, or None.
 
     If we are ``rate_limited``, the headers with the end of the rate limit count too. Timestamps are
     relative to the response's own ``Date``, so that a wrong clock does not matter.
@@ -443,7 +443,7 @@ def retry_after(
 
 
 def _parse_wait(text: str, now: datetime) -> float | None:
-    """Parse a duration or a timestamp into seconds from now; None if it is invalid or past."""
+    """Parses a duration or a timestamp into seconds from now; None if it is invalid or past."""
     text = text.strip()
     until = _parse_date(text)
     if until is not None and not _SECONDS.fullmatch(text):
@@ -464,12 +464,12 @@ def _parse_wait(text: str, now: datetime) -> float | None:
 
 
 def _wait_until(seconds: float) -> float | None:
-    """Limit the wait until a timestamp; None if that has passed."""
+    """Limits the wait until a timestamp; None if that has passed."""
     return min(seconds, MAX_WAIT) if seconds > 0 else None
 
 
 def _parse_date(text: str) -> datetime | None:
-    """Parse HTTP's three date formats (RFC 9110, 5.6.7), and ISO 8601, which some servers send."""
+    """Parses HTTP's three date formats (RFC 9110, 5.6.7), and ISO 8601, which some servers send."""
     for parse in (parsedate_to_datetime, datetime.fromisoformat):
         try:
             parsed = parse(text.strip())

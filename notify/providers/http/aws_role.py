@@ -50,7 +50,7 @@ class AwsRole:
     def credentials(
         self, timeout: float, refused: Mapping[str, str] | None = None
     ) -> Mapping[str, str]:
-        """Return the keys for the signer. Raises ``TemporaryFailure``.
+        """Returns the keys for the signer. Raises ``TemporaryFailure``.
 
         ``refused`` are keys that AWS has called expired. They are fetched again, but not for every
         send, because their source may have no others.
@@ -110,7 +110,7 @@ class AwsRole:
 
 
 def _describe(error: Exception) -> str:
-    """Name the cause without the error's message, which may quote a token."""
+    """Names the cause without the error's message, which may quote a token."""
     if isinstance(error, NoCredentialsError):
         return "this process has no role"
     if isinstance(error, ClientError):

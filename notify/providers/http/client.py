@@ -190,20 +190,20 @@ class HttpClient:
         self._pool = _Pool(created_at=monotonic())
 
     def drop_connections(self) -> None:
-        """Make later requests use new connections. Requests in flight are not affected."""
+        """Makes later requests use new connections. Requests in flight are not affected."""
         dropped, self._pool = self._pool, _Pool(created_at=monotonic())
         if on_loop():
             dropped.close_if_idle()
 
     def check(self, request: Request) -> None:
-        """Raise ``PermanentFailure`` if the request is malformed or its scheme is forbidden.
+        """Raises ``PermanentFailure`` if the request is malformed or its scheme is forbidden.
 
         The host's addresses are checked later, when ``send`` connects to them.
         """
         self._encode(request)
 
     def _encode(self, request: Request) -> tuple[str, list[bytes]]:
-        """Encode URL and headers for libcurl. Raises ``PermanentFailure``."""
+        """Encodes URL and headers for libcurl. Raises ``PermanentFailure``."""
         try:
             url = _encode_url(request.url)
             # libcurl writes these itself: the length, and the login if the URL contains one.
@@ -234,7 +234,7 @@ class HttpClient:
         return url, [line.encode() for line in lines]
 
     def send(self, request: Request, deadline: float) -> Response:
-        """Send a request once, within ``deadline`` seconds from the name lookup to the last byte.
+        """Sends a request once, within ``deadline`` seconds from the name lookup to the last byte.
 
         Any status from 200 on is a response, whatever follows it. Raises ``TemporaryFailure`` if
         surely nothing of the request has left, ``PermanentFailure`` if it must not or cannot be
@@ -274,7 +274,7 @@ class HttpClient:
         address: str | None = None,
         connect_timeout: float = 0.0,
     ) -> Response:
-        """Run the transfer. A proxy must reach ``address`` within ``connect_timeout`` seconds."""
+        """Runs the transfer. A proxy must reach ``address`` within ``connect_timeout`` seconds."""
         if monotonic() - self._pool.created_at >= self._lifetime:
             self.drop_connections()
         pool = self._pool
@@ -330,7 +330,7 @@ class HttpClient:
                     pool.close_if_idle()
 
     def _handle(self, pool: "_Pool") -> "_Handle":
-        """Return the calling thread's handle, or lend one to a greenlet."""
+        """Returns the calling thread's handle, or lends one to a greenlet."""
         guard = None if self._proxied else self._guard
         if not on_loop():
             handle: _Handle | None = getattr(pool.of_thread, "handle", None)
@@ -349,7 +349,7 @@ class HttpClient:
         return _Handle(self._options, guard, transfers)
 
     def _resolve(self, url: str, guard: AddressGuard, ends: float) -> list[str]:
-        """Resolve the host, and return the allowed addresses for a proxy to connect to.
+        """Resolves the host, and returns the allowed addresses for a proxy to connect to.
 
         libcurl asks for a socket for each address; we note the address and refuse the socket.
         Raises ``PermanentFailure`` if no address is allowed, and ``TemporaryFailure`` if there is
@@ -395,7 +395,7 @@ class _Pool:
     gate: ConnectionGate = field(default_factory=ConnectionGate)
 
     def close_if_idle(self) -> None:
-        """Close the loop's connections, which the garbage collector would find only much later."""
+        """Closes the loop's connections, which the garbage collector would find only much later."""
         if len(self.idle_on_loop) == self.handles_on_loop:
             for transfers in {each.on_loop for each in self.idle_on_loop if each.on_loop}:
                 transfers.close()
@@ -428,7 +428,7 @@ class _Transfer:
         self._lines: list[bytes] = []
 
     def response(self, status: int, *, finished: bool) -> Response:
-        """Build the response from what was received. ``finished``: libcurl reported no error."""
+        """Builds the response from what was received. ``finished``: libcurl reported no error."""
         # Only the last head counts, without the trailers, and only if it is complete.
         headers: dict[str, str] = {}
         head_ended = False
@@ -548,7 +548,7 @@ class _Handle:
             self.curl.setopt(pycurl.VERBOSE, 1)
 
     def perform(self, *, status_decides: bool) -> int | None:
-        """Run one transfer. Return only the number of an error: its message names the host."""
+        """Runs one transfer. Returns only the number of an error: its message names the host."""
         self.transfer.begin(status_decides=status_decides)
         try:
             if self.on_loop is not None:
@@ -563,7 +563,7 @@ class _Handle:
         return None
 
     def forget(self) -> None:
-        """Release the bodies of the last request and its response, which an idle handle keeps."""
+        """Releases the bodies of the last request and its response, which an idle handle keeps."""
         self.curl.setopt(pycurl.POSTFIELDS, b"")
         self.transfer.begin()
 
@@ -579,7 +579,7 @@ _INHERITED: Final[list[pycurl.Curl]] = []
 def _failure(
     curl: pycurl.Curl, error: int | None, transfer: _Transfer, *, written: bool, by_address: bool
 ) -> DeliveryFailure:
-    """Classify a transfer that got no response. The detail names neither host nor content."""
+    """Classifies a transfer that got no response. The detail names neither host nor content."""
     if written:
         timed_out = error == pycurl.E_OPERATION_TIMEDOUT
         reason = Reason.DEADLINE_PASSED if timed_out else Reason.CONNECTION_LOST
@@ -625,7 +625,7 @@ def _proxy_refusal(status: int, *, by_address: bool) -> TemporaryFailure:
 
 
 def _decompress(body: bytes, headers: Mapping[str, str]) -> bytes:
-    """Decompress a body that the server compressed unasked, up to one byte beyond the limit.
+    """Decompresses a body that the server compressed unasked, up to one byte beyond the limit.
 
     libcurl could do this, but it rejects the body of servers that send "Content-Encoding: UTF-8".
     """
@@ -639,7 +639,7 @@ def _decompress(body: bytes, headers: Mapping[str, str]) -> bytes:
 
 
 def to_utf8(body: bytes, content_type: str) -> bytes:
-    """Convert a body to UTF-8 without byte order marks; invalid bytes become U+FFFD.
+    """Converts a body to UTF-8 without byte order marks; invalid bytes become U+FFFD.
 
     A byte order mark decides first, then the pattern of zero bytes (RFC 4627, section 3), then the
     ``charset`` of the Content-Type.
@@ -663,13 +663,13 @@ def to_utf8(body: bytes, content_type: str) -> bytes:
 
 
 def _milliseconds(seconds: float) -> int:
-    """Return at least 1, because 0 means "no timeout" to libcurl."""
+    """Returns at least 1, because 0 means "no timeout" to libcurl."""
     return max(1, int(seconds * 1000))
 
 
 @lru_cache(256)
 def _encode_url(url: str) -> str:
-    """Encode a URL in ASCII. Raises ``ValueError`` unless it is an HTTP URL with a host."""
+    """Encodes a URL in ASCII. Raises ``ValueError`` unless it is an HTTP URL with a host."""
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise ValueError("not a URL of HTTP")
@@ -684,7 +684,7 @@ def _encode_url(url: str) -> str:
 
 
 def _system_certificates() -> dict[int, str]:
-    """Return libcurl's option for this machine's trusted certificates, or else for certifi's.
+    """Returns libcurl's option for this machine's trusted certificates, or else for certifi's.
 
     We prefer a folder, in which OpenSSL finds certificates by hash, because each handle would load
     its own copy of a file. An explicit ``SSL_CERT_FILE`` overrides that preference.

@@ -26,7 +26,7 @@ def encode_body(
     multipart: Mapping[str, str] | None = None,
     plain: str | None = None,
 ) -> tuple[str, bytes]:
-    """Return the Content-Type and the bytes of the body that is given, or of no body."""
+    """Returns the Content-Type and the bytes of the body that is given, or of no body."""
     if form is not None:
         return "application/x-www-form-urlencoded", urlencode(fill_pairs(form, values)).encode()
     if multipart is not None:
@@ -40,7 +40,7 @@ def encode_body(
 
 
 def _encode_multipart(fields: Mapping[str, Any]) -> tuple[str, bytes]:
-    """Encode multipart/form-data (RFC 7578). A value of bytes becomes a file."""
+    """Encodes multipart/form-data (RFC 7578). A value of bytes becomes a file."""
     parts = []
     for name, value in fields.items():
         head = f'Content-Disposition: form-data; name="{name}"'
@@ -57,7 +57,7 @@ def _encode_multipart(fields: Mapping[str, Any]) -> tuple[str, bytes]:
 def fill_text(
     template: str, values: Placeholders, encode: Callable[[str], str] = lambda text: text
 ) -> str | None:
-    """Fill a text with encoded values; None if it is a single placeholder without a value."""
+    """Fills a text with encoded values; None if it is a single placeholder without a value."""
     if "{" not in template:  # most keys and headers
         return template
     whole = PLACEHOLDER.fullmatch(template)
@@ -67,7 +67,7 @@ def fill_text(
 
 
 def _fill_json(template: Any, values: Placeholders) -> Any:
-    """Fill a JSON value. A string that is a single placeholder takes the type of its value."""
+    """Fills a JSON value. A string that is a single placeholder takes the type of its value."""
     if isinstance(template, str):
         whole = PLACEHOLDER.fullmatch(template)
         value = values.get(whole[1]) if whole else fill_text(template, values)
@@ -92,7 +92,7 @@ def _has_value(placeholder: str, values: Placeholders) -> bool:
 
 
 def _repeats(template: Any, values: Placeholders) -> Iterator[Placeholders]:
-    """Yield the values for each repetition of a list's item: one, unless it has ``{each}``."""
+    """Yields the values for each repetition of a list's item: one, unless it has ``{each}``."""
     if not (isinstance(template, dict) and EACH in template):
         yield values
         return
@@ -108,7 +108,7 @@ def _repeats(template: Any, values: Placeholders) -> Iterator[Placeholders]:
 
 
 def fill_pairs(template: Mapping[str, Any], values: Placeholders) -> dict[str, str]:
-    """Fill a query, a form or headers, still unencoded. Other values than strings become JSON.
+    """Fills a query, a form or headers, still unencoded. Other values than strings become JSON.
 
     A table with ``{if}`` is a group of optional fields; its own name is not sent.
     """
@@ -123,7 +123,7 @@ def fill_pairs(template: Mapping[str, Any], values: Placeholders) -> dict[str, s
 
 
 def fill_url(template: str, values: Placeholders) -> str:
-    """Fill a URL. A leading placeholder is the base URL, and the others are path segments.
+    """Fills a URL. A leading placeholder is the base URL, and the others are path segments.
 
     Raises ``PermanentFailure`` if a value would lead to another path.
     """
@@ -139,7 +139,7 @@ def fill_url(template: str, values: Placeholders) -> str:
 
 
 def add_query(url: str, pairs: Mapping[str, str]) -> str:
-    """Append parameters to a URL, leaving its existing query unchanged."""
+    """Appends parameters to a URL, leaving its existing query unchanged."""
     if not pairs:
         return url
     separator = "?" if "?" not in url else "" if url.endswith(("?", "&")) else "&"
@@ -147,12 +147,12 @@ def add_query(url: str, pairs: Mapping[str, str]) -> str:
 
 
 def as_text(value: Any) -> str:
-    """Return a string unchanged, "" for None, and JSON for any other value."""
+    """Returns a string unchanged, "" for None, and JSON for any other value."""
     if value is None:
         return ""
     return value if isinstance(value, str) else encode_json(value).decode()
 
 
 def encode_json(value: Any) -> bytes:
-    """Encode a value as compact JSON in UTF-8."""
+    """Encodes a value as compact JSON in UTF-8."""
     return compact_json(value).encode()

@@ -54,7 +54,7 @@ class Token:
 
     @classmethod
     def good_for(cls, text: str, seconds: float, since: float) -> "Token":
-        """Return a token that is renewed early by a tenth of its lifetime, at most by a minute.
+        """Returns a token that is renewed early by a tenth of its lifetime, at most by a minute.
 
         Raises ``TemporaryFailure`` if the text cannot be a token.
         """
@@ -82,7 +82,7 @@ class TokenCache:
         self._fetches = 0
 
     def get(self, ends: float, refused: Token | None = None) -> Token:
-        """Return a valid token other than ``refused``. Raises ``TemporaryFailure``.
+        """Returns a valid token other than ``refused``. Raises ``TemporaryFailure``.
 
         ``ends`` is the deadline of the attempt (monotonic).
         """
@@ -123,7 +123,7 @@ class TokenCache:
 
 
 def _copy(failure: TemporaryFailure) -> TemporaryFailure:
-    """Copy a failure for another send, because the code that catches it may modify it."""
+    """Copies a failure for another send, because the code that catches it may modify it."""
     return login_failure(
         failure.reason, failure.detail, code=failure.code, retry_after=failure.retry_after
     )
@@ -136,7 +136,7 @@ def profile_tokens(
     clock: Callable[[], float],
     divert: Callable[[Request], Request] | None = None,
 ) -> TokenCache:
-    """Return the tokens that a profile describes, for a provider's values and secrets.
+    """Returns the tokens that a profile describes, for a provider's values and secrets.
 
     ``divert`` may readdress the request for a token. Raises ``ValueError`` for an unusable key.
     """
@@ -174,7 +174,7 @@ def fetch_token(
     secrets: Collection[str],
     deadline: float,
 ) -> Token:
-    """Send the request for a token, and read the response as ``settings`` describe it.
+    """Sends the request for a token, and reads the response as ``settings`` describe it.
 
     Every failure is a ``TemporaryFailure``, because the message itself has not been sent. The
     response is meant to contain a secret, so a failure quotes only its code, and no code that is
@@ -225,7 +225,7 @@ def fetch_token(
 
 
 def access_tokens(settings: OAuth2Settings) -> TokenCache:
-    """Return the tokens that a mail server accepts instead of a password (XOAUTH2)."""
+    """Returns the tokens that a mail server accepts instead of a password (XOAUTH2)."""
     if settings.command is not None:
         return TokenCache(partial(_from_command, settings.command, settings.lifetime))
     if isinstance(settings.token_file, Path):
@@ -253,7 +253,7 @@ def access_tokens(settings: OAuth2Settings) -> TokenCache:
 
 
 def _from_command(command: tuple[str, ...], lifetime: float, deadline: float) -> Token:
-    """Run a command that prints a token. Its error output may quote a secret, and is dropped."""
+    """Runs a command that prints a token. Its error output may quote a secret, and is dropped."""
     started = monotonic()
     try:
         process = subprocess.run(
@@ -272,7 +272,7 @@ def _from_command(command: tuple[str, ...], lifetime: float, deadline: float) ->
 
 
 def _from_file(path: Path, lifetime: float, deadline: float) -> Token:
-    """Read a token from a file that another program keeps fresh."""
+    """Reads a token from a file that another program keeps fresh."""
     try:
         text = path.read_text(encoding="utf-8", errors="replace")
     except OSError as error:

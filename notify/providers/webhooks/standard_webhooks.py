@@ -47,7 +47,7 @@ def rejection_reason(
     now: float,
     tolerance: float = TOLERANCE,
 ) -> str:
-    """Return why a receiver must reject this webhook, or "" if it is valid.
+    """Returns why a receiver must reject this webhook, or "" if it is valid.
 
     Headers and body are untrusted input. The signature is checked before the age, so that "too old"
     also says that the signature is right.
@@ -91,7 +91,7 @@ def _sign(secret: str, id: str, timestamp: int, body: str) -> str:
 
 
 def _parse_signatures(header: str) -> list[bytes]:
-    """Return the signatures of version 1. Senders may add other versions, which are ignored."""
+    """Returns the signatures of version 1. Senders may add other versions, which are ignored."""
     macs = []
     for signature in header.split():
         version, _, encoded = signature.partition(",")

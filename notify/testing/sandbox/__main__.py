@@ -11,7 +11,7 @@ from notify.testing.sandbox.server import Sandbox
 
 
 def main() -> int:
-    """Run the sandbox; return the exit code."""
+    """Runs the sandbox; returns the exit code."""
     parser = argparse.ArgumentParser(prog="python -m notify.testing.sandbox", description=__doc__)
     parser.add_argument("--host", default="127.0.0.1", help="the address to listen on")
     parser.add_argument("--http-port", type=int, default=0, help="0 takes a free port")

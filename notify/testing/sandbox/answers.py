@@ -121,12 +121,12 @@ class Answer:
         return self.smtp_stage or ("rcpt" if self.reset == "before" else "dot")
 
     def to_json(self) -> dict[str, object]:
-        """Return the answer as JSON data; the exact inverse of ``from_json``."""
+        """Returns the answer as JSON data; the exact inverse of ``from_json``."""
         return asdict(self)
 
     @classmethod
     def from_json(cls, data: object) -> Self:
-        """Read an answer from JSON data, refusing what it does not know."""
+        """Reads an answer from JSON data, refusing what it does not know."""
         if not isinstance(data, dict):
             raise InvalidInput("answer: must be an object")
         known = [each.name for each in fields(cls)]
@@ -177,7 +177,7 @@ class AnswerScripts:
         self._scripts: dict[str, _AnswerQueue] = {}
 
     def script(self, recipient: str, answers: Iterable[Answer], then: Answer) -> None:
-        """Replace the recipient's script."""
+        """Replaces the recipient's script."""
         script = _AnswerQueue(answers=deque(answers), then=then)
         for answer in (*script.answers, then):
             _check_stage(recipient, answer)
@@ -185,19 +185,19 @@ class AnswerScripts:
             self._scripts[recipient] = script
 
     def take(self, recipient: str) -> Answer:
-        """Return the next answer for a recipient."""
+        """Returns the next answer for a recipient."""
         with self._lock:
             script = self._scripts.get(recipient) or self._scripts.get(EVERYONE)
             return script.take() if script else MAGIC_NUMBERS.get(recipient, ACCEPT)
 
     def take_for_connection(self) -> Answer:
-        """Return the next answer for a new HTTP connection."""
+        """Returns the next answer for a new HTTP connection."""
         with self._lock:
             script = self._scripts.get(HTTP_CONNECTION)
             return script.take() if script else ACCEPT
 
     def take_at(self, stage: SmtpStage) -> Answer | None:
-        """Return the next answer for SMTP connections if it is meant for this stage."""
+        """Returns the next answer for SMTP connections if it is meant for this stage."""
         with self._lock:
             script = self._scripts.get(SMTP_CONNECTION)
             if script is None or (script.peek().smtp_stage or "connect") != stage:

@@ -30,14 +30,15 @@ class SandboxClient:
         return int(self._call("GET", "health")["smtp_port"])
 
     def script(self, recipient: str, *answers: Answer, then: Answer = ACCEPT) -> None:
-        """Answer a recipient's requests with these, one after the other, ``then`` with the last."""
+        """Answers a recipient's requests with these, one after the other, ``then`` with the
+        last."""
         steps = [answer.to_json() for answer in answers]
         self._call(
             "PUT", "script", {"recipient": recipient, "answers": steps, "then": then.to_json()}
         )
 
     def received(self, recipient: str | None = None) -> list[Received]:
-        """Return what was received, in order of arrival."""
+        """Returns what was received, in order of arrival."""
         found: list[Received] = []
         position, following = -1, 0
         while following != position:
@@ -47,12 +48,12 @@ class SandboxClient:
         return found
 
     def receipts(self, id: str | None = None) -> list[PostedReceipt]:
-        """Return each attempt to post a receipt, for one notification or for all."""
+        """Returns each attempt to post a receipt, for one notification or for all."""
         posted = (PostedReceipt(**each) for each in self._call("GET", "receipts"))
         return [each for each in posted if id in (None, each.id)]
 
     def reply(self, sender: str, text: str, **fields: str | int) -> None:
-        """Answer an SMS as the number ``sender``. Returns when Notify has taken the reply.
+        """Answers an SMS as the number ``sender``. Returns when Notify has taken the reply.
 
         ``fields`` are further fields of the event, such as ``to`` and ``has_media``.
         """
@@ -61,15 +62,15 @@ class SandboxClient:
     def wait_for(
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True
     ) -> list[Received]:
-        """Return what matches once there is enough of it, or raise TimeoutError."""
+        """Returns what matches once there is enough of it, or raises TimeoutError."""
         return wait_for_items(self.page, count, timeout, recipient, accepted_only)
 
     def clear(self) -> None:
-        """Forget what was received. Scripts stay, and so does the record file."""
+        """Forgets what was received. Scripts stay, and so does the record file."""
         self._call("DELETE", "received")
 
     def page(self, since: int, recipient: str | None, wait: float) -> tuple[list[Received], int]:
-        """Return some items from position ``since`` on, and the next position."""
+        """Returns some items from position ``since`` on, and the next position."""
         query = {"since": str(since), "wait": f"{min(wait, _LONGEST_WAIT):.3f}"}
         if recipient is not None:
             query["recipient"] = recipient

@@ -40,12 +40,12 @@ class MailServer:
         self._thread = Thread(target=self._run, name="sandbox-smtp", daemon=True)
 
     def start(self) -> None:
-        """Start answering."""
+        """Starts answering."""
         self._thread.start()
         self._ready.wait()
 
     def close(self) -> None:
-        """Stop answering and hang up."""
+        """Stops answering and hangs up."""
         self._loop.call_soon_threadsafe(self._closing.set)
         self._thread.join()
 
@@ -81,7 +81,7 @@ class MailHandler:
         self._numbers = count(1)
 
     def record(self, recipients: list[str], content: bytes, answered: str) -> None:
-        """Record a mail once for each recipient; it has no content if it was refused before."""
+        """Records a mail once for each recipient; it has no content if it was refused before."""
         message = message_from_bytes(content, policy=policy.default)
         headers = {name.lower(): _decode(str(value)) for name, value in message.raw_items()}
         message_id = headers.get("message-id", "").strip().removeprefix("<").removesuffix(">")
@@ -108,7 +108,7 @@ class MailHandler:
         address: str,
         options: list[str],
     ) -> str:
-        """Accept a recipient unless the script refuses it."""
+        """Accepts a recipient unless the script refuses it."""
         answer = self.scripts.take(address)
         if answer.stage == "rcpt":
             return await server.refuse(answer, [address])
@@ -121,7 +121,7 @@ class MailHandler:
     async def handle_DATA(
         self, server: "ScriptedSMTP", session: Session, envelope: Envelope
     ) -> str:
-        """Record a whole mail, then answer its final dot."""
+        """Records a whole mail, then answers its final dot."""
         answer = server.answer_at("dot") or Answer()
         reply = answer.smtp_outcome
         if reply == MAIL_ACCEPTED:
@@ -152,7 +152,7 @@ class ScriptedSMTP(SMTP):
         """The answer for each accepted recipient of the latest mail."""
 
     def answer_at(self, stage: SmtpStage) -> Answer | None:
-        """Return the answer that decides a stage for all: SMTP has one reply for everyone."""
+        """Returns the answer that decides a stage for all: SMTP has one reply for everyone."""
         answers = [answer for answer in self.scripted if answer.stage == stage]
         return min(answers, key=lambda each: each.smtp_outcome.startswith("2"), default=None)
 
@@ -197,13 +197,13 @@ class ScriptedSMTP(SMTP):
         return True
 
     async def refuse(self, answer: Answer, recipients: list[str]) -> str:
-        """Record a refusal that comes before the mail's content, and return the reply."""
+        """Records a refusal that comes before the mail's content, and returns the reply."""
         if answer.reset != "before":
             self._mail_handler.record(recipients, b"", answer.smtp_outcome)
         return await self.perform(answer, answer.smtp_outcome)
 
     async def perform(self, answer: Answer, reply: str) -> str:
-        """Wait, hang up or return the reply, as the answer says."""
+        """Waits, hangs up or returns the reply, as the answer says."""
         await asyncio.sleep(answer.delay)
         if answer.reset or answer.smtp_drop:
             self._hang_up(reset=bool(answer.reset))
@@ -219,7 +219,7 @@ class ScriptedSMTP(SMTP):
         raise asyncio.CancelledError  # ends this connection's task, as a lost connection does
 
     async def push(self, status: AnyStr) -> None:
-        """Send a reply, slowly if the script wants it. The first one is the greeting."""
+        """Sends a reply, slowly if the script wants it. The first one is the greeting."""
         if not self._greeted:
             self._greeted = True
             if await self._refused_at("connect"):
@@ -234,12 +234,12 @@ class ScriptedSMTP(SMTP):
             await asyncio.sleep(drip)
 
     def abort(self) -> None:
-        """Cut the connection."""
+        """Cuts the connection."""
         self._wire.abort()
 
 
 def _decode(value: str) -> str:
-    """Decode raw UTF-8 (RFC 6532) as well as encoded words (RFC 2047)."""
+    """Decodes raw UTF-8 (RFC 6532) as well as encoded words (RFC 2047)."""
     line = "".join(value.encode("utf-8", "surrogateescape").decode(errors="replace").splitlines())
     try:
         return str(make_header(decode_header(line)))

@@ -75,7 +75,7 @@ class ReceiptSender:
         self._latest_urls: dict[str, str] = {}
 
     def reply(self, sender: str, text: str, fields: Mapping[str, object]) -> None:
-        """Post a reply through the provider of the number's latest SMS, or else through the first.
+        """Posts a reply through the provider of the number's latest SMS, or else through the first.
 
         Raises ``InvalidInput`` unless it is taken.
         """
@@ -89,7 +89,7 @@ class ReceiptSender:
             raise InvalidInput(f"the reply was not taken: {status or 'no response'}")
 
     def send(self, kind: str, url: str, text: Received, provider_id: str) -> None:
-        """Begin to post the receipts of a text, each after the one before it was answered.
+        """Begins to post the receipts of a text, each after the one before it was answered.
 
         Only ``early`` waits for its first attempt. A URL that is not ``http://`` gets nothing.
         """
@@ -139,7 +139,7 @@ class ReceiptSender:
 
 
 def _post_json(url: str, body: Mapping[str, object], *, forged: bool = False) -> int | None:
-    """Return the HTTP status, or None without a response. ``forged`` spoils the URL's secret."""
+    """Returns the HTTP status, or None without a response. ``forged`` spoils the URL's secret."""
     try:
         parts = urlsplit(url)
         base, _, secret = parts.path.rpartition("/")
@@ -154,7 +154,7 @@ def _post_json(url: str, body: Mapping[str, object], *, forged: bool = False) ->
 
 
 def bounce(mail: Received, reply: str = "550 5.1.1 No such user") -> bytes:
-    """Return the delivery status notification (RFC 3464) for a mail that the sandbox accepted.
+    """Returns the delivery status notification (RFC 3464) for a mail that the sandbox accepted.
 
     ``reply`` is what the next server answered, with an enhanced status code. A 4xx reports that
     the mail is delayed, a 5xx that it has failed.

@@ -34,12 +34,12 @@ class Received:
     attempt_no: int = 0
 
     def to_json(self) -> dict[str, object]:
-        """Return the record as JSON data."""
+        """Returns the record as JSON data."""
         return dict(vars(self))
 
     @classmethod
     def from_json(cls, data: dict[str, object]) -> Self:
-        """Read a record that ``to_json`` wrote."""
+        """Reads a record that ``to_json`` wrote."""
         return cls(**data)  # type: ignore[arg-type]
 
 
@@ -56,7 +56,7 @@ class RequestLog:
         self._sync = sync
 
     def add(self, item: Received) -> None:
-        """Number an item, record it durably, and wake whoever waits for it."""
+        """Numbers an item, records it durably, and wakes whoever waits for it."""
         key = (item.channel, item.recipient, item.id)
         with self._changed:
             numbered = replace(item, attempt_no=self._attempts[key] + 1)
@@ -75,12 +75,12 @@ class RequestLog:
         return self._dropped + len(self._items)
 
     def received(self, recipient: str | None = None) -> list[Received]:
-        """Return everything of one recipient, or of all."""
+        """Returns everything of one recipient, or of all."""
         with self._changed:
             return [each for each in self._items if recipient in (None, each.recipient)]
 
     def page(self, since: int, recipient: str | None, wait: float) -> tuple[list[Received], int]:
-        """Return the items from position ``since`` on, at most a page, and the next position.
+        """Returns the items from position ``since`` on, at most a page, and the next position.
 
         If there are none yet, wait for one for up to ``wait`` seconds.
         """
@@ -92,7 +92,7 @@ class RequestLog:
         return [each for each in chunk if recipient in (None, each.recipient)], start + len(chunk)
 
     def clear(self) -> None:
-        """Forget everything; the file keeps it."""
+        """Forgets everything; the file keeps it."""
         with self._changed:
             self._dropped += len(self._items)
             self._items.clear()
@@ -100,13 +100,13 @@ class RequestLog:
             self._changed.notify_all()
 
     def release(self) -> None:
-        """End every wait in ``page``, now and later."""
+        """Ends every wait in ``page``, now and later."""
         with self._changed:
             self._released = True
             self._changed.notify_all()
 
     def close(self) -> None:
-        """Close the file."""
+        """Closes the file."""
         if self._file is not None:
             self._file.close()
 
@@ -118,7 +118,7 @@ def wait_for_items(
     recipient: str | None,
     accepted_only: bool,
 ) -> list[Received]:
-    """Read pages until ``count`` items match, and return all that do; or raise TimeoutError."""
+    """Reads pages until ``count`` items match, and returns all that do; or raises TimeoutError."""
     deadline = time.monotonic() + timeout
     found: list[Received] = []
     position, wait = 0, 0.0
@@ -139,7 +139,7 @@ def wait_for_items(
 
 
 def read_record(path: Path) -> list[Received]:
-    """Read a record file; a last line that was never finished was never answered."""
+    """Reads a record file; a last line that was never finished was never answered."""
     items = []
     for number, line in enumerate(path.read_bytes().split(b"\n")[:-1], start=1):
         try:

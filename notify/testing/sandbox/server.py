@@ -56,11 +56,11 @@ class Sandbox:
         self._running.close()
 
     def drain(self) -> None:
-        """Take no further HTTP request; return when all that had come are answered."""
+        """Takes no further HTTP request; returns when all that had come are answered."""
         self._gateway.drain()
 
     def script(self, recipient: str, *answers: Answer, then: Answer = ACCEPT) -> None:
-        """Answer a recipient's requests with these, one after the other, ``then`` with the last.
+        """Answers a recipient's requests with these, one after the other, ``then`` with the last.
 
         A recipient is a phone number, a mail address, the path of a webhook, a device's address, or
         one of ``EVERYONE``, ``HTTP_CONNECTION`` and ``SMTP_CONNECTION``.
@@ -68,22 +68,22 @@ class Sandbox:
         self._scripts.script(recipient, answers, then)
 
     def received(self, recipient: str | None = None) -> list[Received]:
-        """Return what was received, in order of arrival."""
+        """Returns what was received, in order of arrival."""
         return self._log.received(recipient)
 
     def receipts(self, id: str | None = None) -> list[PostedReceipt]:
-        """Return each attempt to post a receipt, for one notification or for all."""
+        """Returns each attempt to post a receipt, for one notification or for all."""
         return [each for each in self._gateway.receipts.posted if id in (None, each.id)]
 
     def post_replies_to(self, url: str, *others: str) -> None:
-        """Set where ``reply`` posts: the URLs that ``notify providers receipts`` prints.
+        """Sets where ``reply`` posts: the URLs that ``notify providers receipts`` prints.
 
         A reply goes to the provider of the number's latest SMS, or else to the first.
         """
         self._gateway.receipts.replies_urls = (url, *others)
 
     def reply(self, sender: str, text: str, **fields: str | int) -> None:
-        """Answer an SMS as the number ``sender``. Returns when Notify has taken the reply.
+        """Answers an SMS as the number ``sender``. Returns when Notify has taken the reply.
 
         ``fields`` are further fields of the event, such as ``to`` and ``has_media``.
         """
@@ -92,16 +92,16 @@ class Sandbox:
     def wait_for(
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True
     ) -> list[Received]:
-        """Return what matches once there is enough of it, or raise TimeoutError."""
+        """Returns what matches once there is enough of it, or raises TimeoutError."""
         return wait_for_items(self._log.page, count, timeout, recipient, accepted_only)
 
     def clear(self) -> None:
-        """Forget what was received. Scripts stay, and so does the record file."""
+        """Forgets what was received. Scripts stay, and so does the record file."""
         self._log.clear()
 
 
 def _listen(host: str, port: int) -> socket:
-    """Listen on a port; 0 takes a free one."""
+    """Listens on a port; 0 takes a free one."""
     try:
         return create_server((host, port), backlog=SOMAXCONN)
     except OSError as error:

@@ -68,13 +68,17 @@ def find(
     its messages, and says why it waits or what has become of it. An address or device also finds
     the stored people who have it, and their runs. Both also list plain messages to the person's
     addresses, replies without their texts, and all that is scheduled for them or their topics.
+    In JSON, the messages to addresses that you did not give are in other_messages.
     A tenant's id or name, an endpoint's URL and a topic find that tenant or topic.
     Recipients are masked. The exit code is 1 if nothing is found.
     """
     settings, text = context.settings, " ".join(words)
     with Schedules(settings) as schedules:
         narrowed: dict[str, Any] = {"state": state, "limit": limit, "cursor": cursor}
-        found = finding.search(text, context.stores, schedules, result=result, **narrowed)
+        # Programs expect a person's "notifications" to be runs, each with its messages.
+        found = finding.search(
+            text, context.stores, schedules, result=result, merged=not as_json, **narrowed
+        )
         stories: list[Story] = []
         if not found.without_redis:
             with suppress(LedgerUnavailable):
@@ -89,6 +93,9 @@ def find(
     waiting = found.agenda.waiting if found.agenda and is_whole else ()
     gaps = [gap for each in (found.agenda, found.replies) if each for gap in each.gaps]
     gaps += ["More people have this address than are shown."] if found.more_people else []
+    if found.others.next:
+        gaps.append("other_messages has only the latest; search for an address to see all.")
+    others = [*map(finding.record_facts, found.others.records)]
     unrecorded = [
         summary_facts(each)
         | explained_facts(each)
@@ -117,6 +124,7 @@ def find(
         ]
         facts["subscribers"] = named.topic_size
         facts["schedules"] = [each.facts for each in recurring]
+        facts["other_messages"] = others
         facts["waiting"] = [*map(asdict, waiting)]
         facts["replies"] = [*map(asdict, replies)]
         print_json(facts | {"unrecorded": unrecorded, "people": people, "gaps": gaps})
@@ -151,7 +159,8 @@ def find(
         if page.next:
             echo(f"There are more: repeat with --cursor {page.next}")
         echo(finding.how_long_kept(settings))
-    command.exit(0 if rows or unrecorded or people or recurring or replies or named else FAILED)
+    has_found = any((rows, others, unrecorded, people, recurring, replies, named))
+    command.exit(0 if has_found else FAILED)
 
 
 def _show_table(rows: Sequence[Mapping[str, Any]], *, one_person: bool) -> None:

@@ -65,6 +65,8 @@ class Found:
     people: Sequence[Person] = ()
     """The stored people who have the text as an address or device; the first few, if many do."""
     more_people: bool = False
+    others: RecordPage = field(default_factory=RecordPage)
+    """The plain messages to the recipient's other addresses, unless ``page`` has them."""
     agenda: Agenda | None = None
     """What is scheduled for the recipient that the text means, if it means one."""
     replies: ReplyList | None = None
@@ -87,11 +89,13 @@ def search(
     state: str | None = None,
     result: str | None = None,
     cursor: str | None = None,
+    merged: bool = True,
 ) -> Found:
     """Like ``find``, but its first page also has the id under every application, in any state.
 
     An address also finds the stored people who have it, and their runs. The first page also has a
-    recipient's schedules and replies, and the tenants and the topic that the text means.
+    recipient's schedules and replies, and the tenants and the topic that the text means. Unless
+    ``merged``, the messages to addresses that were not typed are in its ``others``.
     """
     text, without_redis = text.strip(), False
     ids: list[str] = []
@@ -129,8 +133,13 @@ def search(
     matching = (e for e in current if state in (None, e.state) and result in (None, e.result))
     prefixed = [*islice(matching, limit)]
     narrowed["limit"] = max(1, limit - len(prefixed))
+    others, paged = RecordPage(), who if merged else replace(who, addresses={})
+    if not merged and cursor is None:
+        given = {hash_recipient(*each) for each in typed}
+        further = {key: each for key, each in who.addresses.items() if key not in given}
+        others = plain_messages(replace(who, addresses=further), source, RecordFilter(**narrowed))
     try:
-        page = find(text, source, stores.settings, who=who, **narrowed)
+        page = find(text, source, stores.settings, who=paged, **narrowed)
     except InvalidInput:
         if not (ids or directory):
             raise
@@ -142,6 +151,7 @@ def search(
     is_recipient = cursor is None and (is_personal or who.people or (agenda and agenda.items))
     return Found(
         page=replace(page, records=records),
+        others=others,
         ids=ids,
         people=people[:_MAX_PEOPLE],
         more_people=len(people) > _MAX_PEOPLE,

@@ -43,7 +43,8 @@ def due_times(facts):
 
 
 def ids(facts):
-    return [each["id"] for each in facts["notifications"]]
+    records = [*facts["notifications"], *facts["other_messages"]]
+    return [each["id"] for each in sorted(records, key=lambda e: e["created_at"], reverse=True)]
 
 
 def test_her_id_and_each_address_find_the_same(run, stores):
@@ -102,10 +103,14 @@ def test_pages_have_each_plain_message_once(run, stores, people, monkeypatch, pa
         records += [record(f"plain{n}", "sms", NUMBER), record(f"run{n}", "person", "ada")]
         records += [record(f"run{n}:{m}", "sms", NUMBER, labels) for m in range(3)]
     stores.records.add(records)
-    pages = [found(run, "person:ada", "--limit", "2")]
-    while cursor := pages[-1]["next"]:
-        pages.append(found(run, "person:ada", "--limit", "2", "--cursor", cursor))
-    assert sorted(id for page in pages for id in ids(page)) == sorted(e.id for e in records)
+    with Schedules(stores.settings) as schedules:
+        pages = [find.search("person:ada", stores, schedules, limit=2).page]
+        while cursor := pages[-1].next:
+            pages.append(find.search("person:ada", stores, schedules, limit=2, cursor=cursor).page)
+    assert sorted(e.id for page in pages for e in page.records) == sorted(e.id for e in records)
+    facts = found(run, "person:ada", "--limit", "1")
+    assert {each["id"].partition(":")[0] for each in facts["notifications"]} == {"run2"}
+    assert "other_messages has only the latest" in facts["gaps"][-1]
 
 
 def test_a_sweep_indexes_the_topics_of_an_earlier_release(run, stores, monkeypatch):

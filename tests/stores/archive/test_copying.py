@@ -136,7 +136,9 @@ def test_a_target_that_is_not_empty(filled: DeadLetterStore, target: DeadLetterS
         lambda: check_target(target),
         lambda: copy_archive(filled, target, ignore_progress),
     ):
-        with pytest.raises(InvalidInput, match=r"not empty.* 1 in dead_letters, 1 in notif"):
+        with pytest.raises(
+            InvalidInput, match=r"not empty.* 1 in dead_letters, 1 in delivery_sums, 1 in notif"
+        ):
             use()
     assert target.count(ALL) == 1
 

@@ -79,7 +79,7 @@ class DeliveryCount:
     undelivered: int
     complaints: int
     rejected: int = 0
-    """The messages of this period that the provider refused for good. They are not ``sent``."""
+    """The period's messages that the provider permanently refused. They are not ``sent``."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -61,8 +61,8 @@ from notify.archive.schema import (
 )
 from notify.compat.archive.tables import kept_tables
 from notify.core.broadcasts import listed_keys
+from notify.core.changes import ErasureNote
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
-from notify.core.consent import ErasureNote
 from notify.core.kinds import Kind
 from notify.core.labels import (
     PERSON_LABEL,

@@ -15,7 +15,7 @@ from sqlalchemy import or_, select
 
 from notify.archive.erasing import PrivacyStore, proof
 from notify.archive.schema import CONSENT_CHANGES, ERASURES
-from notify.core.consent import ERASURE_MARKS, PEOPLE, ErasureNote, Mode
+from notify.core.changes import ERASURE_MARKS, PEOPLE, ErasureNote, Mode
 from notify.core.times import micros
 
 # An erasure writes its marks first and its proofs last, within so many microseconds.

@@ -9,11 +9,11 @@ from typing import Final
 
 from sqlalchemy import Connection, delete, select
 
-from notify.archive.consent import current_states, last_change, subjects_after
+from notify.archive.changes import current_states, last_change, subjects_after
 from notify.archive.database import Database, among
 from notify.archive.letters import ERASED
 from notify.archive.schema import CONSENT_CHANGES, DEAD_LETTERS
-from notify.core.consent import CANCELLATIONS, FACTS
+from notify.core.changes import CANCELLATIONS, FACTS
 from notify.core.times import instant
 
 _PAGE: Final = 500

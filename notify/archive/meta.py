@@ -8,7 +8,7 @@ from sqlalchemy import Connection, delete, insert, select, text
 
 from notify.archive.database import Database
 from notify.archive.schema import META
-from notify.core.archive_meta import CHECKPOINT, EARLIER_ARCHIVE, IDENTITY, LAST_CONSENT
+from notify.core.archive_meta import CHECKPOINT, EARLIER_ARCHIVE, IDENTITY, LAST_CHANGE
 
 _ROWS: Final = select(META)
 # SQLAlchemy would compile its own form of an upsert anew for each call.
@@ -41,12 +41,12 @@ def delete_meta(archive: Database, name: str) -> None:
 def identify(connection: Connection) -> dict[str, int]:
     """Returns the rows of ``meta``, and adds an identity if there is none.
 
-    It needs the lock on consent.
+    It needs the lock on the history of changes.
     """
     rows = meta_rows(connection)
     if IDENTITY not in rows:
         # Only an earlier release writes either of these before there is an identity.
-        is_earlier = rows[LAST_CONSENT] or rows.get(CHECKPOINT)
+        is_earlier = rows[LAST_CHANGE] or rows.get(CHECKPOINT)
         rows[IDENTITY] = EARLIER_ARCHIVE if is_earlier else 2 + secrets.randbits(52)
         connection.execute(insert(META).values(name=IDENTITY, value=rows[IDENTITY]))
     return rows

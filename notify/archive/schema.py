@@ -413,7 +413,7 @@ INBOX_ITEMS: Final = Table(
     *_inbox_indexes("archived", column("archived_at").is_not(None)),
 )
 
-# Every change to a person, a preference or a suppression; ``core.consent`` explains the columns.
+# Every change to a person, a preference or a suppression; ``core.changes`` explains the columns.
 # ``seq`` comes from the row "consent" of ``meta``, so it follows the order of the commits.
 CONSENT_CHANGES: Final = Table(
     "consent_changes",

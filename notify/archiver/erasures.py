@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from datetime import datetime
 
 from notify.archive import PrivacyStore
-from notify.archive.consent import last_change
+from notify.archive.changes import last_change
 from notify.archive.erasing import LetterHead
 from notify.archiver.poller import Poll
 from notify.core.deadletter import DeadLetter
@@ -66,7 +66,7 @@ class LateLetters:
         """Whether Redis may have lost an erasure."""
         with self._archive.reading() as connection:
             archived = last_change(connection)
-        return self._stores.ledger.consent.state().position < archived
+        return self._stores.ledger.restore.state().position < archived
 
     def _check(
         self,

@@ -63,7 +63,7 @@ class InboxArchive:
         self._people = stores.people
         self._deletions = stores.inbox_deletions
         self._changes = stores.inbox_changes
-        self._consent = stores.ledger.consent
+        self._restore = stores.ledger.restore
         self._metrics = metrics
 
     def create(self) -> None:
@@ -97,7 +97,7 @@ class InboxArchive:
     def _to_drop(self, items: Sequence[NewItem]) -> dict[int, str]:
         """Returns "erased" or "deleted" by the index of each item that must not be stored."""
         try:
-            if items and self._consent.state().waiting:
+            if items and self._restore.state().waiting:
                 raise LedgerUnavailable("Redis has lost people, and is not restored yet")
             people = self._people.get_many({each.person_key for each in items})
             deleted = self._deletions.cover(

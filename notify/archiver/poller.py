@@ -13,7 +13,7 @@ from typing import Final
 
 from notify.archive.pending import Pending, read_pending
 from notify.core.archive_meta import COUNTER
-from notify.directory.sync import LogPage
+from notify.directory.restore.sync import LogPage
 from notify.errors import Unavailable
 from notify.redis_client.connection import Command
 from notify.stores import Stores
@@ -29,7 +29,7 @@ class Poll:
     """The state of both stores. A cluster's shards are not polled, because one may be down."""
 
     archive: Pending
-    consent: LogPage
+    log: LogPage
     checked_letter: int
     may_have_records: bool
     may_be_behind: bool
@@ -38,15 +38,15 @@ class Poll:
 
 def poll_stores(stores: Stores) -> Poll:
     """Reads both stores, and begins a hold if Redis is behind. Raises ``Unavailable``."""
-    archive, watch = read_pending(stores.database), stores.ledger.consent
-    consent, checked = stores.consent_sync.read_command(1), stores.erasures.checked_command()
+    archive, watch = read_pending(stores.database), stores.ledger.restore
+    page, checked = stores.change_sync.read_command(1), stores.erasures.checked_command()
     partitions = stores.ledger.partitions
     records = Command[int]("XLEN", partitions.home.stream, read_only=True)
     watch.note_durable(archive.meta.get(COUNTER, 0))
-    watch.check(consent, checked, records)
+    watch.check(page, checked, records)
     return Poll(
         archive=archive,
-        consent=consent.reply,
+        log=page.reply,
         checked_letter=checked.reply,
         may_have_records=bool(records.reply or partitions.cluster),
         may_be_behind=bool(watch.is_held or partitions.cluster),

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from notify.archive.meta import raise_meta, read_meta
 from notify.archiver.poller import Poller
-from notify.core.archive_meta import COUNTED, COUNTER, LAST_CONSENT, LAST_RECORD
+from notify.core.archive_meta import COUNTED, COUNTER, LAST_CHANGE, LAST_RECORD
 from notify.errors import Unavailable
 from notify.stores import Stores
 from notify.stores.loss_check import compare_with_archive
@@ -31,7 +31,7 @@ def advance_counters(stores: Stores) -> None:
 
 
 def _changes(archived: Mapping[str, int]) -> int:
-    return archived[LAST_CONSENT] + archived[LAST_RECORD]
+    return archived[LAST_CHANGE] + archived[LAST_RECORD]
 
 
 def _has_changed(archived: Mapping[str, int]) -> bool:
@@ -54,12 +54,12 @@ def restore_jobs(
         require_standing()
         if not compare_with_archive(stores.ledger, read_meta(stores.database)):
             return
-        if stores.ledger.consent.state().is_marked:
+        if stores.ledger.restore.state().is_marked:
             log.error("Redis is from a backup; run: notify recover --yes", extra=recurring())
             return
         log.error("Redis is behind the archive; restoring results", extra=recurring())
         restore(stores, on_alive)
-        poller.poll_now()  # Sending waits until the job for consent has seen the hold end.
+        poller.poll_now()  # Sending waits until the job for changes has seen the hold end.
         log.warning("results and schedules are restored", extra=event())
 
     def restoring(on_alive: Callable[[], None]) -> None:

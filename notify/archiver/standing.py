@@ -8,11 +8,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from notify.archive.consent import last_change
+from notify.archive.changes import last_change
 from notify.archive.meta import delete_meta, identify, raise_meta, read_meta
 from notify.archiver.wrong_archive import describe_conflict
-from notify.core.archive_meta import IDENTITY, LAST_CONSENT, WAITED_FOR
-from notify.directory.archive_identity import has_history
+from notify.core.archive_meta import IDENTITY, LAST_CHANGE, WAITED_FOR
+from notify.directory.restore.archive_identity import has_history
 from notify.errors import StoreUnavailable, Unavailable
 from notify.stores import Stores
 from notify.stores.archivers import LIVE_FOR, RENEW_EVERY, ArchiverNote, ArchiverRoll
@@ -71,7 +71,7 @@ class ArchiverStanding:
             if self._working is None:
                 return self._admit()
         stores, own = self._stores, self._working
-        if stores.consent_sync.read(limit=1).archive in (None, own.identity):
+        if stores.change_sync.read(limit=1).archive in (None, own.identity):
             return ""
         self._working = own = self._describe(self._read_meta())
         owners = stores.archivers.read().owners(own.identity, own.location)
@@ -161,8 +161,8 @@ class ArchiverStanding:
             return False
         if roll.identity is not None:
             return roll.identity != own.identity or roll.has_silent or self._has_seen_outage
-        state = self._stores.consent_sync.read(limit=1)
-        return meta[LAST_CONSENT] < state.position or (state.lost and not has_history(meta))
+        state = self._stores.change_sync.read(limit=1)
+        return meta[LAST_CHANGE] < state.position or (state.lost and not has_history(meta))
 
     def _read_meta(self) -> dict[str, int]:
         if IDENTITY in (meta := read_meta(self._stores.database)):

@@ -17,7 +17,7 @@ from notify.core.callbacks import (
     reply_callback_for,
     result_callback_for,
 )
-from notify.core.consent import OPTED_OUT
+from notify.core.changes import OPTED_OUT
 from notify.core.notification import Notification, new_id
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.record import NotificationRecord, Result, State

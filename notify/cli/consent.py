@@ -4,9 +4,9 @@ import click
 
 from notify.archive.meta import read_meta
 from notify.cli.context import Context, by_option, echo, pass_context
-from notify.directory.watch import HOLD_REMEDY
+from notify.directory.restore.watch import HOLD_REMEDY
 from notify.errors import StoreUnavailable, UsageError
-from notify.operations.directory import consent as operations
+from notify.operations.directory import restore as operations
 from notify.operations.recovery.steps import restore_redis
 
 
@@ -29,10 +29,10 @@ def restore(context: Context) -> None:
     not urgent wait while it runs. It is safe to repeat.
     """
     operations.restore(context.stores)
-    if context.stores.ledger.consent.state().is_held:
+    if context.stores.ledger.restore.state().is_held:
         restore_redis(context.stores, lambda _: None)
     echo("Redis has all people, preferences and suppressions of the archive")
-    if context.stores.ledger.consent.state().is_held:
+    if context.stores.ledger.restore.state().is_held:
         echo(f"it still lacks results and schedules; run: {HOLD_REMEDY}")
 
 
@@ -47,7 +47,7 @@ def end_wait(context: Context, yes: bool) -> None:
     What was sent since a snapshot can be sent again. This is for a long outage of the archive;
     otherwise use "notify recover".
     """
-    watch = context.stores.ledger.consent
+    watch = context.stores.ledger.restore
     state = watch.state()
     if not state.waiting:
         echo("nothing is waiting for a restore")

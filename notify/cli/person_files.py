@@ -122,7 +122,7 @@ def _unless_lost(context: Context, rows: Iterable[PersonUpdate]) -> Iterator[Per
     for row in rows:
         if not checked and (row.choices or row.known_preferences):
             checked = True
-            if context.stores.ledger.consent.state().lost_at:
+            if context.stores.ledger.restore.state().lost_at:
                 raise LedgerUnavailable("Redis has lost opt-outs: see notify runbook consent-lost")
         yield row
 

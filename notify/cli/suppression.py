@@ -12,8 +12,8 @@ from notify.cli.context import (
 )
 from notify.cli.suppression_files import export, import_
 from notify.cli.tables import show_rows
+from notify.core.changes import Scope, suppression_subject
 from notify.core.channels import CHANNELS
-from notify.core.consent import Scope, suppression_subject
 from notify.core.times import instant, utc
 from notify.errors import NotFound
 from notify.operations.directory import consent

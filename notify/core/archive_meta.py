@@ -9,15 +9,15 @@ IDENTITY: Final = "identity"
 """The row that identifies this archive. Backups and copies of the archive share its value."""
 EARLIER_ARCHIVE: Final = 1
 """The fixed identity of an archive from an earlier release, which its backups therefore share."""
-LAST_CONSENT: Final = "consent"
+LAST_CHANGE: Final = "consent"
 LAST_RECORD: Final = "changes"
-"""The rows with the sequence numbers of the last change to consent, and to a record."""
+"""The rows with the sequence numbers of the last change to the directory, and to a record."""
 CHECKPOINT: Final = "changes_checkpoint"
 """The row with a checkpoint of the records' change counter; see ``archive.records.counter``."""
 COUNTER: Final = "redis_counter"
 """The row with a counter value that Redis has made durable; see ``ledger.counters``."""
 COUNTED: Final = "redis_counted"
-"""The row with the sum of ``LAST_CONSENT`` and ``LAST_RECORD`` before ``COUNTER`` was last
+"""The row with the sum of ``LAST_CHANGE`` and ``LAST_RECORD`` before ``COUNTER`` was last
 raised."""
 RECOVERED_BROKER: Final = "recovered_broker"
 """The row that marks a loss of RabbitMQ's queues as recovered. Its value is the time at which the

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any, Final, Literal
 
-from notify.core.consent import OPTED_OUT
+from notify.core.changes import OPTED_OUT
 from notify.core.endpoints import endpoint_of
 from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.labels import IN_REPLY_TO_LABEL, REPLY_FROM_LABEL

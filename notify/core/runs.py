@@ -52,7 +52,9 @@ class HistoryKind(StrEnum):
     NOTE = "note"
 
 
-def without_holds(history: Iterable[dict[str, Any]], channel: str | None) -> list[dict[str, Any]]:
+def without_quiet_waits(
+    history: Iterable[dict[str, Any]], channel: str | None
+) -> list[dict[str, Any]]:
     """Returns the history entries that a record or a dead letter lists as ``attempts``.
 
     Only a run lists its events there too.

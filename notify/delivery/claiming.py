@@ -61,12 +61,12 @@ from notify.errors import (
 from notify.ledger import HistoryEntry, NextStep
 from notify.ledger.claims import (
     AcceptedEarlier,
-    AwaitingConsent,
     Busy,
     Claim,
     Claimed,
     ClaimTerms,
     Conflict,
+    OnHold,
     Unpublished,
 )
 from notify.ledger.ledger import Ledger
@@ -83,9 +83,9 @@ log = logging.getLogger("notify.deliver")
 # that, it is half the notification's age, so that an old backlog does not keep the workers busy.
 _NO_PROVIDER_DELAY: Final = {"urgent": 20.0, "normal": 30.0, "bulk": 300.0}
 ID_TAKEN: Final = "the id is known with other content"
-# While consent is being restored, a delivery holds its message so long before it postpones it. A
+# During a hold, a delivery keeps its message so long before it postpones it. A
 # backlog then stays in its queue, instead of circling through the delay queue.
-CONSENT_HOLD: Final = 5.0
+HOLD_DELAY: Final = 5.0
 
 
 class Postponed(NamedTuple):
@@ -344,7 +344,7 @@ class BasePipeline(ABC):
         elif archives and envelope.generation == 1 and self._may_be_capped(envelope):
             return FLOODED
         seconds = max(wait, delay_for(wait, self.retry_delays))
-        self.ledger.holds.note(envelope, self.now(), seconds)
+        self.ledger.throttled.note(envelope, self.now(), seconds)
         return Postponed(wait, Handled.THROTTLED, is_known=True)
 
     def _may_be_capped(self, envelope: Envelope) -> bool:
@@ -406,7 +406,7 @@ class BasePipeline(ABC):
                 redelivered=envelope.redelivered,
                 provider=reservation.name if reservation else "",
                 commands=[lookup, *reads.commands],
-                may_wait=self.ledger.consent.holds_back(notification),
+                may_wait=self.ledger.restore.holds_back(notification),
             )
         except LedgerUnavailable:
             self.release(reservation)
@@ -424,7 +424,7 @@ class BasePipeline(ABC):
             recipient=lookup.reply,
             unreserved=None if isinstance(reserved, Reservation) else reserved,
             cancelled=claim.cancelled,
-            restoring=self.ledger.consent.waiting,
+            restoring=self.ledger.restore.waiting,
             person=reads.person.reply if reads.person else None,
             tenant=reads.tenant.reply if reads.tenant else None,
             category=self.stores.categories.get(reads.category) if reads.category else None,
@@ -458,8 +458,8 @@ class BasePipeline(ABC):
 
     def _without_sending(self, envelope: Envelope, claim: Claim) -> Handled:
         """Handles a message whose claim the ledger has refused."""
-        if isinstance(claim, AwaitingConsent):
-            return self.postpone(envelope, Postponed(CONSENT_HOLD, Handled.AWAITING_CONSENT))
+        if isinstance(claim, OnHold):
+            return self.postpone(envelope, Postponed(HOLD_DELAY, Handled.ON_HOLD))
         if isinstance(claim, AcceptedEarlier):  # what the claim has read depends on that time
             self.outbox.delay(envelope.backdated(claim.first_queued), 0)
             self.log_step("skipped", envelope, outcome=Handled.BACKDATED)

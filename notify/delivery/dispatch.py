@@ -43,4 +43,4 @@ class QueuePipelines:
 
     def held(self) -> int:
         """How many messages are held because their next step cannot be made durable."""
-        return sum(len(each.writes.holding) for each in self.all)
+        return sum(len(each.writes.pending) for each in self.all)

@@ -31,8 +31,8 @@ class DurableWrites:
 
     def __init__(self, pause: Callable[[float], bool]) -> None:
         self._pause = pause
-        self.holding: set[int] = set()
-        """The deliveries that hold a message because its next step cannot be made durable."""
+        self.pending: set[int] = set()
+        """The deliveries that keep a message because its next step cannot be made durable."""
 
     def until_durable(self, write: Callable[[], _T]) -> _T:
         """Retries a write to Redis or RabbitMQ with backoff. Raises ``Requeue`` on giving up."""
@@ -62,7 +62,7 @@ class DurableWrites:
             after=report,
             reraise=True,
         )
-        self.holding.add(caller_id())
+        self.pending.add(caller_id())
         try:
             for attempt in attempts:
                 with attempt:
@@ -73,4 +73,4 @@ class DurableWrites:
         except _NOT_DURABLE as error:
             raise Requeue(str(error)) from error
         finally:
-            self.holding.discard(caller_id())
+            self.pending.discard(caller_id())

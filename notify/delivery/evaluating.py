@@ -11,7 +11,7 @@ from notify.config import ChannelSettings
 from notify.core.message import Envelope, encode
 from notify.core.outcomes import PermanentFailure, Routed, Skipped, Waiting, delay_within
 from notify.core.record import State
-from notify.delivery.claiming import CONSENT_HOLD, BasePipeline, Postponed
+from notify.delivery.claiming import HOLD_DELAY, BasePipeline, Postponed
 from notify.delivery.results import Handled, Requeue
 from notify.errors import ShardUnavailable
 from notify.ledger import Claimed, HistoryEntry, NextStep
@@ -41,8 +41,8 @@ class EvaluatingPipeline(BasePipeline):
             return
         if not self.until_durable(partial(self.ledger.incomplete, [repeat.notification.id])):
             return
-        if self.ledger.consent.waiting:  # Redis may lack their people, for now
-            self.postpone(repeat, Postponed(CONSENT_HOLD, Handled.AWAITING_CONSENT, is_known=True))
+        if self.ledger.restore.waiting:  # Redis may lack their people, for now
+            self.postpone(repeat, Postponed(HOLD_DELAY, Handled.ON_HOLD, is_known=True))
         elif not self.until_durable(partial(self._publish_lost, repeat)):
             self.postpone(
                 repeat, Postponed(self.outage_delay, Handled.SHARD_UNAVAILABLE, is_known=True)

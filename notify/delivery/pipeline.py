@@ -49,10 +49,10 @@ from notify.core.outcomes import (
 from notify.core.record import State
 from notify.core.runs import EVENT, HistoryKind
 from notify.delivery.caps import Capped
-from notify.delivery.claiming import CONSENT_HOLD, BasePipeline, ClaimedMessage
+from notify.delivery.claiming import HOLD_DELAY, BasePipeline, ClaimedMessage
 from notify.delivery.copies import Copies
 from notify.delivery.preferences import (
-    QuietHold,
+    QuietWait,
 )
 from notify.delivery.reads import ClaimReads, message_reads
 from notify.delivery.reservation import Reservation
@@ -70,7 +70,7 @@ from notify.ledger import HistoryEntry, Ledger, NextStep
 from notify.ledger.claims import Claimed
 from notify.redis_client.connection import Command
 
-_CONSENT_POLL: Final = 0.25
+_HOLD_POLL: Final = 0.25
 
 
 class Attempt(NamedTuple):
@@ -93,7 +93,7 @@ class Pipeline(BasePipeline):
         copies = None
         if notification.has_copies:
             copies = Copies(notification, self.suppressions, self.allowlist)
-        self._hold_for_consent(notification)
+        self._wait_during_hold(notification)
         reads = self._reads(notification)
         if copies:
             reads.others = copies.lookups
@@ -112,12 +112,12 @@ class Pipeline(BasePipeline):
                         partial(_failure_after_leaving, notification, self.ledger)
                     )
                 return self._send_and_record(claimed, verdict, copies)
-            case QuietHold():
+            case QuietWait():
                 return self._wait_for_quiet_hours(claimed, verdict)
             case NewSender():
                 return self._wait(claimed._replace(envelope=verdict.envelope), 0, ())
             case AwaitRestore():
-                return self._wait(claimed, CONSENT_HOLD, ())
+                return self._wait(claimed, HOLD_DELAY, ())
             case _:
                 assert_never(verdict)
 
@@ -156,16 +156,16 @@ class Pipeline(BasePipeline):
             self.outbox.publish(envelope, step, history)  # confirmed, then marked in the ledger
         return result_of(attempts[-1].outcome)
 
-    def _hold_for_consent(self, notification: Notification) -> None:
-        """Waits for a short while if the claim is known to end in ``AwaitingConsent``."""
-        if self.ledger.consent.waiting and notification.priority != "urgent":
-            for _ in range(round(CONSENT_HOLD / _CONSENT_POLL)):
-                if self.pause(_CONSENT_POLL) or not self.ledger.consent.waiting:
+    def _wait_during_hold(self, notification: Notification) -> None:
+        """Waits for a short while if the claim is known to end in ``OnHold``."""
+        if self.ledger.restore.waiting and notification.priority != "urgent":
+            for _ in range(round(HOLD_DELAY / _HOLD_POLL)):
+                if self.pause(_HOLD_POLL) or not self.ledger.restore.waiting:
                     return
 
-    def _wait_for_quiet_hours(self, claimed: ClaimedMessage, hold: QuietHold) -> Handled:
+    def _wait_for_quiet_hours(self, claimed: ClaimedMessage, quiet: QuietWait) -> Handled:
         message, now = claimed.envelope.notification, claimed.facts.now
-        code = hold.until.isoformat()
+        code = quiet.until.isoformat()
         history = self.until_durable(partial(self.ledger.attempts, message.id))
         generation = claimed.claim.generation
         is_noted = any((e.get("generation"), e.get("code")) == (generation, code) for e in history)
@@ -176,11 +176,11 @@ class Pipeline(BasePipeline):
             provider="",
             outcome=EVENT,
             reason=HistoryKind.HELD,
-            detail=hold.detail,
+            detail=quiet.detail,
             code=code,
             event_fields={"cause": Cause.QUIET_HOURS},
         )
-        until = min(hold.until, message.expires_at or hold.until)
+        until = min(quiet.until, message.expires_at or quiet.until)
         return self._wait(claimed, (until - now).total_seconds(), () if is_noted else [event])
 
     def _wait(

@@ -26,7 +26,7 @@ from notify.core.tenant import SENDER_FIELDS, Tenant
 from notify.recipients import hash_recipient
 
 
-class QuietHold(NamedTuple):
+class QuietWait(NamedTuple):
     """The message waits ``until`` quiet hours end. ``detail`` is a sentence for its history."""
 
     until: datetime
@@ -72,7 +72,7 @@ def has_left(message: Notification, person: Person) -> bool:
     return all(hash_recipient(channel, each) != key for each in current)
 
 
-def quiet_hold(message: Notification, person: Person, now: datetime) -> QuietHold | None:
+def quiet_wait(message: Notification, person: Person, now: datetime) -> QuietWait | None:
     """Returns how long the message has to wait for quiet hours, or None if it need not."""
     conditions = Conditions.of(message.labels)
     spans = conditions.quiet if conditions.own_quiet else person.quiet or conditions.quiet
@@ -81,5 +81,5 @@ def quiet_hold(message: Notification, person: Person, now: datetime) -> QuietHol
         with suppress(ValueError):  # any publisher can write the label
             tz = zone(name) if name else UTC
             if period := quiet_period(spans, tz, now):
-                return QuietHold(period[1], held_text(period[1], tz, now))
+                return QuietWait(period[1], held_text(period[1], tz, now))
     return None

@@ -26,7 +26,7 @@ class Handled(StrEnum):
     RECEIVER_HELD = "receiver held"
     RECEIVER_SLOW = "receiver slow"
     BUSY = "busy"
-    AWAITING_CONSENT = "awaiting consent"
+    ON_HOLD = "awaiting consent"  # a public label of the metrics
     SHARD_UNAVAILABLE = "shard unavailable"
     NOT_VERIFIED = "not verified"
     # A child process has handled the message.

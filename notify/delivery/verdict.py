@@ -25,10 +25,10 @@ from notify.core.preferences import ERASED_TEXT
 from notify.core.runs import joined_a_digest
 from notify.core.tenant import Tenant, tenant_failure
 from notify.delivery.preferences import (
-    QuietHold,
+    QuietWait,
     has_left,
     objection,
-    quiet_hold,
+    quiet_wait,
     with_tenants_sender,
 )
 from notify.directory.endpoints import EndpointTarget
@@ -103,7 +103,7 @@ class NewSender(NamedTuple):
     envelope: Envelope
 
 
-Verdict = Proceed | AwaitRestore | NewSender | QuietHold | PermanentFailure
+Verdict = Proceed | AwaitRestore | NewSender | QuietWait | PermanentFailure
 """The decision on a claimed notification: send now, wait for one of three reasons, or end."""
 PROCEED: Final = Proceed()
 AWAIT_RESTORE: Final = AwaitRestore()
@@ -187,7 +187,7 @@ def _judge_message(facts: ClaimFacts) -> Verdict:
     missing = _left_topics(facts) or _lost_tenant(facts) or _emptied(facts)
     if missing or has_left(message, person):
         return AWAIT_RESTORE if facts.restoring else missing or LEFT_ADDRESS
-    return quiet_hold(message, person, facts.now) or PROCEED
+    return quiet_wait(message, person, facts.now) or PROCEED
 
 
 def _judge_run(facts: ClaimFacts) -> Verdict:

@@ -1,7 +1,7 @@
 """Who may be sent what: ``people``, ``tenants``, ``topics``, ``endpoints`` and ``suppressions``.
 
 Each of these stores is in Redis, and writes through ``changes``, the log that the archiver copies
-to SQL. ``watch`` notices when Redis has lost changes, and ``sync`` restores them. ``addresses`` is
+to SQL. ``restore`` notices when Redis has lost changes, and writes them again. ``addresses`` is
 the index from an address to its people, and ``erasures`` has the times at which addresses were
 erased.
 """

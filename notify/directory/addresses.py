@@ -12,8 +12,8 @@ import json
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+from notify.core.changes import DEVICES, PEOPLE
 from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.consent import DEVICES, PEOPLE
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import Command, Script, SharedRedis, translated
 

@@ -16,7 +16,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import Final
 
-from notify.core.consent import CANCELLATIONS
+from notify.core.changes import CANCELLATIONS
 from notify.core.memories import CANCELLATIONS_KEPT
 from notify.directory.changes import CHANGE_FUNCTIONS
 from notify.directory.facts import FACT_FUNCTIONS

@@ -5,14 +5,14 @@ other, and neither needs the archive. The stream has no cap. An entry stays unti
 committed it; ``sync`` has that side.
 
 An entry's fields are ``s`` (subject), ``a`` (action), ``b`` (author), ``m`` (mode), ``v`` (the
-fields written, as JSON) and ``n`` (field names, as JSON). See ``core.consent``.
+fields written, as JSON) and ``n`` (field names, as JSON). See ``core.changes``.
 """
 
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from notify.core.consent import Change, Mode
+from notify.core.changes import Change, Mode
 from notify.core.times import instant_from_ms
 from notify.redis_client.connection import SharedRedis, translated
 

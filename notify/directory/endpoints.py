@@ -11,7 +11,7 @@ from datetime import datetime
 from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple
 
-from notify.core.consent import ENDPOINTS, SUPPRESSIONS, TENANTS
+from notify.core.changes import ENDPOINTS, SUPPRESSIONS, TENANTS
 from notify.core.endpoints import MAX_ENDPOINTS, StoredEndpoint
 from notify.core.stored_values import from_known_fields
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key, state_key

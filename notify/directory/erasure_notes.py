@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import asdict
 from datetime import timedelta
 
-from notify.core.consent import ErasureNote
+from notify.core.changes import ErasureNote
 from notify.core.stored_values import from_known_fields
 from notify.directory.facts import KEPT_SECONDS
 from notify.redis_client.connection import Command, Replication, SharedRedis, translated

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable
 from datetime import datetime
 from typing import Final
 
-from notify.core.consent import ERASURE_MARKS
+from notify.core.changes import ERASURE_MARKS
 from notify.core.memories import FACTS_KEPT
 from notify.core.times import instant
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key

@@ -12,8 +12,8 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
+from notify.core.changes import person_subject
 from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
-from notify.core.consent import person_subject
 from notify.core.person import (
     ALL_CHANNELS,
     DEVICE_LIFETIME,

@@ -20,7 +20,7 @@ the prefix, the person's hash and the author.
 
 from typing import Final
 
-from notify.core.consent import BY_RECIPIENT
+from notify.core.changes import BY_RECIPIENT
 from notify.core.properties import MAX_PROPERTIES
 from notify.directory.addresses import INDEX_FUNCTIONS
 from notify.directory.changes import CHANGE_FUNCTIONS

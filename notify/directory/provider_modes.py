@@ -6,7 +6,7 @@ provider-mode:CHANNEL:PROVIDER  the subject, which also exists for one that was 
 
 from typing import Final
 
-from notify.core.consent import PROVIDER_MODES
+from notify.core.changes import PROVIDER_MODES
 
 MODE_FUNCTIONS: Final = (
     f"local PROVIDER_MODES = '{PROVIDER_MODES}'"

@@ -15,9 +15,9 @@ from itertools import islice
 from typing import Any, Final, Literal, NamedTuple, cast
 
 from notify.config import EndpointSettings
+from notify.core.changes import ERASED, OPTED_OUT, Scope, is_opt_out
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.conditions import Conditions
-from notify.core.consent import ERASED, OPTED_OUT, Scope, is_opt_out
 from notify.core.copies import LeftOut
 from notify.core.endpoints import is_probe
 from notify.core.kinds import Kind
@@ -579,8 +579,8 @@ class SuppressionList:
 
     def _keys(self, channel: str, name: str) -> tuple[str, ...]:
         entries, streaks = f"{self._suppressions}:{channel}", f"{self._streaks}:{channel}"
-        consent = log_key(self._prefix), state_key(self._prefix)
-        return f"{entries}:{name}", entries, f"{streaks}:{name}", streaks, *consent
+        changes = log_key(self._prefix), state_key(self._prefix)
+        return f"{entries}:{name}", entries, f"{streaks}:{name}", streaks, *changes
 
     def _run(self, script: Script, channel: str, recipient: str, *args: Any) -> Any:
         command = self._command(script, channel, recipient, *args)

@@ -12,7 +12,7 @@ import unicodedata
 from collections.abc import Collection, Iterator
 from typing import Any, Final
 
-from notify.core.consent import ENDPOINTS, TENANTS
+from notify.core.changes import ENDPOINTS, TENANTS
 from notify.core.tenant import Tenant
 from notify.directory.endpoints import EndpointStore
 from notify.directory.tenants import TenantStore

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final
 
-from notify.core.consent import ENDPOINTS, TENANTS
+from notify.core.changes import ENDPOINTS, TENANTS
 from notify.core.pages import Page
 from notify.core.tenant import TENANT_FIELDS, Tenant
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key

@@ -16,7 +16,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
-from notify.core.consent import FOLLOWING, PEOPLE
+from notify.core.changes import FOLLOWING, PEOPLE
 from notify.core.person import person_key
 from notify.core.times import instant
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key

@@ -13,7 +13,7 @@ from typing import Any, Final
 from notify.core.conditions import without_conditions
 from notify.core.local_time import FIRST_ZONE, instant_in
 from notify.core.message import Envelope
-from notify.directory.watch import ConsentWatch
+from notify.directory.restore.watch import RestoreWatch
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
 from notify.ledger.admissions import record_and_note_keys
@@ -113,7 +113,7 @@ class Unpublished:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class AwaitingConsent:
+class OnHold:
     """Redis has lost people, preferences or suppressions, and they are not restored yet."""
 
 
@@ -124,9 +124,7 @@ class AcceptedEarlier:
     first_queued: datetime
 
 
-Claim = (
-    Claimed | Duplicate | Stale | Conflict | Busy | Unpublished | AwaitingConsent | AcceptedEarlier
-)
+Claim = Claimed | Duplicate | Stale | Conflict | Busy | Unpublished | OnHold | AcceptedEarlier
 
 
 class ClaimSteps(LedgerBase):
@@ -136,7 +134,7 @@ class ClaimSteps(LedgerBase):
         self, redis: SharedRedis, prefix: str, replicas: int | None, max_backlog: int
     ) -> None:
         super().__init__(redis, prefix, replicas, max_backlog)
-        self.consent = ConsentWatch(redis, prefix=prefix)
+        self.restore = RestoreWatch(redis, prefix=prefix)
         self._suspensions = Suspensions(len(self.partitions.all), self._recover)
         self._cancellations_met: dict[str, Cancellation] = {}
         self._unanswered: dict[tuple[str, str], Claimed] = {}
@@ -156,7 +154,7 @@ class ClaimSteps(LedgerBase):
 
         ``owner`` is a token for this one claim; repeating the claim with it after a lost reply is
         safe. ``redelivered`` says that the broker has handed the message out before. With
-        ``may_wait``, nothing is granted while consent has to be restored.
+        ``may_wait``, nothing is granted during a hold.
 
         Cancellations and ``commands`` are read after the claim, never before or beside it. Whoever
         cancels writes first and then reads the record, so one of the two always sees the other.
@@ -181,7 +179,7 @@ class ClaimSteps(LedgerBase):
                 lookup_details(envelope),
                 _send_at(notification.local_time) if notification.local_time else "",
             ),
-            shared_keys=(partition.marker,) if at_home else (partition.marker, self.consent.key),
+            shared_keys=(partition.marker,) if at_home else (partition.marker, self.restore.key),
             shared_args=(
                 milliseconds(terms.lease),
                 terms.on_unknown,
@@ -190,7 +188,7 @@ class ClaimSteps(LedgerBase):
                 partition.steps_seen,
                 provider,
                 terms.first_delay,
-                int(self.consent.waiting) if at_home else self.consent.known,
+                int(self.restore.waiting) if at_home else self.restore.known,
                 int(may_wait),
             ),
         )
@@ -205,13 +203,13 @@ class ClaimSteps(LedgerBase):
             position, waiting, *answer = partition.note_steps(script.reply)
             if at_home:
                 position, waiting = at_home[0].reply
-            self.consent.note(position, waiting)
+            self.restore.note(position, waiting)
             claim = _read_claim(owner, answer)
             if isinstance(claim, Claimed) and (lack or (at_home and waiting and may_wait)):
                 self.release(id, claim)
                 if lack:
                     raise lack
-                return AwaitingConsent()
+                return OnHold()
         except LedgerUnavailable as error:
             unanswered = Claimed(
                 owner=owner, generation=envelope.generation, attempt=envelope.attempt
@@ -316,8 +314,8 @@ class ClaimSteps(LedgerBase):
         """Returns the command that checks the main Redis for lost data before a claim on a
         cluster."""
         home = self.partitions.home
-        keys = home.marker, home.probe, self.consent.key
-        command: Command[list[int]] = scripts.CHECK_HOME.command(keys, [self.consent.known])
+        keys = home.marker, home.probe, self.restore.key
+        command: Command[list[int]] = scripts.CHECK_HOME.command(keys, [self.restore.known])
         command.group = Once(command.args)
         return command
 
@@ -354,6 +352,6 @@ def _read_claim(owner: str, reply: Sequence[Any]) -> Claim:
             return AcceptedEarlier(first_queued=datetime.fromisoformat(at))
         case ["conflict"]:
             return Conflict()
-        case ["awaiting consent"]:
-            return AwaitingConsent()
+        case ["on hold"]:
+            return OnHold()
     return Duplicate()

@@ -5,8 +5,8 @@ durable, and only then stores the value in the archive. So no restart or failove
 a lower value than the archive has. Traffic does not raise it, so a copy cannot catch up unnoticed.
 It follows the clock, so no value is used again after both stores were restored.
 
-Home's counter is in the hash of ``directory.watch``. A cluster's partitions have it in their
-markers.
+Home's counter is in the hash of ``directory.restore.watch``. A cluster's partitions have it in
+their markers.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,7 +17,7 @@ from typing import Final
 from notify.config.settings import RedisSettings
 from notify.core.archive_meta import COUNTER, partition_counter
 from notify.directory.changes import state_key
-from notify.directory.watch import WATCH_FUNCTIONS
+from notify.directory.restore.watch import WATCH_FUNCTIONS
 from notify.errors import ShardUnavailable
 from notify.ledger.partitions import Partition, Partitions
 from notify.redis_client.connection import Command, Script
@@ -32,7 +32,7 @@ return tonumber(redis.call('HGET', KEYS[1], 'counter')) or 0
 """)
 # ARGV: the archive's value
 _NEXT: Final = Script(
-    WATCH_FUNCTIONS + "watch_consent(KEYS[1], '0:' .. ARGV[1]) return raise_counter(KEYS[1], 0)"
+    WATCH_FUNCTIONS + "watch_restore(KEYS[1], '0:' .. ARGV[1]) return raise_counter(KEYS[1], 0)"
 )
 # ARGV: a field, the least value that it must have, and its new value
 _RAISE: Final = Script("""

@@ -18,12 +18,12 @@ from notify.ledger.corrections import CorrectionSteps
 from notify.ledger.counters import DurableCounters
 from notify.ledger.families import FamilyNotes
 from notify.ledger.health import LedgerHealth, ServerNeeds, check_servers, read_health
-from notify.ledger.holds import ThrottleHolds
 from notify.ledger.outcomes import OutcomeSteps
 from notify.ledger.queue_notes import QueueNotes
 from notify.ledger.reading import RecordReads
 from notify.ledger.recovery import RecoverySteps
 from notify.ledger.runs import Runs
+from notify.ledger.throttled import ThrottleDelays
 from notify.redis_client.clock import server_time
 from notify.redis_client.connection import (
     Command,
@@ -64,7 +64,7 @@ class Ledger(
         super().__init__(redis, prefix, replicas, max_backlog)
         self.runs = Runs(redis, prefix=prefix, replicas=replicas)
         self.compaction = Compaction(redis, prefix=prefix)
-        self.holds = ThrottleHolds(redis, prefix=prefix)
+        self.throttled = ThrottleDelays(redis, prefix=prefix)
         self.counters = DurableCounters(self.partitions)
         self._replicas = replicas
         self._needs = ServerNeeds(file=durability == "disk", known_policy=not assume_noeviction)

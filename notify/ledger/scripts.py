@@ -31,7 +31,7 @@ from enum import StrEnum
 from string import Template
 from typing import Final
 
-from notify.directory.watch import WATCH_FUNCTIONS
+from notify.directory.restore.watch import WATCH_FUNCTIONS
 from notify.ledger.tombstones import TOMBSTONE_FUNCTIONS
 from notify.redis_client.commands import GroupScript, Script
 
@@ -187,27 +187,28 @@ def _group_script(body: str) -> GroupScript:
 
 
 # Grants the exclusive right to send for the duration of a lease, or says why it is refused.
-# Shared keys: the marker and the hash of ``directory.watch``. A member's: the record and the
-# note's. A shard does not have that hash, and ``consent_seen`` then says whether a loss is known.
+# Shared keys: the marker and the hash of ``directory.restore.watch``. A member's: the record and
+# the note's. A shard does not have that hash, and ``highest_seen`` then says whether a loss is
+# known.
 CLAIM: Final = _group_script(
     WATCH_FUNCTIONS
     + """
-local lease, on_unknown, retention, queue, steps_seen, provider, first_delay, consent_seen,
+local lease, on_unknown, retention, queue, steps_seen, provider, first_delay, highest_seen,
   may_wait = unpack(ARGV, 1, 9)
 local now = now_ms()
 local changed_at, lease_end = string.format('%.0f', now), string.format('%.0f', now + lease)
 local steps = count_step(steps_seen)
 local intact_since = tonumber(redis.call('HGET', marker, $intact_since))
-local consent_position, consent_lost = 0, tonumber(consent_seen)
-if shared_keys == 2 then consent_position, consent_lost = watch_consent(KEYS[2], consent_seen) end
-local must_wait = consent_lost == 1 and may_wait == '1'
+local log_position, on_hold = 0, tonumber(highest_seen)
+if shared_keys == 2 then log_position, on_hold = watch_restore(KEYS[2], highest_seen) end
+local must_wait = on_hold == 1 and may_wait == '1'
 local all_new, has_notes, met = none_exists(1), not none_exists(2, 3), {}
 -- The arguments of the member whose turn it is.
 local owner, generation, attempt, content_hash, first_queued, redelivered, first_queued_ms, tags,
   request_hash, details, send_at
 
 local function grant(its_generation, its_attempt, is_new)
-  if must_wait then return {'awaiting consent'} end
+  if must_wait then return {'on hold'} end
   redis.call('HSET', key, $state, 'sending', $generation, its_generation, $attempt, its_attempt,
     $content_hash, content_hash, $owner, owner, $lease_until, lease_end, $queue, queue,
     $first_queued, first_queued, $provider, provider, $details, details, $changed_at, changed_at,
@@ -256,7 +257,7 @@ local function claim(k)
   if form == 'none' then
     local predates_loss = tonumber(first_queued_ms) < intact_since
     -- A worker of an earlier release may get the waiting message, and drop its mark.
-    if must_wait and not (predates_loss and redelivered == '1') then return {'awaiting consent'} end
+    if must_wait and not (predates_loss and redelivered == '1') then return {'on hold'} end
     -- The record takes the place of the HTTP API's note.
     if has_notes then delete_note(KEYS[k + 2], KEYS[k + 3]) end
     if request_hash ~= '' then redis.call('HSET', key, $earlier_hashes, request_hash .. ',') end
@@ -334,7 +335,7 @@ return for_each_member(function(k, ...)
   key = KEYS[k + 1]
   owner, generation, attempt, content_hash, first_queued, redelivered, first_queued_ms, tags,
     request_hash, details, send_at = ...
-  return {steps, consent_position, consent_lost, unpack(claim(k))}
+  return {steps, log_position, on_hold, unpack(claim(k))}
 end)
 """
 )
@@ -730,14 +731,14 @@ READ_HOME: Final = _script(_HOME + "return since")
 
 # Home's part of a claim on a cluster. It writes, so that the replicas' confirmation proves that
 # what is read with it comes from the current primary. It fails like READ_HOME.
-# KEYS: home's marker, a key used only for this, and the hash of ``directory.watch``
+# KEYS: home's marker, a key used only for this, and the hash of ``directory.restore.watch``
 CHECK_HOME: Final = _script(
     WATCH_FUNCTIONS
     + _HOME
     + """
 if not since then redis.call('SET', key, string.format('cluster|%.0f', now_ms())) end
 redis.call('SET', KEYS[2], 1, 'EX', 60)
-return {watch_consent(KEYS[3], ARGV[1])}
+return {watch_restore(KEYS[3], ARGV[1])}
 """
 )
 

@@ -21,7 +21,7 @@ from zoneinfo import ZoneInfo
 
 from notify.config.limits import BreakerSettings, LimitSettings, Quota, ThrottleSettings
 from notify.config.zone_rules import load_zone
-from notify.core.consent import PROVIDER_MODES
+from notify.core.changes import PROVIDER_MODES
 from notify.directory.changes import log_key
 from notify.errors import InvalidInput
 from notify.limits import scripts

@@ -36,7 +36,7 @@ def rewind_batch(stores: Stores, batch: Batch) -> Batch:
     """Prepares to publish all rows again. Raises ``UsageError`` if one could then be sent twice."""
     batches, ledger = BatchStore(stores.database), stores.ledger
     # During a hold, the ledger's marker may still be that of the snapshot.
-    intact_since = None if ledger.consent.state().is_held else ledger.health().intact_since
+    intact_since = None if ledger.restore.state().is_held else ledger.health().intact_since
     problem = why_not_rewound(batch, stores.settings, ledger.now(), intact_since)
     if not problem and (batch.running or not batches.rewind(batch)):
         problem = "is running; pause it first"

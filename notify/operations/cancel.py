@@ -252,7 +252,11 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
     """
     scheduled, admission, record = schedules.scheduled(id), ledger.admission(id), ledger.record(id)
     if not (
-        scheduled or admission or record or ledger.holds.get(id) or ledger.digests.collecting(id)
+        scheduled
+        or admission
+        or record
+        or ledger.throttled.get(id)
+        or ledger.digests.collecting(id)
     ):
         raise NotFound(f"nothing is known of {id}")
     # One that a label has cancelled is still stored, and must not come back if that is lifted.

@@ -63,7 +63,7 @@ def check_target(kind: str, value: str, schedules: Schedules) -> None:
         raise UsageError("id: must be the id of a notification; for an address, use --recipient")
     elif kind == ID and (is_application or value in keys):
         ledger = schedules.ledger
-        if not (ledger.record(value) or ledger.holds.get(value) or schedules.scheduled(value)):
+        if not (ledger.record(value) or ledger.throttled.get(value) or schedules.scheduled(value)):
             name = value if is_application else keys[value].name
             raise UsageError(f"no notification is known as {value}: use --application {name}")
 

@@ -5,8 +5,8 @@ from typing import Final
 
 from notify.archive.database import Database
 from notify.archive.migrations import version
-from notify.archive.migrations.downgrades import WITH_CONSENT
-from notify.archiver.consent import ConsentKeeper
+from notify.archive.migrations.downgrades import WITH_CHANGE_HISTORY
+from notify.archiver.changes import ChangeKeeper
 from notify.archiver.consumer import connect
 from notify.archiver.settling import ReceiptArchive, read_receipt
 from notify.archiver.wrong_archive import require_site_archive
@@ -41,7 +41,7 @@ def generalise_opt_outs(stores: Stores) -> int:
     It reads all people, and returns how many have changed. Raises ``Unavailable``.
     """
     require_site_archive(stores)
-    ConsentKeeper(stores.consent_sync, stores.database, archiver=False).catch_up()
+    ChangeKeeper(stores.change_sync, stores.database, archiver=False).catch_up()
     changed = 0
     for person in stores.people.scan():
         now = person
@@ -62,7 +62,7 @@ def downgrade(settings: Settings, archive: Database, schema: int) -> None:
     """
     with archive.reading() as connection:
         found = version(connection) or 0
-    if schema < WITH_CONSENT <= found:
+    if schema < WITH_CHANGE_HISTORY <= found:
         try:
             _secure_opt_outs(settings)
         except Unavailable as error:

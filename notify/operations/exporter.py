@@ -130,8 +130,8 @@ class Sampler:
         try:
             health = self._ledger.health()
             # Like a worker, the exporter remembers what Redis had, and so notices a loss.
-            self._ledger.consent.check()
-            consent = self._ledger.consent.state()
+            self._ledger.restore.check()
+            restore = self._ledger.restore.state()
             recreated = self._read_losses().times
         except LedgerUnavailable as error:
             self._redis_down(error)
@@ -146,10 +146,10 @@ class Sampler:
         metrics.intact_since.set(intact.timestamp() if intact else 0)
         metrics.records_waiting.set(health.backlog)
         metrics.at_risk.set(health.at_risk)
-        metrics.consent_lost.set(consent.lost_at is not None)
-        metrics.restore_hold.set(consent.is_held)
-        waited = time.time() - consent.lost_at.timestamp() if consent.lost_at else 0.0
-        metrics.consent_wait.set(max(0.0, waited) if consent.waiting else 0.0)
+        metrics.changes_lost.set(restore.lost_at is not None)
+        metrics.restore_hold.set(restore.is_held)
+        waited = time.time() - restore.lost_at.timestamp() if restore.lost_at else 0.0
+        metrics.hold_seconds.set(max(0.0, waited) if restore.waiting else 0.0)
         for name, labels in self._labels.items():
             metrics.recreated.labels(*labels).set(name in recreated)
         self._count_losses(health)

@@ -25,10 +25,10 @@ from typing import Any, Final, Self, TypeVar
 
 from notify.compat.schedules.entries import WATERMARK
 from notify.config import Settings
-from notify.core.consent import ERASED, person_subject
+from notify.core.changes import ERASED, person_subject
 from notify.core.times import instant
 from notify.directory.erasures import ErasedAddresses
-from notify.directory.sync import ConsentSync
+from notify.directory.restore.sync import ChangeSync
 from notify.directory.tenants import TenantStore
 from notify.errors import (
     ShardUnavailable,
@@ -386,7 +386,7 @@ class EntryStore:
 
     def notice_loss(self) -> None:
         """Makes older schedules wait for the restore, if the archive shows that Redis needs one."""
-        redis = ConsentSync(self._shared, prefix=self.settings.redis.prefix)
+        redis = ChangeSync(self._shared, prefix=self.settings.redis.prefix)
         archivers = ArchiverNotes(self._shared, prefix=self.settings.redis.prefix)
         notice_loss(redis, self.ledger, self.settings.archive.url, archivers)
 
@@ -402,7 +402,7 @@ class EntryStore:
 
     def awaiting_restore(self, entries: Sequence[Entry]) -> set[str]:
         """Names the entries that must not fire yet, because Redis may have lost their stops."""
-        watch = self.ledger.consent
+        watch = self.ledger.restore
         lost_at = watch.state().lost_at if watch.check() else None
         return {each.name for each in entries if lost_at and each.position.watermark <= lost_at}
 

@@ -29,7 +29,7 @@ class Retimer:
 
     def step(self) -> bool:
         """Takes a page if one is due, and returns whether it did."""
-        if self._schedules.ledger.consent.waiting:
+        if self._schedules.ledger.restore.waiting:
             # People's zones may be missing now, and their restore does not move any schedule.
             self.restart()
             return False

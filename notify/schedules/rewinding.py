@@ -35,7 +35,7 @@ def rewind_all(schedules: Schedules, *, dry_run: bool) -> Iterator[tuple[str, st
     """
     schedules.notice_loss()
     for page in schedules.scan():
-        if schedules.ledger.consent.check():
+        if schedules.ledger.restore.check():
             raise LedgerUnavailable("Redis is being restored; repeat the command afterwards")
         now = schedules.ledger.now()
         if ahead := [each for each in page if is_ahead(each, now)]:

@@ -12,7 +12,7 @@ from hashlib import blake2b
 from typing import Final, Literal
 
 from notify.core.broadcasts import without_people
-from notify.core.consent import SCHEDULE_STOPS
+from notify.core.changes import SCHEDULE_STOPS
 from notify.core.email_fields import COPY_FIELDS
 from notify.core.tenant import Tenant
 from notify.core.times import micros

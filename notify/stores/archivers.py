@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from notify.core.archive_meta import EARLIER_ARCHIVE, IDENTITY, WAITED_FOR
-from notify.directory.archive_identity import has_history
 from notify.directory.changes import state_key
+from notify.directory.restore.archive_identity import has_history
 from notify.redis_client.connection import Command, Script, SharedRedis
 from notify.stores.archive_uses import ArchiveUses
 

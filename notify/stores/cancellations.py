@@ -9,10 +9,10 @@ from datetime import datetime
 from itertools import chain, pairwise, takewhile
 from typing import NamedTuple
 
-from notify.archive.consent import histories
+from notify.archive.changes import histories
 from notify.archive.database import Database
 from notify.archive.records.digest_items import items_of
-from notify.core.consent import Change
+from notify.core.changes import Change
 from notify.core.family import digest_in_family
 from notify.core.record import NotificationRecord, State
 from notify.directory.cancellations import cancellation_subject

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from notify.config.platform import sqlite_file
 from notify.core.archive_meta import COUNTER
-from notify.directory.archive_identity import is_another_archive
-from notify.directory.sync import PAGE, ConsentSync
+from notify.directory.restore.archive_identity import is_another_archive
+from notify.directory.restore.sync import PAGE, ChangeSync
 from notify.errors import Unavailable
 from notify.ledger import Ledger
 from notify.stores.archivers import ArchiverNotes, identity_of
@@ -35,7 +35,7 @@ def compare_with_archive(ledger: Ledger, meta: Mapping[str, int], noted: int | N
 
     Returns whether there is a hold. Raises ``LedgerUnavailable``.
     """
-    watch = ledger.consent
+    watch = ledger.restore
     watch.note_durable(meta.get(COUNTER, 0))
     if is_another_archive(noted, meta) or (
         ledger.partitions.cluster and ledger.counters.behind(meta)
@@ -57,7 +57,7 @@ def is_wrong_archive(archivers: ArchiverNotes, meta: Mapping[str, int], url: str
 
 
 def notice_loss(
-    redis: ConsentSync, ledger: Ledger, archive_url: str, archivers: ArchiverNotes
+    redis: ChangeSync, ledger: Ledger, archive_url: str, archivers: ArchiverNotes
 ) -> None:
     """Begins the wait for a restore if the archive has changes or results that Redis lacks.
 

@@ -10,8 +10,8 @@ import json
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from notify.core.changes import ENDPOINTS
 from notify.core.clock import site_now
-from notify.core.consent import ENDPOINTS
 from notify.core.exact_json import readable_json
 from notify.core.message import Envelope, decode, encode, encode_parts
 from notify.core.placeholders import read_address

@@ -14,8 +14,8 @@ from notify.directory.endpoints import EndpointStore
 from notify.directory.erasure_notes import ErasureNotes
 from notify.directory.erasures import ErasedAddresses
 from notify.directory.people import PersonStore
+from notify.directory.restore.sync import ChangeSync
 from notify.directory.suppressions import SuppressionList
-from notify.directory.sync import ConsentSync
 from notify.directory.tenant_search import TenantSearch
 from notify.directory.tenants import TenantStore
 from notify.directory.topics import TopicStore
@@ -145,8 +145,8 @@ class Stores:
         )
 
     @_Once
-    def consent_sync(self) -> ConsentSync:
-        return ConsentSync(self.redis, prefix=self.settings.redis.prefix)
+    def change_sync(self) -> ChangeSync:
+        return ChangeSync(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def archivers(self) -> ArchiverNotes:

@@ -491,7 +491,7 @@ class ExporterMetrics(ProcessMetrics):
             *(self.shard_up, self.shard_partitions, self.shard_used),
             *(self.shard_limit, self.shard_replicas, self.shard_intact),
         )
-        self.consent_lost = self._gauge(
+        self.changes_lost = self._gauge(
             "notify_consent_lost",
             "1 while Redis is known to lack people or suppressions that the archive has",
         )
@@ -499,7 +499,7 @@ class ExporterMetrics(ProcessMetrics):
             "notify_restore_hold",
             "1 while a restored Redis lacks results and schedules; notify recover --yes ends that",
         )
-        self.consent_wait = self._gauge(
+        self.hold_seconds = self._gauge(
             "notify_consent_wait_seconds",
             "How long notifications that are not urgent have waited for their restore, or 0",
         )

@@ -28,7 +28,7 @@ from notify.stores.clock import following_clock
 from notify.stores.loaded_providers import LoadedProviders, fingerprints
 from notify.telemetry.jobs import Jobs, repeating
 from notify.telemetry.metrics import WorkerMetrics
-from notify.worker.consent import start_watching
+from notify.worker.restore import start_watching
 
 if TYPE_CHECKING:
     from notify.workflows.router import Router

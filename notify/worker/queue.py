@@ -122,8 +122,8 @@ class WorkQueue:
             return Settlement("reject", "unexpected error")
         finally:
             self.handling -= 1
-            if holding := self.pipeline.writes.holding:
-                holding.discard(caller_id())
+            if pending := self.pipeline.writes.pending:
+                pending.discard(caller_id())
 
     def _settle(self, envelope: Envelope, on_trial: bool) -> Settlement:
         keep_until = time.monotonic() + _KEEP_FOR
@@ -175,7 +175,7 @@ class WorkQueue:
                 if not may_be_full:
                     self._count_return(envelope, reason)
                 return Settlement("ack", "queued again", pause)
-            self.pipeline.writes.holding.add(caller_id())
+            self.pipeline.writes.pending.add(caller_id())
             if self._stopping.is_set() or time.monotonic() > keep_until:
                 break
             if self.pipeline.pause(_TRY_EVERY):

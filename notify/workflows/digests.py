@@ -261,7 +261,7 @@ class Digests:
         envelope = evaluation.envelope
         replayed_at = envelope.first_queued if envelope.generation > 1 else None
         unwanted = unwanted_items(digest, evaluation.person, self._stores, replayed_at=replayed_at)
-        if Reason.LEFT_TOPIC in unwanted.values() and self._ledger.consent.waiting:
+        if Reason.LEFT_TOPIC in unwanted.values() and self._ledger.restore.waiting:
             return Waiting(evaluation.now)  # Redis has lost subscriptions, for now
         has_begun = evaluation.state.current is not None
         removed = [id for id, reason in unwanted.items() if reason is not Reason.ALREADY_READ]

@@ -1,7 +1,7 @@
 """Publishes a child notification for each member of a parent's audience, a page at a time.
 
 Each evaluation publishes a page, and then the parent again with its cursor. The parent so queues up
-behind its own page. It also holds its next page while its messages' bulk queues are deep. So no
+behind its own page. It also delays its next page while its messages' bulk queues are deep. So no
 queue has more than a few pages of it, and others get their turn. Any evaluation can be repeated,
 because a member's notification always has the same id. That holds for as long as the ledger
 remembers these ids, after which the parent fails.
@@ -35,12 +35,12 @@ PAGE: Final = 250
 # A broadcast leaves this share of its key's burst to the key's other requests.
 _SPARED: Final = 0.2
 # A bulk queue is deep from so many messages on. The number doubles over the first seconds of a
-# hold, so that the broadcast which has waited longest goes first.
+# pause, so that the broadcast which has waited longest goes first.
 _DEEP: Final = 300
 _DOUBLED_AFTER: Final = 10.0
-_HOLD_PAUSE: Final = 0.25
+_SHORT_PAUSE: Final = 0.25
 # After so many seconds a page goes out anyway, so that a queue that stays deep starves nothing.
-_LONGEST_HOLD: Final = 60.0
+_GIVES_WAY_FOR: Final = 60.0
 # So many of the first runs, and of the recent ones, show which channels a broadcast uses.
 _SAMPLE: Final = 25
 # A longer wait is spent in a delay queue.
@@ -121,7 +121,7 @@ class FanOut:
             return PermanentFailure(Reason.EXPIRED, "expires_at passed before it ended")
         if (now - via.due).total_seconds() > retention:
             return PermanentFailure(Reason.EXPIRED, TOO_OLD)
-        if self._stores.ledger.consent.waiting:  # Redis has lost the audience, for now
+        if self._stores.ledger.restore.waiting:  # Redis has lost the audience, for now
             return Waiting(now)
 
         channels = sorted(self._stores.settings.channels.keys() & channels)
@@ -129,8 +129,8 @@ class FanOut:
             moved=priority == "normal" and (envelope.moved or progress.moved)
         )
         gives_way = envelope.queue[1] == "bulk" and not via.urgent and envelope.attempt > 1
-        if gives_way and (held := self._hold(parent, audience, channels, now)):
-            return replace(held, moved=envelope.moved)
+        if gives_way and (paused := self._pause(parent, audience, channels, now)):
+            return replace(paused, moved=envelope.moved)
         page, wait = audience.page(progress.after, PAGE, via.due), 0.0
         if rate:
             page, wait = self._within_rate(page, rate, progress.after)
@@ -203,7 +203,7 @@ class FanOut:
         if self._stores.settings.api.fairness:
             in_thread(self._fairness.note_bulk_runs, _sender(parent), route, count)
 
-    def _hold(
+    def _pause(
         self, parent: Notification, audience: FanOutAudience, channels: Sequence[str], now: datetime
     ) -> Continuing | None:
         """Returns how to wait if a channel in use has a backlog in its bulk queue, or else None."""
@@ -213,16 +213,16 @@ class FanOut:
             return None
         if not (last_page := self._stores.fan_outs.recent(parent.id)):
             return None
-        held = (now - last_page.at).total_seconds()
-        limit = _DEEP * min(2, 1 + held / _DOUBLED_AFTER)
+        paused = (now - last_page.at).total_seconds()
+        limit = _DEEP * min(2, 1 + paused / _DOUBLED_AFTER)
         deep = {each for each, depth in zip(channels, depths, strict=True) if depth >= limit}
-        if not deep or held > _LONGEST_HOLD:
+        if not deep or paused > _GIVES_WAY_FOR:
             return None
         if not self._uses_any(parent, audience, last_page.keys, deep):
             return None
-        if held > _DOUBLED_AFTER:  # so slow a queue does not run empty during a delay
+        if paused > _DOUBLED_AFTER:  # so slow a queue does not run empty during a delay
             return Continuing(parent, slowly=True)
-        return Continuing(parent, pause=_HOLD_PAUSE)
+        return Continuing(parent, pause=_SHORT_PAUSE)
 
     def _uses_any(
         self,

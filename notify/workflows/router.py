@@ -214,7 +214,7 @@ class Router:
         except (ConfigError, InvalidNotification) as error:
             return PermanentFailure(Reason.INVALID, _first_line(error)), events
         unreachable = isinstance(outcome, PermanentFailure) and outcome.reason == Reason.UNREACHABLE
-        if unreachable and self._ledger.consent.waiting:  # Redis has lost the person, for now
+        if unreachable and self._ledger.restore.waiting:  # Redis has lost the person, for now
             return Waiting(evaluation.now), ()
         return outcome, events
 
@@ -298,7 +298,7 @@ class Router:
             return True
 
     def begin(self, envelope: Envelope, reads: Reads, events: list[HistoryEntry]) -> Evaluation:
-        run, restoring = envelope.notification, self._ledger.consent.waiting
+        run, restoring = envelope.notification, self._ledger.restore.waiting
         if run.template is None:
             raise InvalidNotification("template", "is required: it names the workflow")
         template = next(self.workflows.versions(run.template, [run.template_version]))

@@ -5,7 +5,7 @@ from functools import partial
 from types import SimpleNamespace
 
 from notify.archiver.callbacks import CallbackRelay
-from notify.archiver.consent import consent_jobs
+from notify.archiver.changes import change_jobs
 from notify.archiver.inbox import InboxArchive
 from notify.archiver.letters import CountedArchive
 from notify.archiver.mover import judging, moving
@@ -95,7 +95,7 @@ class Worker(Process):
             if world.is_lost("before the acknowledgement"):
                 self.disconnect()
         self.busy.remove(queued.queue)
-        is_held = self.factory.ledger.consent.waiting
+        is_held = self.factory.ledger.restore.waiting
         if is_held or settlement.text != "waiting" or delivery.notification.channel != "person":
             self._has_worked = True
             world.wake_archiver(at_once=is_held)
@@ -138,7 +138,7 @@ class Worker(Process):
         world, reports = self.world, self.factory._reports
         while True:
             with suppress(Unavailable):
-                self.factory.ledger.consent.check()
+                self.factory.ledger.restore.check()
             world.scheduler.wait(until=lambda: world.redis.is_up and self._has_news())
             world.scheduler.wait(1)
             self._has_worked = False
@@ -156,7 +156,7 @@ class Archiver(Process):
         stores, metrics, settings = self.stores, world.site.archiver_metrics, world.settings
         receipts = ReceiptArchive(stores.records, stores.ledger, stores.suppressions, metrics)
         relay = CallbackRelay(stores.database, stores.publisher, metrics)
-        consent_jobs(stores.consent_sync, stores.database, self, _ignore)
+        change_jobs(stores.change_sync, stores.database, self, _ignore)
         del self._jobs[1:]  # They only matter after an upgrade or a restore of the archive.
         jobs = restore_jobs(stores, lambda *_: restore_redis(stores, _ignore), self, _ignore)
         jobs["restores"](_ignore)  # It turns to the poller only when it starts.

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from sqlalchemy import Connection, text
 
-WITH_CONSENT: Final = 12
+WITH_CHANGE_HISTORY: Final = 12
 """From this schema on, the archive has the history of consent and the receipts' opt-outs."""
 _WITH_RECORDS: Final = 2
 _WITH_PEOPLE: Final = 11
@@ -32,7 +32,7 @@ _LOSSES: Final = (
     _Loss(13, "application_activity", "sums for the console's chart of applications"),
     _Loss(13, "provider_errors", "sums for the console's chart of providers' errors"),
     _Loss(
-        WITH_CONSENT,
+        WITH_CHANGE_HISTORY,
         "consent_changes",
         "entries in the history of people, preferences and suppressions",
     ),
@@ -81,5 +81,5 @@ def remove_unreadable(connection: Connection, found: int, to: int) -> None:
     if to < _WITH_PEOPLE <= found:
         for statement in _REMOVALS:
             connection.execute(text(statement))
-    if to < WITH_CONSENT <= found:
+    if to < WITH_CHANGE_HISTORY <= found:
         connection.execute(text(_KEEP_OPT_OUTS))

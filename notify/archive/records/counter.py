@@ -13,7 +13,7 @@ from typing import Final
 
 from sqlalchemy import Connection, func, select, update
 
-from notify.archive.consent import last_change
+from notify.archive.changes import last_change
 from notify.archive.database import Database, update_rows
 from notify.archive.meta import identify, raise_meta, read_meta
 from notify.archive.records.rows import CHANGES

@@ -42,8 +42,8 @@ from notify.archive.schema import (
     RECEIPTS,
 )
 from notify.core.callbacks import CallbackEvent
+from notify.core.changes import OPTED_OUT
 from notify.core.channels import CHANNELS
-from notify.core.consent import OPTED_OUT
 from notify.core.partitions import partition_of
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, Result, State

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from notify.config import Settings
-from notify.directory.snapshots import snapshot_mark
+from notify.directory.restore.snapshots import snapshot_mark
 from notify.errors import NotifyError
 from notify.operations.backup.tools import installed, run_tool
 from notify.redis_client.connection import open_redis, translated

@@ -126,7 +126,7 @@ def _copy_archive(
 ) -> ArchiveSummary:
     url, directory = stores.settings.archive.url, request.directory
     # Releases up to 0.5 left no summary, but Redis knows how far the archive had come.
-    checkpoint = stores.consent_sync.records_checkpoint()
+    checkpoint = stores.change_sync.records_checkpoint()
     earlier = ArchiveSummary.load(directory) or ArchiveSummary(changes=checkpoint)
     if file := sqlite_file(url):
         copy_sqlite(file, folder)

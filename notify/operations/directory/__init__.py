@@ -4,5 +4,6 @@
 - ``tenants``, ``topics``, ``endpoints``: organizations, subscriptions and webhook endpoints
 - ``inbox``: listing and marking a person's inbox items
 - ``consent``, ``suppression_files``: the history of consent, and suppressions as files
+- ``restore``: comparing Redis with that history, and restoring either
 - ``privacy``, ``privacy_people``: finding, exporting and erasing the data of one ``subject``
 """

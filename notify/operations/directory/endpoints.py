@@ -280,7 +280,7 @@ class Endpoints(DirectoryEditor):
         return NotFound(text)
 
     def _require_restored(self) -> None:
-        if not self._dry_run and self._stores.ledger.consent.state().waiting:
+        if not self._dry_run and self._stores.ledger.restore.state().waiting:
             raise LedgerUnavailable("Redis has lost endpoints, and is not restored yet")
 
     def _open(self, stored: StoredEndpoint) -> Credentials:

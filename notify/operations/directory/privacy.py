@@ -15,9 +15,7 @@ from notify.archiver.mover import move_waiting
 from notify.archiver.wrong_archive import require_site_archive
 from notify.broker.management import Management
 from notify.config import Settings
-from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.clock import site_now
-from notify.core.consent import (
+from notify.core.changes import (
     ERASED,
     FOLLOWING,
     Change,
@@ -25,6 +23,8 @@ from notify.core.consent import (
     person_subject,
     suppression_subject,
 )
+from notify.core.channels import ADDRESS_CHANNELS
+from notify.core.clock import site_now
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt
@@ -418,7 +418,7 @@ class PersonalData:
         Also forgets failures, and the history of suppressions that were lifted.
         """
         for part in person.parts:
-            self._ledger.holds.erase(part.channel, part.recipient)
+            self._ledger.throttled.erase(part.channel, part.recipient)
         for channel, key in self._recipients(person, self._addressed(person)):
             self._suppressions.erase_by_key(channel, key, by=actor)
 

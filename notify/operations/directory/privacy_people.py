@@ -15,8 +15,9 @@ from notify.directory.people import PersonUpdate
 from notify.directory.topics import Subscription
 from notify.ledger.digests import Digest
 from notify.ledger.runs import RunState
-from notify.operations.directory.consent import erase_history, require_restored
+from notify.operations.directory.consent import erase_history
 from notify.operations.directory.person_facts import person_facts
+from notify.operations.directory.restore import require_restored
 from notify.operations.directory.subject import DataSubject, subject_for
 from notify.recipients import hash_recipient
 from notify.stores import Stores
@@ -79,7 +80,7 @@ class PeopleData:
         if search:
             stores.people.index.repair_all()
         else:
-            stores.consent_sync.index(stores.changes)
+            stores.change_sync.index(stores.changes)
         if subject.channel == PERSON:
             whole = [stores.people.get_whole(subject.key)]
         else:

@@ -13,8 +13,8 @@ from notify.batches.recipient_cells import (
     person_id_cell,
     split_addresses,
 )
+from notify.core.changes import ERASED, Scope, shortened_reason
 from notify.core.channels import CHANNELS, PERSON_ID, RECIPIENT_CHECKS, recipient_kind
-from notify.core.consent import ERASED, Scope, shortened_reason
 from notify.core.recipient_syntax import trim
 from notify.core.times import utc
 from notify.directory.suppressions import ImportedSuppression, Suppression, check_scope

@@ -71,7 +71,7 @@ class Tenants(DirectoryEditor):
         if self._dry_run:
             return change(Tenant(id=id, stored=True))
         # The other fields may be outdated, and would replace those in the archive.
-        if self._stores.ledger.consent.state().waiting:
+        if self._stores.ledger.restore.state().waiting:
             raise LedgerUnavailable("Redis has lost tenants, and is not restored yet")
         if tenant := self._stores.tenants.update(id, change, by=self._by):
             return tenant

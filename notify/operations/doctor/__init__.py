@@ -21,7 +21,6 @@ from notify.errors import ConfigError, NotifyError, Unavailable
 from notify.operations.doctor import (
     api,
     archive,
-    consent,
     endpoints,
     host,
     lost_messages,
@@ -30,6 +29,7 @@ from notify.operations.doctor import (
     queue_notes,
     rabbitmq,
     redis_server,
+    restore,
     shards,
 )
 from notify.operations.doctor.checks import (
@@ -176,7 +176,7 @@ def check_servers(settings: Settings, go_live: bool = False) -> Iterator[Finding
         conflict, waiting = archive.gather_conflicts(settings)
         yield from archive.check_conflicts(conflict, waiting)
     try:
-        yield from consent.check(consent.gather(settings, compare=not conflict))
+        yield from restore.check(restore.gather(settings, compare=not conflict))
     except Unavailable as error:
         yield note("consent-restored", f"not looked at: {error}")
     try:

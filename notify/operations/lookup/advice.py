@@ -318,7 +318,7 @@ def _advise_pending(story: Story, now: datetime) -> Advice:
     if story.state is State.QUEUED and replays and replays[-1]["state"] == "publishing":
         text = "its replay has not finished. If that does not change, resume the replay"
         return Advice(text, "notify dead replays")
-    if story.held_until(now):
+    if story.throttled_until(now):
         return Advice(
             "wait: its recipient has had as many messages as [throttle] in the channel's file"
             " allows. It is held again if others for this recipient go first"

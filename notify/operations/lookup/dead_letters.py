@@ -36,7 +36,7 @@ from notify.core.outcomes import Reason
 from notify.core.placeholders import read_address
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.push import PUSH_FIELDS
-from notify.core.runs import EVENT, without_holds
+from notify.core.runs import EVENT, without_quiet_waits
 from notify.core.status import StatusEvidence, derive_state, is_interruption, may_have_arrived
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
@@ -45,7 +45,7 @@ from notify.operations.lookup.advice import Advice, advise_letter, explain_lette
 from notify.operations.lookup.causes import explain_for
 from notify.operations.lookup.naming import in_prose
 from notify.operations.lookup.timeline import join_lines, letter_timeline, timeline_lines
-from notify.operations.lookup.waits import is_quiet_hold
+from notify.operations.lookup.waits import is_quiet_wait
 from notify.operations.spreadsheets import csv_cell
 from notify.providers.explanations import enhanced_code, enhanced_meaning, meaning
 from notify.recipients import mask
@@ -105,7 +105,7 @@ def export_facts(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
         "labels": dict(without_conditions(letter.labels)),
         "first_queued": _time(letter.first_queued),
         "archived_at": _time(row.archived_at),
-        "attempts": without_holds(letter.attempts, letter.channel),
+        "attempts": without_quiet_waits(letter.attempts, letter.channel),
     }
     return _printable(facts | (_content_of(row) if reveal else {}))
 
@@ -128,7 +128,7 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
     letter = row.letter
     explained = explain_letter(letter)
     history = explain_attempts(letter.attempts, letter.channel, stores.settings, letter.kind)
-    attempts = without_holds(history, letter.channel)
+    attempts = without_quiet_waits(history, letter.channel)
     # For these reasons, the last attempt's explanation can be more precise.
     is_same = attempts and attempts[-1]["reason"] == letter.reason in (
         Reason.EXPIRED,
@@ -236,7 +236,7 @@ def explain_attempts(
     """Applies ``explain_attempt`` to each entry of a history, and says where a hold has expired."""
     explained = [explain_attempt(each, channel, settings, kind) for each in history]
     for before, each in zip(history, explained[1:], strict=False):
-        if is_quiet_hold(before) and each["reason"] == Reason.EXPIRED:
+        if is_quiet_wait(before) and each["reason"] == Reason.EXPIRED:
             each.update(means=EXPIRED_IN_QUIET_HOURS, cause=Cause.QUIET_HOURS)
     return explained
 

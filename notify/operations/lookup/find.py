@@ -21,7 +21,7 @@ from notify.core.notification import ID_PATTERN
 from notify.core.person import Person, person_key
 from notify.core.recipient_syntax import person_id_problem
 from notify.core.record import NotificationRecord
-from notify.core.runs import PERSON, without_holds
+from notify.core.runs import PERSON, without_quiet_waits
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.operations.lookup.agenda import Agenda, AgendaItem, read_agenda
@@ -191,9 +191,9 @@ def _people_at(who: Identities, stores: Stores) -> Iterator[Person]:
 
 def held_for(who: Identities, stores: Stores, schedules: Schedules, limit: int) -> list[Story]:
     """Returns the unclaimed notifications that the throttle has held for these addresses."""
-    held = (stores.ledger.holds.ids(*each, limit) for each in who.addresses.values())
+    held = (stores.ledger.throttled.ids(*each, limit) for each in who.addresses.values())
     ids = islice(chain.from_iterable(held), limit)
-    return [story for id in ids if (story := look_up(id, stores, schedules)).hold]
+    return [story for id in ids if (story := look_up(id, stores, schedules)).throttle_delay]
 
 
 def find(
@@ -337,7 +337,7 @@ def record_facts(record: NotificationRecord) -> dict[str, Any]:
     facts = asdict(record) | {
         "run": InternalLabels(record.labels).run,
         "labels": dict(without_conditions(record.labels)),
-        "attempts": without_holds(record.attempts, record.channel),
+        "attempts": without_quiet_waits(record.attempts, record.channel),
     }
     del facts["moved"]
     for each in (facts, *facts["copies"]):

@@ -19,7 +19,7 @@ from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.admissions import Admission
 from notify.ledger.cancellations import APPLICATION, AcceptedAs, selectors, tag
 from notify.ledger.digests import Membership
-from notify.ledger.holds import ThrottleHold
+from notify.ledger.throttled import ThrottleDelay
 from notify.operations.cancel import schedule_selectors
 from notify.operations.lookup.story import Details
 from notify.recipients import mask
@@ -100,7 +100,7 @@ def with_cancellation(
 def known_details(
     record: NotificationRecord | None,
     ledger: Record | None,
-    note: Admission | ThrottleHold | None,
+    note: Admission | ThrottleDelay | None,
     entry: Entry | None,
     row: ArchivedLetter | None,
 ) -> Details:
@@ -143,7 +143,7 @@ def known_acceptance(
     record: Record | None,
     entry: Entry | None,
     note: Admission | None,
-    hold: ThrottleHold | None,
+    delay: ThrottleDelay | None,
 ) -> AcceptedAs | None:
     """Returns when and how the notification was accepted, or None if no store knows."""
     if record:
@@ -153,7 +153,7 @@ def known_acceptance(
         return accepted_as(entry)
     if note and note.send_at and note.send_at > note.at:
         return AcceptedAs.of_send_at(id, note.at, note.send_at)
-    at = note.at if note else hold.first_queued if hold else None
+    at = note.at if note else delay.first_queued if delay else None
     return AcceptedAs.queued(id, details.labels, at) if at else None
 
 

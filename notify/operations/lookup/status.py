@@ -178,7 +178,7 @@ def _collect(
     scheduled = schedules.scheduled(id)
     entry = schedules.read([id])[0] if scheduled else None
     note = stores.ledger.admission(id) or implied
-    hold = stores.ledger.holds.get(id)
+    delay = stores.ledger.throttled.get(id)
     ledger = stores.ledger.record(id)
     if ledger and ledger.state == "dead" and not ledger.queue:  # see ``Ledger.cancel_erased``
         ledger = None
@@ -191,9 +191,9 @@ def _collect(
     outdated = note and (ledger or (records and records[-1].changed_at >= note.at))
     admission = None if outdated else note
     changes = [each.changed_at for each in (ledger, *records[-1:]) if each]
-    if hold and any(at >= hold.at for at in changes):
-        hold = None
-    if ledger is None and (scheduled or admission or hold):
+    if delay and any(at >= delay.at for at in changes):
+        delay = None
+    if ledger is None and (scheduled or admission or delay):
         # Whatever the archive has is of an earlier use of the id.
         records, rows, receipts = [], [], ()
     generation = _current_generation(ledger, records, rows)
@@ -202,15 +202,15 @@ def _collect(
 
     evidence = StatusEvidence(
         scheduled=scheduled["state"] if scheduled else None,
-        accepted=bool(admission or hold),
+        accepted=bool(admission or delay),
         ledger=ledger.progress if ledger else None,
         record=record,
         letter=row.ending if row else None,
         receipts=receipts,
     )
-    details = known_details(record, ledger, note or hold, entry, row)
-    accepted = partial(known_acceptance, id, details, ledger, entry, admission, hold)
-    key = next((e.recipient_key for e in (record, note, hold, *records[-1:]) if e), "")
+    details = known_details(record, ledger, note or delay, entry, row)
+    accepted = partial(known_acceptance, id, details, ledger, entry, admission, delay)
+    key = next((e.recipient_key for e in (record, note, delay, *records[-1:]) if e), "")
     evidence, cancellation, membership = with_cancellation(
         id,
         evidence,
@@ -242,7 +242,7 @@ def _collect(
         ledger=ledger,
         accepted_for=_accepted_for(admission, entry),
         admission=admission,
-        hold=hold,
+        throttle_delay=delay,
         attempts=tuple(each for each in explained if each["outcome"] != EVENT),
         history=tuple(each for each in entries if each.get("outcome") == EVENT),
         membership=membership,
@@ -265,7 +265,7 @@ def _collect(
 
 def _needs_a_provider(story: Story, now: datetime) -> bool:
     """Whether the notification waits for nothing but its next attempt."""
-    if story.held_until(now):
+    if story.throttled_until(now):
         return False
     if wait := story.wait:
         return wait.reason is WaitReason.RETRY or bool(wait.until and wait.until <= now)
@@ -339,7 +339,7 @@ def _headline(story: Story, settings: Settings, now: datetime) -> str:
         return "cancelled; it will be archived instead of sent"
     if story.scheduled and not ledger:
         return _SCHEDULED_HEADLINES[story.scheduled["state"]]
-    if until := story.held_until(now):
+    if until := story.throttled_until(now):
         return f"held by its recipient's throttle until {utc(until)} UTC"
     if story.wait:
         return story.wait.text

@@ -45,7 +45,7 @@ def possible_queues(story: Story, stores: Stores) -> Queues:
 def summary_facts(story: Story) -> dict[str, Any]:
     """The id, the state and the details of a notification, for a row of a list."""
     facts = {"id": story.id, "state": story.state or "not found", **asdict(story.details)}
-    until = story.held_until(datetime.now(UTC))
+    until = story.throttled_until(datetime.now(UTC))
     return facts | {"held_until": until} if until else facts
 
 

@@ -25,7 +25,7 @@ from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS, PEN
 from notify.ledger import Cancellation, Record
 from notify.ledger.admissions import Admission
 from notify.ledger.digests import Membership
-from notify.ledger.holds import ThrottleHold
+from notify.ledger.throttled import ThrottleDelay
 from notify.operations.lookup.causes import explain_for
 from notify.operations.lookup.waits import Wait
 
@@ -70,7 +70,7 @@ class RunEvent:
     state: State | None = None
     """The message's state now."""
     until: datetime | None = None
-    """The end of a hold, or of a message's wait."""
+    """The end of quiet hours, or of a message's wait."""
     generation: int = 1
     reason: str | None = None
     """Why the message or digest was not sent, or did not arrive."""
@@ -136,14 +136,14 @@ class Story:
     """The note that it was accepted, until a worker has claimed it."""
     accepted_for: str = ""
     """The hash of its recipient according to its schedule or admission, which precede a record."""
-    hold: ThrottleHold | None = None
-    """The latest hold by its recipient's throttle, unless a worker has claimed it since."""
+    throttle_delay: ThrottleDelay | None = None
+    """The latest delay by its recipient's throttle, unless a worker has claimed it since."""
     provider_wait: str = ""
     """Says which breaker or limit of its providers keeps it waiting, if one does."""
     attempts: tuple[dict[str, Any], ...] = ()
     """The failed attempts of all generations, oldest first, as ``explain_attempt`` gives them."""
     history: tuple[Mapping[str, Any], ...] = ()
-    """What was recorded apart from failed attempts: a run's events, or a message's holds."""
+    """What was recorded apart from failed attempts: a run's events, or a message's waits."""
     run: tuple[RunEvent, ...] = ()
     """A run's timeline, with the states of its messages."""
     messages: tuple["Story", ...] = ()
@@ -214,10 +214,11 @@ class Story:
         cancellation = self.cancellation or self.late_cancellation
         return cancellation.before if cancellation else None
 
-    def held_until(self, now: datetime) -> datetime | None:
-        """Returns the end of the hold, if its recipient's throttle holds it now."""
+    def throttled_until(self, now: datetime) -> datetime | None:
+        """Returns the end of the delay, if its recipient's throttle delays it now."""
         pending = self.state in PENDING_STATES
-        return self.hold.until if self.hold and pending and self.hold.until > now else None
+        delay = self.throttle_delay
+        return delay.until if delay and pending and delay.until > now else None
 
     @property
     def in_sandbox(self) -> bool:

@@ -126,7 +126,7 @@ def _beginning(story: Story) -> Event:
         story.record and story.record.created_at,
         story.ledger and story.ledger.first_queued,
         story.letters and story.letters[0]["first_queued"],
-        story.hold and story.hold.first_queued,
+        story.throttle_delay and story.throttle_delay.first_queued,
     )
     kind = parent_kind(story.kind, story.details.labels)
     title = f"produced by the {kind} {story.parent}" if kind and story.parent else "accepted"
@@ -140,7 +140,8 @@ def _generation(story: Story, generation: int) -> Iterator[Event]:
     # A letter without a record is the only source of its attempts.
     attempts = story.attempts or (own[-1]["attempts"] if own and not story.run else ())
     failures = _attempts(
-        [each for each in attempts if each["generation"] == generation], _holds(story, generation)
+        [each for each in attempts if each["generation"] == generation],
+        _quiet_waits(story, generation),
     )
     # An evaluation starts before its events, but the one that ends the run is told after them.
     last = [failures.pop()] if failures and story.state in (*DEAD_STATES, State.SKIPPED) else []
@@ -171,22 +172,22 @@ def _order(event: Event) -> float:
     return event.at.timestamp() if event.at else 0
 
 
-def _holds(story: Story, generation: int) -> list[Mapping[str, Any]]:
+def _quiet_waits(story: Story, generation: int) -> list[Mapping[str, Any]]:
     """The times at which quiet hours have held a message. A run has them in its own timeline."""
     history = () if story.run else story.history
     return [each for each in history if each.get("generation") == generation]
 
 
 def _attempts(
-    attempts: Sequence[Mapping[str, Any]], holds: Sequence[Mapping[str, Any]]
+    attempts: Sequence[Mapping[str, Any]], waits: Sequence[Mapping[str, Any]]
 ) -> list[Event]:
-    """Merges attempts and holds into one list of events.
+    """Merges attempts and waits into one list of events.
 
     The ledger counts each look at a held message as an attempt, so those are numbered anew.
     """
-    if holds:
+    if waits:
         attempts = [{**each, "attempt": number} for number, each in enumerate(attempts, 1)]
-    held = (Event(at=read_time(each.get("at")), title=str(each.get("detail"))) for each in holds)
+    held = (Event(at=read_time(each.get("at")), title=str(each.get("detail"))) for each in waits)
     return [*merge(held, map(_attempt, attempts), key=_order)]
 
 
@@ -367,7 +368,7 @@ def _present(story: Story) -> Iterator[Event]:
     """What is happening now, or happens next."""
     ledger, cancellation, wait = story.ledger, story.cancellation, story.wait
     number = ledger.attempt if ledger else 0
-    if _holds(story, story.generation):
+    if _quiet_waits(story, story.generation):
         failed = sum(each["generation"] == story.generation for each in story.attempts)
         number = failed + (story.state is State.SENDING)
     if cancellation:
@@ -381,7 +382,7 @@ def _present(story: Story) -> Iterator[Event]:
         via = _through(ledger.provider)
         yield Event(at=ledger.changed_at, title=f"attempt {number}{via} began", tone="info")
     elif story.state is State.WAITING and wait and wait.reason is WaitReason.QUIET_HOURS:
-        yield Event(at=wait.until, title="the hold ends")
+        yield Event(at=wait.until, title="the wait ends")
     elif due := next_attempt_at(story):
         yield Event(at=due, title=f"attempt {number + 1} is due")
     if ledger and ledger.unpublished:

@@ -29,7 +29,7 @@ class WaitReason(StrEnum):
     SEND_AT = "send_at"
 
 
-_HOLDS: Final[Mapping[str, WaitReason]] = {
+_WAITS: Final[Mapping[str, WaitReason]] = {
     Cause.COLLECTING: WaitReason.DIGEST,
     Cause.LOCAL_TIME: WaitReason.SEND_AT,
 }
@@ -86,11 +86,11 @@ def describe_wait(
     if last.get("outcome") != EVENT and (last or not is_run):
         return Wait(reason=WaitReason.RETRY, text="waiting for a retry", until=due)
     if last.get("reason") == HistoryKind.HELD:
-        reason = _HOLDS.get(read_event(last).cause, WaitReason.QUIET_HOURS)
+        reason = _WAITS.get(read_event(last).cause, WaitReason.QUIET_HOURS)
         until = read_time(last.get("code"))
         if until and until > now:
             return Wait(reason=reason, text=str(last.get("detail")), until=until)
-        ended = "its quiet hours have ended" if is_quiet_hold(last) else "its time has come"
+        ended = "its quiet hours have ended" if is_quiet_wait(last) else "its time has come"
         return Wait(reason=reason, text=f"about to be sent: {ended}", until=due)
     if last.get("reason") == HistoryKind.DIGEST:
         return Wait(reason=WaitReason.DIGEST, text="joining a digest", until=due)
@@ -103,7 +103,7 @@ def describe_wait(
     return Wait(reason=WaitReason.STEP, text="waiting for the next step of its workflow", until=due)
 
 
-def is_quiet_hold(entry: Mapping[str, Any]) -> bool:
+def is_quiet_wait(entry: Mapping[str, Any]) -> bool:
     """Whether an entry of a history says that quiet hours have held the notification."""
     return entry.get("outcome") == EVENT and read_event(entry).cause == Cause.QUIET_HOURS
 

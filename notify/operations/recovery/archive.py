@@ -10,12 +10,12 @@ from typing import Final
 from notify.archive import PrivacyStore
 from notify.archive.inbox import ItemKey
 from notify.archive.records.counter import advance_counter
-from notify.archiver.consent import note_checkpoint
+from notify.archiver.changes import note_checkpoint
 from notify.archiver.withdrawals import delete_items, unrelated_ids
-from notify.core.consent import ErasureNote
+from notify.core.changes import ErasureNote
 from notify.core.family import possible_broadcast
 from notify.core.times import instant, utc
-from notify.operations.directory.consent import copy_to_archive, is_archive_restored
+from notify.operations.directory.restore import copy_to_archive, is_archive_restored
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.stores import Stores
 
@@ -52,13 +52,13 @@ def advance_change_counter(
     Acts if Redis knows a later state of the archive. If both come from one backup, neither shows
     the restore, and the caller says when they were ``restored_at``.
     """
-    known = stores.consent_sync.records_checkpoint()
+    known = stores.change_sync.records_checkpoint()
     if restored_at is None and not is_archive_restored(stores):
         return
     if apply:
         for count in advance_counter(stores.database, known, restored_at):
             examined(count)
-        note_checkpoint(stores.consent_sync, stores.database)
+        note_checkpoint(stores.change_sync, stores.database)
     yield Repair(RepairAction.ADVANCE_COUNTER, "changed_after")
 
 

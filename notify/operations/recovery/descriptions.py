@@ -28,7 +28,7 @@ from notify.core.times import read_time
 from notify.ledger import Record
 from notify.ledger.admissions import Admission
 from notify.ledger.digests import Digest
-from notify.ledger.holds import ThrottleHold
+from notify.ledger.throttled import ThrottleDelay
 from notify.operations.lookup.family import kind_of_routed
 from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
@@ -73,14 +73,14 @@ def of_note(note: Admission) -> NotificationRecord:
     )
 
 
-def of_hold(id: str, hold: ThrottleHold) -> NotificationRecord:
+def of_throttled(id: str, delay: ThrottleDelay) -> NotificationRecord:
     return replace(
-        _queued(id, hold.channel, hold.priority, hold.first_queued),
-        changed_at=hold.at,
-        recipient=hold.recipient,
-        recipient_key=hold.recipient_key,
-        template=hold.template,
-        labels=without_conditions(hold.labels),
+        _queued(id, delay.channel, delay.priority, delay.first_queued),
+        changed_at=delay.at,
+        recipient=delay.recipient,
+        recipient_key=delay.recipient_key,
+        template=delay.template,
+        labels=without_conditions(delay.labels),
     )
 
 

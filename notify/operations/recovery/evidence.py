@@ -8,7 +8,7 @@ from itertools import islice
 
 from notify.archive.meta import raise_meta, read_meta
 from notify.archive.records.scanning import has_open_records, latest_records
-from notify.archiver.consent import adopt_archive
+from notify.archiver.changes import adopt_archive
 from notify.archiver.wrong_archive import end_waiting, require_no_rival
 from notify.broker.management import Management
 from notify.broker.queues import consumers
@@ -18,8 +18,8 @@ from notify.core.archive_meta import IDENTITY, RECOVERED_BROKER, WAITED_FOR
 from notify.core.record import NotificationRecord, State
 from notify.core.status import CLOSED_STATES
 from notify.core.times import instant
-from notify.directory.archive_identity import is_another_archive
-from notify.directory.watch import ConsentState
+from notify.directory.restore.archive_identity import is_another_archive
+from notify.directory.restore.watch import RestoreState
 from notify.errors import ShardUnavailable, TopologyMismatch, UsageError
 from notify.ledger import Record
 from notify.ledger.partitions import Partition
@@ -47,7 +47,7 @@ class LossEvidence:
     """Those whose markers do not show their loss yet."""
     unnoticed_since: datetime | None = None
     """Set if only the operator knows of the restore: since then, home has counted as intact."""
-    wait: ConsentState = field(default_factory=ConsentState)
+    wait: RestoreState = field(default_factory=RestoreState)
     """The hold that this recovery ends, if there is one."""
     identities: Identities = field(default_factory=dict)
     replaced: Mapping[str, datetime] = field(default_factory=dict)
@@ -91,7 +91,7 @@ def gather_of_redis(stores: Stores) -> LossEvidence:
     ledger, partitions = stores.ledger, stores.ledger.partitions
     # In this order, a loss that somebody else notices meanwhile is not missed.
     restored = {*ledger.counters.behind(read_meta(stores.database))}
-    wait, health = ledger.consent.state(), ledger.health()
+    wait, health = ledger.restore.state(), ledger.health()
     for shard in health.shards:
         if shard.problem:
             raise ShardUnavailable(shard.name, shard.problem)
@@ -167,11 +167,11 @@ def keep(evidence: LossEvidence) -> LossEvidence:
         created = min(map(min, evidence.identities.values()))
         raise_meta(stores.database, {RECOVERED_BROKER: created})
     archived = read_meta(stores.database)
-    noted = stores.consent_sync.read(limit=1).archive
+    noted = stores.change_sync.read(limit=1).archive
     is_another = is_another_archive(noted, archived)
     # Also an empty one, which would count as another archive once this recovery has filled it.
     if noted not in (None, archived.get(IDENTITY)):
-        adopt_archive(stores.consent_sync, stores.database)
+        adopt_archive(stores.change_sync, stores.database)
     if evidence.restored:
         compare_with_archive(ledger, archived)
         ledger.mark()
@@ -181,7 +181,7 @@ def keep(evidence: LossEvidence) -> LossEvidence:
         end_waiting(stores)
     if evidence.restored or is_another:
         # A mark that has come since the evidence was gathered needs a recovery of its own.
-        wait = replace(ledger.consent.state(), is_marked=evidence.wait.is_marked)
+        wait = replace(ledger.restore.state(), is_marked=evidence.wait.is_marked)
         return replace(evidence, wait=wait)
     return evidence
 

@@ -4,15 +4,15 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from notify.archive import PrivacyStore
-from notify.archive.consent import changed_subjects
+from notify.archive.changes import changed_subjects
 from notify.archive.erasure_notes import rebuild_notes
 from notify.archive.meta import read_meta
-from notify.archiver.consent import ConsentKeeper
+from notify.archiver.changes import ChangeKeeper
 from notify.core.times import instant, utc
-from notify.directory.archive_identity import is_another_archive
 from notify.directory.facts import KEPT_SECONDS
-from notify.directory.sync import PAGE
-from notify.operations.directory.consent import needs_restore
+from notify.directory.restore.archive_identity import is_another_archive
+from notify.directory.restore.sync import PAGE
+from notify.operations.directory.restore import needs_restore
 from notify.operations.recovery.evidence import LossEvidence
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.stores import Stores
@@ -20,10 +20,10 @@ from notify.stores import Stores
 
 def restore_facts(stores: Stores, *, apply: bool, examined: OnExamined) -> Iterator[Repair]:
     """Restores people, opt-outs and the facts that stop a send, and ends the wait for them."""
-    state = stores.consent_sync.read(limit=1)
+    state = stores.change_sync.read(limit=1)
     if not (state.lost or needs_restore(stores)):
         return
-    keeper = ConsentKeeper(stores.consent_sync, stores.database, archiver=False)
+    keeper = ChangeKeeper(stores.change_sync, stores.database, archiver=False)
     is_another = is_another_archive(state.archive, read_meta(stores.database))
     after = 0 if is_another else state.position
     while True:

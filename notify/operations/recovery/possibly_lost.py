@@ -100,8 +100,8 @@ class PossibleLosses:
         )
 
     def _is_throttled(self, id: str) -> bool:
-        hold = self._stores.ledger.holds.get(id)
-        return hold is not None and self._evidence.now < hold.until + LATE_RETURN
+        delay = self._stores.ledger.throttled.get(id)
+        return delay is not None and self._evidence.now < delay.until + LATE_RETURN
 
 
 def ending_command(evidence: LossEvidence, queues: Collection[str]) -> str:
@@ -126,6 +126,6 @@ def _empty_queues(stores: Stores) -> set[str]:
     used = {name for name, each in counts.items() if each.ready}
     used |= {name for name, each in statistics.items() if each.unacknowledged or each.held_back}
     # An invalid notification becomes a dead letter without a claim. A hold postpones nearly all.
-    if DEAD in used or stores.ledger.consent.state().waiting:
+    if DEAD in used or stores.ledger.restore.state().waiting:
         return set()
     return {name for name in work - used if not stores.ledger.has_postponed(name, [*used & delays])}

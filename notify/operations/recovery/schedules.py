@@ -7,17 +7,17 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from notify.archive.consent import current_states
+from notify.archive.changes import current_states
 from notify.archive.firings import batches_like, last_occurrence
 from notify.archive.ids import RecordState, latest_states
 from notify.batches.batch import RUNNING
+from notify.core.changes import ERASED, ERASURE_MARKS, PEOPLE
 from notify.core.clock import site_now
-from notify.core.consent import ERASED, ERASURE_MARKS, PEOPLE
 from notify.core.record import State
 from notify.core.times import instant, utc
 from notify.directory.cancellations import cancellation_subject, cancelled_key
 from notify.ledger import Cancellation
-from notify.operations.directory.consent import needs_restore
+from notify.operations.directory.restore import needs_restore
 from notify.operations.recovery.evidence import LossEvidence
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.redis_client.connection import Command

@@ -15,7 +15,7 @@ from notify.core.record import NotificationRecord, State
 from notify.core.status import DEAD_STATES, StatusEvidence, derive_state
 from notify.core.times import EPOCH
 from notify.ledger import Record
-from notify.operations.directory.consent import is_archive_restored
+from notify.operations.directory.restore import is_archive_restored
 from notify.operations.recovery import descriptions
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.stores import Stores

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from itertools import chain
 
-from notify.archiver.consent import ConsentKeeper
+from notify.archiver.changes import ChangeKeeper
 from notify.archiver.mover import move_waiting
 from notify.archiver.restores import advance_counters
 from notify.broker.topology import INBOX, RECEIPTS, REPLIES, work_queue
-from notify.directory.watch import HOLD_REMEDY
+from notify.directory.restore.watch import HOLD_REMEDY
 from notify.errors import LedgerUnavailable
 from notify.operations.recovery.archive import advance_change_counter, reconcile_archive
 from notify.operations.recovery.batches import incomplete_batches
@@ -75,9 +75,9 @@ def _end_hold(evidence: LossEvidence) -> None:
     stores = evidence.stores
     if not evidence.wait.is_held:
         return
-    if not stores.ledger.consent.end_hold(evidence.wait):
+    if not stores.ledger.restore.end_hold(evidence.wait):
         raise LedgerUnavailable(f"a store was replaced during the recovery; run: {HOLD_REMEDY}")
-    ConsentKeeper(stores.consent_sync, stores.database, archiver=False).catch_up()
+    ChangeKeeper(stores.change_sync, stores.database, archiver=False).catch_up()
 
 
 def _repairs(evidence: LossEvidence, apply: bool, examined: OnExamined) -> Iterator[Repair]:

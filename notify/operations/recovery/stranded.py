@@ -59,7 +59,7 @@ def find_stranded(evidence: LossEvidence, schedules: Schedules, examined: OnExam
         yield from _from_entries(evidence, examined)
         yield from _from_digests(evidence, examined)
         yield from _from_notes(evidence, schedules, examined)
-        yield from _from_holds(evidence, examined)
+        yield from _from_throttled(evidence, examined)
 
 
 def find_unclaimed(evidence: LossEvidence, examined: OnExamined) -> _Pages:
@@ -180,17 +180,17 @@ def _from_notes(evidence: LossEvidence, schedules: Schedules, examined: OnExamin
             examined(len(ids))
 
 
-def _from_holds(evidence: LossEvidence, examined: OnExamined) -> _Pages:
+def _from_throttled(evidence: LossEvidence, examined: OnExamined) -> _Pages:
     """Finds the lost notifications that a throttle had put into a delay queue without a claim."""
     ledger = evidence.stores.ledger
-    for ids in ledger.holds.all_ids():
+    for ids in ledger.throttled.all_ids():
         notes, found = ledger.admissions(ids), []
         for id in ids:
-            if hold := ledger.holds.get(id):
-                note, record = notes.get(id), descriptions.of_hold(id, hold)
+            if delay := ledger.throttled.get(id):
+                note, record = notes.get(id), descriptions.of_throttled(id, delay)
                 if note:
-                    record = replace(descriptions.of_note(note), changed_at=hold.at)
-                is_known_elsewhere = note or parent_id(id, hold.labels)
+                    record = replace(descriptions.of_note(note), changed_at=delay.at)
+                is_known_elsewhere = note or parent_id(id, delay.labels)
                 if not (is_known_elsewhere and _is_gone(record, evidence)):
                     hashes = (note.content_hash, note.request_hash) if note else ("", "")
                     found.append(Stranded(record, None, *hashes))
@@ -255,8 +255,8 @@ def _was_invalid(digest: NotificationRecord) -> bool:
 
 
 def _collecting_until(history: Iterable[Mapping[str, Any]]) -> datetime | None:
-    holds = (each for each in history if each.get("reason") == HistoryKind.HELD)
-    return next((read_time(each.get("code")) for each in holds), None)
+    waits = (each for each in history if each.get("reason") == HistoryKind.HELD)
+    return next((read_time(each.get("code")) for each in waits), None)
 
 
 def _unclaimed(

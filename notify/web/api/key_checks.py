@@ -50,7 +50,7 @@ def _read_tenants(stores: Stores, ids: Collection[str]) -> dict[str, Tenant | Le
             raise LedgerUnavailable("Redis is not available, so the tenant is not known")
         stores.redis.execute(*reads.values())
         missing = {id for id, read in reads.items() if not read.reply.stored}
-        lost = missing if missing and stores.ledger.consent.state().waiting else ()
+        lost = missing if missing and stores.ledger.restore.state().waiting else ()
     except LedgerUnavailable as error:
         return dict.fromkeys(ids, error)
     restoring = LedgerUnavailable("Redis has lost tenants, and is not restored yet")

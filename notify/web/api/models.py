@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Self
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation, model_validator
 
 from notify.core.attachments import MAX_ATTACHMENTS
+from notify.core.changes import Scope as SuppressionScope
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PREFERENCE_CHANNELS
-from notify.core.consent import Scope as SuppressionScope
 from notify.core.email_fields import MAX_COPIES, MAX_HEADERS
 from notify.core.labels import (
     InternalLabels,

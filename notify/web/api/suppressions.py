@@ -146,7 +146,7 @@ def _channels(key: ApiKey) -> tuple[str, ...]:
 
 def _require_restored(services: Services) -> None:
     """An incomplete list would tell an application that it may write to somebody."""
-    if services.stores.ledger.consent.state().waiting:
+    if services.stores.ledger.restore.state().waiting:
         raise LedgerUnavailable("Redis has lost suppressions, which are being restored")
 
 

@@ -243,8 +243,11 @@ def _status(story: Story) -> NotificationStatus:
     facts = asdict(record) if record else {}
     if note:
         facts = {"created_at": note.at, "changed_at": note.at, "send_at": note.send_at}
-    elif story.hold and not ledger:
-        facts = {"created_at": story.hold.first_queued, "changed_at": story.hold.at}
+    elif story.throttle_delay and not ledger:
+        facts = {
+            "created_at": story.throttle_delay.first_queued,
+            "changed_at": story.throttle_delay.at,
+        }
     elif ledger and facts.get("state") != story.state:
         facts |= {
             "created_at": ledger.first_queued or facts.get("created_at"),

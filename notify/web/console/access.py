@@ -53,7 +53,7 @@ class Requires:
         if not user.may(self.role):
             raise HTTPException(403, f"This needs the {self.role} role; you are {user.role}.")
         with suppress(LedgerUnavailable):  # for the banner on every page
-            request.state.is_held = services.stores.ledger.consent.state().waiting
+            request.state.is_held = services.stores.ledger.restore.state().waiting
         return user
 
 

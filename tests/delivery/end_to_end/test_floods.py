@@ -44,7 +44,7 @@ def test_the_excess_is_archived_and_its_replay_waits_for_room(site):
     eventually(lambda: site.stores.dead_letters.get(id), "the dead letter")
     assert "flood-capped" in site.deployment.cli("status", id).stdout
     site.deployment.cli("dead", "replay", "--code", "flood", "--recipient", who.sms, "--yes")
-    eventually(lambda: site.ledger.holds.get(id), "the hold")
+    eventually(lambda: site.ledger.throttled.get(id), "the hold")
     assert len(site.accepted(who.sms)) == 1
     forget_counts(site)
     site.until_state(id, "sent")
@@ -123,7 +123,7 @@ def test_a_run_is_capped_but_an_item_of_a_digest_is_delayed(site):
     for workflow in (single, digested):
         site.client.send_to(who.id, workflow, {"code": "7"}, id=workflow)
     assert site.until_archived(single, "failed").reason == "capped"
-    eventually(lambda: site.ledger.holds.get(digested), "the hold")
+    eventually(lambda: site.ledger.throttled.get(digested), "the hold")
 
 
 def test_a_digests_message_is_delayed(site):
@@ -132,6 +132,6 @@ def test_a_digests_message_is_delayed(site):
     labels = {RUN_LABEL: "digest-1", DIGEST_LABEL: "true"}
     message = sms(recipient=who.sms, id="digest-1:sms", labels=labels)
     site.deployment.publish_raw(Envelope(notification=message))
-    eventually(lambda: site.ledger.holds.get(message.id), "the hold")
+    eventually(lambda: site.ledger.throttled.get(message.id), "the hold")
     forget_counts(site)
     site.until_state(message.id, "sent")

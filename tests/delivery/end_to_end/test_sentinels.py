@@ -97,4 +97,4 @@ def test_workers_go_on_with_the_next_master_and_send_nothing_without_a_claim(
     assert repeats <= deployment.ledger.health().at_risk
     assert worker.popen.poll() is None
     assert archiver.popen.poll() is None and "behind the archive" not in archiver.text()
-    assert not deployment.ledger.consent.state().is_held
+    assert not deployment.ledger.restore.state().is_held

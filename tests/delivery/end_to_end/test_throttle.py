@@ -20,7 +20,7 @@ def test_urgent_passes_what_the_throttle_holds_and_lookups_show_the_hold(deploy,
         deployment.send(sent)
         deployment.until_sent(sent.id)
         deployment.send(held)
-        eventually(lambda id=held.id: deployment.ledger.holds.get(id), "the hold")
+        eventually(lambda id=held.id: deployment.ledger.throttled.get(id), "the hold")
         worker.stop()  # or it would renew the hold during the lookups
         ids.append(held.id)
     assert len(sandbox.received()) == 2
@@ -39,4 +39,4 @@ def test_urgent_passes_what_the_throttle_holds_and_lookups_show_the_hold(deploy,
     assert f"{until:%F %T}" in listing
 
     assert deployment.cli("privacy", "erase", "+491701234567", "--yes").returncode == 0
-    assert [deployment.ledger.holds.get(id) for id in ids] == [None, None]
+    assert [deployment.ledger.throttled.get(id) for id in ids] == [None, None]

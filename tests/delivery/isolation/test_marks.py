@@ -12,7 +12,7 @@ from notify.delivery.dispatch import QueuePipelines
 from notify.delivery.outbox import next_attempt
 from notify.errors import BrokerBlocked, LedgerUnavailable, QueueFull, ShardUnavailable
 from notify.ledger import NextStep
-from notify.ledger.claims import AcceptedEarlier, AwaitingConsent, Busy
+from notify.ledger.claims import AcceptedEarlier, Busy, OnHold
 from notify.loop import Flag
 from notify.worker.queue import WorkQueue
 from tests.delivery.isolation.site import Gateway, provider
@@ -66,7 +66,7 @@ OBSTACLES = {
     "failed claim": lambda worker: worker.claims(DOWN),
     "lost reply": Worker.loses_a_reply,
     "shard": lambda worker: worker.claims(ShardUnavailable("one", "down")),
-    "hold": lambda worker: worker.claims(AwaitingConsent()),
+    "hold": lambda worker: worker.claims(OnHold()),
     "busy": lambda worker: worker.claims(Busy(seconds=5)),
     "backdated": lambda worker: worker.claims(AcceptedEarlier(first_queued=datetime.now(UTC))),
     "unverified": lambda _: patch("notify.worker.queue.is_unverified", return_value=True),

@@ -156,7 +156,7 @@ class Dependencies:
             release=lambda reserved: self.calls.append(("given back", reserved.name)),
         )
         ledger = SimpleNamespace(
-            consent=SimpleNamespace(waiting=False, holds_back=lambda notification: False),
+            restore=SimpleNamespace(waiting=False, holds_back=lambda notification: False),
             claim=self.claim,
             check_partition=lambda id: None,
             known_cancellation=lambda envelope: None,

@@ -59,7 +59,7 @@ ORDER = {
 VERDICTS = {
     "address_erased": "erased",
     "emptied": "cancelled",
-    "quiet": "QuietHold",
+    "quiet": "QuietWait",
     "restoring": "AwaitRestore",
 }
 

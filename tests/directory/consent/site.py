@@ -2,7 +2,7 @@
 
 from uuid import uuid4
 
-from notify.archiver.consent import ConsentKeeper, Copier
+from notify.archiver.changes import ChangeKeeper, Copier
 from notify.stores import Stores
 
 
@@ -15,7 +15,7 @@ class Site(Stores):
 
     @property
     def keeper(self):
-        return ConsentKeeper(self.consent_sync, self.database, archiver=True)
+        return ChangeKeeper(self.change_sync, self.database, archiver=True)
 
     def archive(self):
         self.keeper.catch_up()
@@ -23,7 +23,7 @@ class Site(Stores):
     def copy(self):
         """Makes the pass with which an archiver starts."""
         self.archive()
-        copier = Copier(self.consent_sync, self.database)
+        copier = Copier(self.change_sync, self.database)
         while copier.step():
             self.archive()
 

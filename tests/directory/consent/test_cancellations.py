@@ -9,14 +9,14 @@ from sqlalchemy import select
 
 from notify.archive.facts import purge_facts
 from notify.archive.schema import CONSENT_CHANGES
-from notify.archiver.consent import ConsentKeeper, Copier
+from notify.archiver.changes import ChangeKeeper, Copier
 from notify.batches.cancelled_letters import letter_cancellations
 from notify.config import ArchiveSettings, RedisSettings, load_settings
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.directory.cancellations import cancellation_subject
 from notify.ledger import Cancellation
-from notify.ledger.claims import AwaitingConsent, ClaimTerms
+from notify.ledger.claims import ClaimTerms, OnHold
 from notify.recipients import hash_recipient
 from notify.stores import Stores
 from tests.support.deployment import sms
@@ -42,13 +42,13 @@ class Site:
         )
 
     def archive(self):
-        parts = self.stores.consent_sync, self.stores.database
-        keeper, copier = ConsentKeeper(*parts, archiver=True), Copier(*parts)
+        parts = self.stores.change_sync, self.stores.database
+        keeper, copier = ChangeKeeper(*parts, archiver=True), Copier(*parts)
         keeper.catch_up()
         while copier.step():
             pass
         keeper.catch_up()
-        self.ledger.consent.check()
+        self.ledger.restore.check()
 
     def snapshot(self):
         return {key: self.raw.dump(key) for key in self.raw.keys(f"{self.prefix}:*")}
@@ -90,7 +90,7 @@ def test_a_cancellation_is_restored_before_anything_older_is_sent(site, release)
         site.raw.hset(f"{site.prefix}:cancelled", own.selector, own.to_json())
     site.archive()
     site.lose_redis()
-    assert isinstance(site.claim(), AwaitingConsent)
+    assert isinstance(site.claim(), OnHold)
     assert site.covers_letter()
     site.archive()
     assert site.claim().cancelled == "label user was cancelled by bo"

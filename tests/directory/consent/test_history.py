@@ -6,14 +6,15 @@ import pytest
 from sqlalchemy import text
 
 from notify.archiver import consent as archiver
-from notify.core.consent import person_subject, suppression_subject
+from notify.core.changes import person_subject, suppression_subject
 from notify.core.person import person_key
 from notify.directory.people import PersonUpdate
+from notify.directory.restore.sync import PAGE
+from notify.directory.restore.watch import RestoreWatch
 from notify.directory.suppressions import ImportedSuppression
-from notify.directory.sync import PAGE
-from notify.directory.watch import ConsentWatch
 from notify.errors import LedgerUnavailable
-from notify.operations.directory.consent import erase_history, history, needs_restore, restore
+from notify.operations.directory.consent import erase_history, history
+from notify.operations.directory.restore import needs_restore, restore
 from notify.recipients import hash_recipient
 from tests.directory.consent.site import Site
 
@@ -86,7 +87,7 @@ def test_suppressions_people_and_preferences_come_back_after_a_flush(site):
     site.archive()
     assert site.consent() == before
     assert not needs_restore(site)
-    assert site.ledger.consent.state().lost_at is None
+    assert site.ledger.restore.state().lost_at is None
 
 
 def test_a_redis_from_a_backup_gets_later_additions_removals_and_erasures(site):
@@ -110,7 +111,7 @@ def test_changes_during_a_loss_merge_with_what_is_restored(site):
     fill(site)
     site.archive()
     site.flush()
-    site.consent_sync.mark_lost()
+    site.change_sync.mark_lost()
     suppress(site, ADA, "unsubscribed", scope="optional")
     suppress(site, BO, "complaint")
     site.people.set_preferences(person_key("u1"), {"orders": {"sms": False}}, by="recipient")
@@ -129,7 +130,7 @@ def test_a_restore_is_repeated_if_redis_changes_under_it(site, monkeypatch, mean
     site.archive()
     site.flush()
     suppress(site, "new@example.com")
-    settle = site.consent_sync.settle
+    settle = site.change_sync.settle
 
     def interrupted(*arguments, **values):
         monkeypatch.undo()
@@ -138,7 +139,7 @@ def test_a_restore_is_repeated_if_redis_changes_under_it(site, monkeypatch, mean
         update(site, fields={"language": "fr"})
         return settle(*arguments, **values)
 
-    monkeypatch.setattr(site.consent_sync, "settle", interrupted)
+    monkeypatch.setattr(site.change_sync, "settle", interrupted)
     site.archive()
     person = site.people.get("u1")
     assert (person.language, person.addresses) == ("fr", {"email": ADA})
@@ -150,10 +151,10 @@ def test_an_archiver_that_dies_after_its_commit_causes_no_wait_and_no_second_row
     site.archive()
     site.suppressions.remove("email", ADA, by="eve")
     with monkeypatch.context() as dying:
-        dying.setattr(site.consent_sync, "settle", lambda *_, **__: True)
+        dying.setattr(site.change_sync, "settle", lambda *_, **__: True)
         site.keeper.step()
     assert not needs_restore(site)
-    monkeypatch.setattr(site.consent_sync, "mark_lost", pytest.fail)
+    monkeypatch.setattr(site.change_sync, "mark_lost", pytest.fail)
     site.archive()
     assert [each.action for each in history(site, SUBJECT)] == ["suppressed", "removed"]
 
@@ -170,9 +171,9 @@ def test_notifications_wait_until_the_last_page_is_restored(site):
     progress = []
     for _ in range(3):
         site.keeper.step()
-        progress.append((site.suppressions.count("email"), site.ledger.consent.state().waiting))
+        progress.append((site.suppressions.count("email"), site.ledger.restore.state().waiting))
     assert progress == [(PAGE, True), (2 * PAGE, True), (2 * PAGE + 1, False)]
-    pages = site.consent_sync.suppressions("email", None)
+    pages = site.change_sync.suppressions("email", None)
     assert len({each for page in pages for each in page}) == len(addresses)
 
 
@@ -181,7 +182,7 @@ def test_suppressions_of_an_earlier_release_are_copied_once_also_while_it_still_
     suppress(site, "new@example.com")
     site.archive()
     now = [0.0]
-    copier = archiver.Copier(site.consent_sync, site.database, lambda: now[0])
+    copier = archiver.Copier(site.change_sync, site.database, lambda: now[0])
     for address in (BO, None):
         while copier.step():
             site.archive()
@@ -212,7 +213,7 @@ def test_a_restore_keeps_what_an_earlier_release_has_added_since(site):
 def test_an_archive_that_is_older_than_redis_is_filled_again(site, tmp_path):
     fill(site)
     site.archive()
-    before, watch = site.consent(), ConsentWatch(site.redis, prefix=site.prefix)
+    before, watch = site.consent(), RestoreWatch(site.redis, prefix=site.prefix)
     watch.check()
     archive = site.settings.archive.model_copy(update={"url": f"sqlite:///{tmp_path}/new.sqlite3"})
     with Site(site.settings.model_copy(update={"archive": archive})) as replaced:
@@ -224,7 +225,7 @@ def test_an_archive_that_is_older_than_redis_is_filled_again(site, tmp_path):
 
 
 def test_the_wait_ends_if_the_archive_has_nothing_to_restore(site):
-    watch = site.ledger.consent
+    watch = site.ledger.restore
     watch.seen = 7
     assert watch.check()
     site.archive()
@@ -234,9 +235,9 @@ def test_the_wait_ends_if_the_archive_has_nothing_to_restore(site):
 def test_without_an_archiver_nothing_ever_waits(site):
     suppress(site)
     erase_history(site)
-    assert not site.ledger.consent.check()
+    assert not site.ledger.restore.check()
     site.flush()
-    assert not site.ledger.consent.check()
+    assert not site.ledger.restore.check()
 
 
 def test_the_command_restores_keys_that_were_deleted_by_hand(site):
@@ -246,7 +247,7 @@ def test_the_command_restores_keys_that_were_deleted_by_hand(site):
     site.redis.client.delete(*before)
     restore(site)
     assert site.consent() == before
-    assert not site.ledger.consent.check()
+    assert not site.ledger.restore.check()
 
 
 @pytest.mark.promise

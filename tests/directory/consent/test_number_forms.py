@@ -5,7 +5,7 @@ from uuid import uuid4
 
 import pytest
 
-from notify.core.consent import ERASED
+from notify.core.changes import ERASED
 from notify.core.replies import Reply
 from notify.directory.people import PersonUpdate
 from notify.operations.directory.privacy import PersonalData

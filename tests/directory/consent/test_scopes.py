@@ -10,11 +10,11 @@ import pytest
 
 from notify.config.profiles import mail_profile_named, shipped, shipped_names
 from notify.config.receipts import ReceiptScope
-from notify.core.consent import is_opt_out
+from notify.core.changes import is_opt_out
 from notify.core.notification import Notification
 from notify.core.replies import Reply
+from notify.directory.restore.sync import ChangeSync
 from notify.directory.suppressions import SuppressionList
-from notify.directory.sync import ConsentSync
 from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.providers.receipts.reading import read_receipt
 from notify.recipients import hash_recipient
@@ -226,7 +226,7 @@ def test_a_repeated_stop_does_not_undo_an_operators_removal(stored):
 
 
 def test_during_a_restore_stop_works_and_start_waits(stored, redis, prefix):
-    ConsentSync(redis, prefix=prefix).mark_lost()
+    ChangeSync(redis, prefix=prefix).mark_lost()
     assert stored.apply_reply(reply("STOP", 1))
     with pytest.raises(LedgerUnavailable, match="not restored"):
         stored.apply_reply(reply("START", 2))

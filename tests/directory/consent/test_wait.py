@@ -7,8 +7,8 @@ import pytest
 
 from notify.core.message import Envelope
 from notify.ledger import Claimed, ClaimTerms, Unpublished
-from notify.ledger.claims import AwaitingConsent
-from notify.operations.doctor import consent as doctor
+from notify.ledger.claims import OnHold
+from notify.operations.doctor import restore as doctor
 from notify.operations.doctor.checks import Severity
 from tests.directory.consent.site import Site
 from tests.support.deployment import sms
@@ -69,7 +69,7 @@ def test_a_worker_that_starts_after_the_loss_waits_until_an_operator_ends_it(dep
     deployment.until_logged(deployment.worker(), POSTPONED)
 
     assert "add --yes" in deployment.cli("consent", "end-wait").stdout
-    assert stores.ledger.consent.state().waiting
+    assert stores.ledger.restore.state().waiting
     assert deployment.cli("consent", "end-wait", "--yes", "--by", "eve").returncode == 0
     deployment.until_sent(notification.id)
     assert "eve has ended the wait" in finding(deployment).message
@@ -89,7 +89,7 @@ def test_a_worker_that_starts_after_the_loss_waits_until_an_operator_ends_it(dep
 @pytest.mark.promise
 def test_waiting_does_not_hide_that_a_message_may_have_been_sent_before_the_loss(stores):
     ledger, terms = stores.ledger, ClaimTerms(lease=30, retention=60)
-    ledger.consent.check()
+    ledger.restore.check()
     stores.flush()
 
     def claim(**values):
@@ -98,7 +98,7 @@ def test_waiting_does_not_hide_that_a_message_may_have_been_sent_before_the_loss
             Envelope(notification=sms(), first_queued=queued), "me", terms, **values
         )
 
-    assert isinstance(claim(may_wait=True), AwaitingConsent)
+    assert isinstance(claim(may_wait=True), OnHold)
     assert stores.keys("n:*") == []
     assert isinstance(claim(may_wait=True, redelivered=True), Unpublished)
     assert isinstance(claim(), Claimed)

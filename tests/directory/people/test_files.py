@@ -285,7 +285,7 @@ def test_an_import_reverses_its_own_opt_out(run, people):
 
 
 def test_preferences_are_not_imported_while_redis_lacks_opt_outs(run, people, stores):
-    stores.consent_sync.mark_lost()
+    stores.change_sync.mark_lost()
     refused = imported(run, "id,preference.news\nu1,on\n")
     assert (refused.code, "has lost opt-outs" in refused.err, [*people]) == (4, True, [])
 

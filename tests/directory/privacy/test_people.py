@@ -10,7 +10,8 @@ from notify.core.inbox import InboxItem, NewItem
 from notify.core.person import person_key
 from notify.errors import LedgerUnavailable, NotFound
 from notify.ledger.runs import FixedStep, RunState
-from notify.operations.directory.consent import erase_history, history, restore
+from notify.operations.directory.consent import erase_history, history
+from notify.operations.directory.restore import restore
 from notify.operations.directory.subject import parse_person
 from notify.recipients import hash_recipient
 from tests.support.archive.dead_letters import dead

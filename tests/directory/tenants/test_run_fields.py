@@ -9,7 +9,7 @@ from notify_client import Attachment, InvalidRequest
 
 from notify import InvalidNotification, Notification, Schedules
 from notify.config.zone_rules import load_zone
-from notify.core.consent import person_subject
+from notify.core.changes import person_subject
 from notify.core.person import person_key
 from notify.operations.directory.consent import history
 from tests.support.directory.tenants_site import EMAIL_ONLY, SMS_ONLY, cli, emails

@@ -11,8 +11,8 @@ from notify import InvalidNotification, Schedules, Tenant, Tenants
 from notify.broker.topology import direct_to_queue
 from notify.core.message import Envelope, encode
 from notify.core.person import person_key
-from notify.operations.directory.consent import restore
-from notify.operations.doctor import consent
+from notify.operations.directory.restore import restore
+from notify.operations.doctor import restore as doctor
 from notify.operations.downgrade import generalise_opt_outs
 from notify.templates import check_templates
 from notify.testing.sandbox import Answer
@@ -231,7 +231,7 @@ def test_the_command_line_manages_tenants_and_the_archive_restores_them(site, te
 
 def test_the_doctor_names_a_tenant_whose_sender_is_no_longer_allowed(site, tenant):
     site.stores.tenants.put(Tenant(id=tenant, sender="acme@elsewhere.example"), by="test")
-    findings = consent.check(consent.gather(site.settings))
+    findings = doctor.check(doctor.gather(site.settings))
     (finding,) = (each for each in findings if "senders.allowed" in str(each))
     assert f"tenants: {tenant}" in str(finding)
 

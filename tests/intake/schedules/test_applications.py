@@ -117,7 +117,7 @@ def test_correcting_a_template_ends_the_quarantine_of_applications_schedules(rig
 
 def test_due_times_follow_the_zones_that_a_restore_brings_back(rig, settings):
     def zone_after_sweep(waiting):
-        schedules.ledger.consent.waiting = waiting
+        schedules.ledger.restore.waiting = waiting
         while retimer.step():
             pass
         return schedules.get("own").schedule.person_zone

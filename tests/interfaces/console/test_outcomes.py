@@ -280,7 +280,7 @@ def test_a_held_message_is_no_attempt_and_no_retry(site, tmp_path):
     who, workflow = someone(site), site.workflow(SMS)
     sms = retrying(site, who, workflow)
     site.people.update(who.id, quiet=quiet_now())
-    found = status(site, sms, f"{sms}: {HELD}", "the hold ends")
+    found = status(site, sms, f"{sms}: {HELD}", "the wait ends")
     tried = len(site.sandbox.received(who.sms))
     assert (found.http["waiting"]["reason"], found.http["reason"]) == ("quiet_hours", None)
     assert len(found.http["attempts"]) == tried

@@ -331,7 +331,7 @@ def somebody_opts_out(stage: Stage) -> None:
     """A suppression that the archive has, and that Redis will lose."""
     added = stage.deployment.run("suppression", "add", "sms", "+491700000999")
     assert added.returncode == 0, added.stderr
-    eventually(lambda: stage.deployment.ledger.consent.state().position, "the archived change")
+    eventually(lambda: stage.deployment.ledger.restore.state().position, "the archived change")
 
 
 def accept_replies(deployment: Deployment) -> str:

@@ -19,7 +19,7 @@ from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archive.schema import METADATA
 from notify.cli.backup import backup
 from notify.config import load_settings
-from notify.directory.snapshots import snapshot_mark
+from notify.directory.restore.snapshots import snapshot_mark
 from notify.local.processes import notify
 from notify.local.servers import PrivateServers
 from notify.operations.backup import postgresql
@@ -306,7 +306,7 @@ def test_an_archive_that_lost_its_content_displaces_no_backup(store, monkeypatch
     if loss == "after a backup by 0.5":
         Path("backups/.archive.json").unlink()
         with Stores(load_settings()) as stores:
-            stores.consent_sync.note_records_checkpoint(100)
+            stores.change_sync.note_records_checkpoint(100)
     before = contents("backups")
     if loss == "emptied":
         with store.writing() as connection:

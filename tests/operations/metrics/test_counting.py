@@ -21,7 +21,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.heartbeats import HEARTBEAT
 from notify.core.message import decode, encode_parts
 from notify.core.notification import PRIORITIES, Notification
-from notify.directory.watch import ConsentState
+from notify.directory.restore.watch import RestoreState
 from notify.errors import (
     BrokerBlocked,
     BrokerUnavailable,
@@ -253,7 +253,7 @@ class Redis:
 
     def __init__(self, health: LedgerHealth) -> None:
         self.health_now: LedgerHealth | None = health
-        self.consent = SimpleNamespace(check=lambda: False, state=ConsentState)
+        self.restore = SimpleNamespace(check=lambda: False, state=RestoreState)
 
     def health(self) -> LedgerHealth:
         if self.health_now is None:
@@ -308,12 +308,12 @@ def test_the_wait_for_consent_is_shown(sampled, ended_by, waiting):
     look, redis, _ = sampled
     assert value(look(), "notify_consent_lost") == 0
     lost_at = datetime.now(UTC) - timedelta(seconds=90)
-    redis.consent.state = lambda: ConsentState(lost_at=lost_at, ended_by=ended_by)
+    redis.restore.state = lambda: RestoreState(lost_at=lost_at, ended_by=ended_by)
     assert value(look(), "notify_consent_lost") == 1
     waited = value(look(), "notify_consent_wait_seconds")
     assert waited >= 90 if waiting else waited == 0
     assert value(look(), "notify_restore_hold") == 0
-    redis.consent.state = lambda: ConsentState(lost_at=lost_at, ended_by=ended_by, is_marked=True)
+    redis.restore.state = lambda: RestoreState(lost_at=lost_at, ended_by=ended_by, is_marked=True)
     assert value(look(), "notify_restore_hold") == 1
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from notify import People
 from notify.archive.schema import ACTIONS, METADATA
-from notify.archiver.consent import ConsentKeeper, Copier, note_checkpoint
+from notify.archiver.changes import ChangeKeeper, Copier, note_checkpoint
 from notify.config import load_settings
 from notify.config.platform import sqlite_file
 from notify.schedules.store import Schedules
@@ -47,12 +47,12 @@ class BackedUpSite(Stores):
 
     def archive(self):
         """Does what an archiver does at its start."""
-        keeper = ConsentKeeper(self.consent_sync, self.database, archiver=True)
-        copier = Copier(self.consent_sync, self.database)
+        keeper = ChangeKeeper(self.change_sync, self.database, archiver=True)
+        copier = Copier(self.change_sync, self.database)
         keeper.catch_up()
         while copier.step():
             keeper.catch_up()
-        note_checkpoint(self.consent_sync, self.database)
+        note_checkpoint(self.change_sync, self.database)
 
     def repairs(self, *, apply):
         """Runs the command. The ledger's results have tests of their own."""

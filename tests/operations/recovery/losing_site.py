@@ -8,8 +8,8 @@ import pytest
 
 from notify.archive.meta import read_meta
 from notify.broker.topology import work_queue
-from notify.core.archive_meta import COUNTED, LAST_CONSENT, LAST_RECORD
-from notify.directory.snapshots import snapshot_mark
+from notify.core.archive_meta import COUNTED, LAST_CHANGE, LAST_RECORD
+from notify.directory.restore.snapshots import snapshot_mark
 from notify.stores import provision
 from tests.support.rabbitmq.topology import Rabbit
 from tests.support.waiting import eventually
@@ -35,7 +35,7 @@ def until_counted(stores):
 
     def is_counted():
         meta = read_meta(stores.database)
-        return meta.get(COUNTED, 0) == meta[LAST_CONSENT] + meta[LAST_RECORD]
+        return meta.get(COUNTED, 0) == meta[LAST_CHANGE] + meta[LAST_RECORD]
 
     eventually(is_counted, "the archiver's counter")
 

@@ -49,7 +49,7 @@ def test_marks_and_modes_are_restored(site, emptied):
     assert site.recover()["provider-mode:sms:held"] == "restore_fact"
 
     assert (modes(site), site.erasures.times([KEY])[KEY]) == before
-    assert not site.ledger.consent.state().waiting
+    assert not site.ledger.restore.state().waiting
     assert round(site.redis.client.ttl(f"{site.prefix}:erased:{KEY}") / 86400) == 90
     assert "lovelace" not in everything(site)
 

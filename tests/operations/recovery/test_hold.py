@@ -174,7 +174,7 @@ def test_an_unmarked_copy_waits_for_the_archiver(site, server, first, empty):
         deployment.until_logged(deployment.start("beat"), REMEDY)
     if first != "running":
         deployment.worker()
-    eventually(lambda: site.ledger.consent.state().waiting, "the hold")
+    eventually(lambda: site.ledger.restore.state().waiting, "the hold")
 
     deployment.until_logged(deployment.archiver(), "results and schedules are restored")
     assert reminder.id not in deployment.cli("schedule", "list").stdout
@@ -195,7 +195,7 @@ def test_a_healthy_site_is_never_held(site, server, empty_url):
 
     def upgrade():
         """Release 0.5 has stored neither identities nor counters."""
-        server.client.hdel(site.ledger.consent.key, "archive", "counter", "durable", "changed")
+        server.client.hdel(site.ledger.restore.key, "archive", "counter", "durable", "changed")
         with site.database.writing() as connection:
             connection.exec_driver_sql("DELETE FROM meta WHERE name = 'identity'")
             connection.exec_driver_sql("DELETE FROM meta WHERE name LIKE 'redis%'")
@@ -208,7 +208,7 @@ def test_a_healthy_site_is_never_held(site, server, empty_url):
     for event in (deployment.declare, restart, upgrade, site.backup, move):
         event()
         deployment.worker()
-        assert not site.ledger.consent.state().waiting, event
+        assert not site.ledger.restore.state().waiting, event
         archiver, sent = deployment.archiver(), site.send()
         if event is not move:
             site.until_counted(sent.id)

@@ -6,13 +6,13 @@ from datetime import UTC, datetime
 import pytest
 
 from notify.archive.meta import raise_meta, read_meta
-from notify.archiver.consent import note_checkpoint
+from notify.archiver.changes import note_checkpoint
 from notify.archiver.mover import move_waiting
 from notify.archiver.restores import advance_counters
 from notify.core.archive_meta import CHECKPOINT, COUNTER, EARLIER_ARCHIVE, IDENTITY, LAST_RECORD
-from notify.directory.snapshots import snapshot_mark
+from notify.directory.restore.snapshots import snapshot_mark
 from notify.errors import LedgerUnavailable
-from notify.operations.doctor import consent as doctor
+from notify.operations.doctor import restore as doctor
 from notify.operations.recovery import steps
 from notify.operations.recovery.evidence import gather
 from notify.recipients import hash_recipient
@@ -77,7 +77,7 @@ def test_an_archive_that_comes_back_late_gives_its_oldest_opt_outs(site, earlier
     if archiver:
         site.archive()
         steps.restore_redis(site, lambda _: None)
-        assert suppressed(site) == [NUMBER, OTHER] and not site.ledger.consent.state().waiting
+        assert suppressed(site) == [NUMBER, OTHER] and not site.ledger.restore.state().waiting
     for _ in ("now", "after the next loss"):
         site.cli("recover --yes")
         ada = site.cli("person show ada --reveal --json")
@@ -98,10 +98,10 @@ def test_an_empty_archive_in_between_undoes_no_change(site):
     site.archive()
     site.restore_archive(empty)
     site.archive()
-    assert not site.ledger.consent.state().waiting
+    assert not site.ledger.restore.state().waiting
     site.restore_archive(dump)
     site.cli("recover --yes")
-    assert suppressed(site) == [OTHER] and not site.ledger.consent.state().waiting
+    assert suppressed(site) == [OTHER] and not site.ledger.restore.state().waiting
 
 
 @reuses_queues
@@ -199,8 +199,8 @@ def test_a_counter_that_a_crash_takes_back_never_reaches_the_archive(site, monke
 @reuses_queues
 @on_sqlite
 def test_only_its_own_recovery_ends_a_hold(site):
-    watch = site.ledger.consent
-    site.consent_sync.mark_lost()
+    watch = site.ledger.restore
+    site.change_sync.mark_lost()
     watch.end_wait("eve")
     mark(site)  # of a backup that was taken after that
     snapshot = site.snapshot()
@@ -250,7 +250,7 @@ def test_one_recovery_is_enough_for_an_archive_without_people(site, earlier_rele
         raise_meta(site.database, {LAST_RECORD: 3, CHECKPOINT: 3})
     dump = site.dump()
     raise_meta(site.database, {LAST_RECORD: 5})
-    note_checkpoint(site.consent_sync, site.database)
+    note_checkpoint(site.change_sync, site.database)
     site.archive()
     identity = read_meta(site.database)[IDENTITY]
     assert (identity == EARLIER_ARCHIVE) == earlier_release

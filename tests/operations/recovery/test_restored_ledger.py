@@ -10,7 +10,7 @@ from sqlalchemy import select
 
 from notify import Notification
 from notify.archive.schema import ACTIONS, METADATA
-from notify.archiver.consent import note_checkpoint
+from notify.archiver.changes import note_checkpoint
 from notify.config.platform import sqlite_file
 from notify.core.kinds import Kind
 from notify.core.message import Envelope
@@ -199,7 +199,7 @@ def test_an_urgent_notification_from_before_a_loss_waits_for_its_cancellation(si
         site.deployment.until_sent(newer.id)
     finally:
         site.archiver = site.deployment.archiver()
-    eventually(lambda: not site.ledger.consent.state().waiting, "the restore")
+    eventually(lambda: not site.ledger.restore.state().waiting, "the restore")
     site.deployment.cli("retry", "--yes")
     site.until_archived(older.id, "cancelled")
     assert not site.accepted(older.recipient)
@@ -243,7 +243,7 @@ def test_a_restored_archive_learns_what_was_retried_or_replayed_since(site):
             each.settle()
         site.losses.snapshot()  # waits for the archiver
         site.archiver.stop()
-        note_checkpoint(site.stores.consent_sync, site.stores.database)
+        note_checkpoint(site.stores.change_sync, site.stores.database)
         dump.backup(live)
     found = site.losses.recover("--yes")
     site.archiver = site.deployment.archiver()

@@ -16,7 +16,7 @@ from notify.archive.meta import raise_meta, read_meta
 from notify.archiver.restores import advance_counters
 from notify.archiver.standing import LOOKING, NEEDS_REDIS, ArchiverStanding
 from notify.config import load_settings
-from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CONSENT
+from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CHANGE
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.operations.doctor import check_servers
 from notify.operations.doctor.checks import Severity, causes_first
@@ -26,7 +26,7 @@ from notify.stores.archive_uses import ArchiveUses
 from notify.stores.archivers import LIVE_FOR
 from notify.stores.sharing import archive_identity
 from notify.telemetry.jobs import Jobs
-from notify.worker.consent import start_watching
+from notify.worker.restore import start_watching
 from tests.operations.recovery.backed_up_site import BackedUpSite, site
 from tests.support.archive.databases import on_sqlite
 from tests.support.deployment import sms
@@ -56,7 +56,7 @@ class Hosts:
         environ["NOTIFY_ARCHIVE_URL"] = f"sqlite:///{file}"
         host = BackedUpSite(load_settings(environ["NOTIFY_CONFIG"], environ))
         self.stack.enter_context(host)
-        rows = {"empty": {}, "used": {LAST_CONSENT: 50, COUNTER: 2**50}, "copy": {COUNTER: 2**50}}
+        rows = {"empty": {}, "used": {LAST_CHANGE: 50, COUNTER: 2**50}, "copy": {COUNTER: 2**50}}
         raise_meta(host.database, rows[kind])
         return host
 
@@ -93,7 +93,7 @@ class Hosts:
             each.renew()
 
     def state(self):
-        return self.site.redis.client.hgetall(self.site.ledger.consent.key)
+        return self.site.redis.client.hgetall(self.site.ledger.restore.key)
 
 
 @pytest.fixture
@@ -172,8 +172,8 @@ def test_only_recover_ends_the_wait(hosts, site, deployment, kind):
 
     hosts.kill(right)
     assert "lets its archiver start" in deployment.cli("recover", "--yes").stdout
-    assert wrong.look() == "" and not site.ledger.consent.state().waiting
-    assert site.consent_sync.read().archive == read_meta(second.database)[IDENTITY]
+    assert wrong.look() == "" and not site.ledger.restore.state().waiting
+    assert site.change_sync.read().archive == read_meta(second.database)[IDENTITY]
     hosts.waiting(site)
 
 
@@ -185,7 +185,7 @@ def test_nothing_on_the_second_host_adopts_or_holds(hosts, site, deployment, kin
     right, second = hosts.working(), hosts.second(kind)
     if release == "0.6":
         right.close()
-        site.redis.client.hdel(site.ledger.consent.key, "location")
+        site.redis.client.hdel(site.ledger.restore.key, "location")
         location = archive_identity(site.settings.archive.url)
         ArchiveUses(site.redis, prefix=site.prefix).note("archiver on one (pid 1)", location)
     site.shop.put("ada", sms=NUMBER)
@@ -228,7 +228,7 @@ def test_the_doctor_names_the_cause_first_on_both_hosts(hosts, site):
 def test_of_two_that_start_at_once_only_one_works(hosts, site, monkeypatch, from_earlier_release):
     second = hosts.second("empty")
     for each in (site, second) if from_earlier_release else ():
-        raise_meta(each.database, {LAST_CONSENT: 3})  # Both get the same identity.
+        raise_meta(each.database, {LAST_CHANGE: 3})  # Both get the same identity.
     one, other, claim = hosts.start(site), hosts.start(second), second.archivers.claim
     monkeypatch.setattr(second.archivers, "claim", lambda *seen: one.look() or claim(*seen))
     assert other.look() == LOOKING and WAITS in other.look() and one.check() == ""
@@ -239,7 +239,7 @@ def test_of_two_that_start_at_once_only_one_works(hosts, site, monkeypatch, from
 @pytest.mark.parametrize("unknown", [["location"], ["location", "archive"]], ids=["0.6", "0.5"])
 def test_after_an_upgrade_the_right_archiver_may_start_second(hosts, site, unknown):
     hosts.working().close()
-    site.redis.client.hdel(site.ledger.consent.key, *unknown)
+    site.redis.client.hdel(site.ledger.restore.key, *unknown)
     wrong = hosts.start(hosts.second("empty"))
     assert wrong.look() == LOOKING and hosts.start(site).look() == "" and WAITS in wrong.look()
 
@@ -258,7 +258,7 @@ def test_archivers_at_one_location_never_wait_for_each_other(hosts, site):
     raise_meta(site.database, {IDENTITY: 2**60, COUNTER: 1})
     hosts.running[0].require()
     start_worker_and_beat(site)
-    assert site.ledger.consent.state().is_held
+    assert site.ledger.restore.state().is_held
 
 
 @reuses_queues

@@ -13,7 +13,7 @@ from sqlalchemy.engine import Engine
 from notify import People
 from notify.archive.records.results import has_unjudged, update_results
 from notify.archive.records.writing import save_records
-from notify.archiver.consent import ConsentKeeper
+from notify.archiver.changes import ChangeKeeper
 from notify.archiver.erasures import LateLetters, has_unchecked_letters
 from notify.archiver.mover import Gathering, move_waiting
 from notify.archiver.poller import Poller, poll_stores
@@ -39,13 +39,13 @@ def stores(deployment, archive_url):
 
 
 def keeper(stores):
-    return ConsentKeeper(stores.consent_sync, stores.database, archiver=True)
+    return ChangeKeeper(stores.change_sync, stores.database, archiver=True)
 
 
 def work(stores):
     poll = poll_stores(stores)
     found = {
-        "consent": keeper(stores).has_work(poll.consent, poll.archive.meta),
+        "changes": keeper(stores).has_work(poll.log, poll.archive.meta),
         "records": poll.may_have_records,
         "restore": poll.may_be_behind,
         "letters": has_unchecked_letters(poll),
@@ -62,7 +62,7 @@ def work(stores):
 def test_a_poll_shows_each_kind_of_work_until_it_is_done(stores, deployment):
     assert work(stores) == set()
     People.on(stores, by="shop").put("ada", sms="+491701234567")
-    assert work(stores) == {"consent"}
+    assert work(stores) == {"changes"}
     keeper(stores).catch_up()
 
     deployment.worker()
@@ -87,8 +87,8 @@ def test_a_poll_shows_each_kind_of_work_until_it_is_done(stores, deployment):
     assert work(stores) == {"callbacks", "effects", "results"}
 
     advance_counters(stores)
-    stores.redis.client.delete(stores.ledger.consent.key)
-    assert work(stores) >= {"restore", "consent"}
+    stores.redis.client.delete(stores.ledger.restore.key)
+    assert work(stores) >= {"restore", "changes"}
 
 
 @pytest.mark.broker

@@ -177,7 +177,7 @@ def fill_every_family(stores, driver):
     throttle = ThrottleSettings(per_recipient=(Window(messages=1, per=600),))
     stores.limits.throttle("sms", sms().recipient, "d1", OWNER, throttle)
     stores.limits.count_in([CapWindow("NG", frozenset(), 600, 1)], OWNER, unless="none")
-    stores.ledger.holds.note(Envelope(notification=sms(id=OWNER), first_queued=now), now, 600)
+    stores.ledger.throttled.note(Envelope(notification=sms(id=OWNER), first_queued=now), now, 600)
     silence = stores.limits.report_receiver_command(URL, "silent")
     driver.raw.eval(silence.script, *silence.args[2:])
 

@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import pytest
 
-from notify.core.consent import fold
+from notify.core.changes import fold
 from notify.core.person import MAX_DEVICES, Person, Preference, RegisteredDevice, person_key
 from notify.directory.changes import ChangeLog
 from notify.directory.people import PersonStore, PersonUpdate

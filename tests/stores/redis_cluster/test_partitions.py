@@ -20,7 +20,7 @@ from notify.drills.shards import PrivateCluster
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import Busy, Claimed, ClaimTerms, Duplicate, Unpublished
 from notify.ledger.admissions import IdUse
-from notify.ledger.claims import AwaitingConsent
+from notify.ledger.claims import OnHold
 from notify.ledger.partitions import TAGS
 from notify.operations.doctor import shards
 from notify.operations.doctor.checks import Severity
@@ -166,10 +166,10 @@ def test_nothing_is_granted_while_consent_is_lost(site):
     stores = site.stores()
     driver = site.driver(stores)
     claim = partial(stores.ledger.claim, driver.envelope(), terms=TERMS, may_wait=True)
-    stores.ledger.consent.note(7, 0)
-    assert [claim("first"), claim("second")] == [AwaitingConsent()] * 2
-    stores.ledger.consent.end_wait("ada")
-    assert not stores.ledger.consent.check()
+    stores.ledger.restore.note(7, 0)
+    assert [claim("first"), claim("second")] == [OnHold()] * 2
+    stores.ledger.restore.end_wait("ada")
+    assert not stores.ledger.restore.check()
     assert claim("third") == Claimed(owner="third", generation=1, attempt=1)
 
 

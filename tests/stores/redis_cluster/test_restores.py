@@ -38,7 +38,7 @@ def test_an_emptied_partition_is_restored_and_the_others_stay_intact(site, monke
     keys = lost.marker, lost.key(driver.notification.id)
     stores.ledger.partitions.execute(lost.own(Command("DEL", *keys)))
     archive_one(site, stores, 4)
-    assert is_held(stores) and stores.ledger.consent.waiting
+    assert is_held(stores) and stores.ledger.restore.waiting
 
     end_recovered = stores.ledger.end_recovered
 
@@ -51,7 +51,7 @@ def test_an_emptied_partition_is_restored_and_the_others_stay_intact(site, monke
 
     monkeypatch.setattr(stores.ledger, "end_recovered", after_a_claim)
     restore_redis(stores, lambda _: None)
-    assert not (is_held(stores) or stores.ledger.consent.waiting)
+    assert not (is_held(stores) or stores.ledger.restore.waiting)
     assert driver.claim() == Duplicate()
     markers = stores.ledger.health().markers
     assert [name for name, each in markers.items() if each.intact_since > before] == [lost.prefix]

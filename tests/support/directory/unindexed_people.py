@@ -2,7 +2,7 @@
 
 import json
 
-from notify.core.consent import person_subject
+from notify.core.changes import person_subject
 from notify.core.person import person_key
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key
 from notify.redis_client.commands import Script

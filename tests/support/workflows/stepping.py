@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 from notify import Client, Schedules
 from notify.archive.records.results import update_results
-from notify.archiver.consent import ConsentKeeper
+from notify.archiver.changes import ChangeKeeper
 from notify.archiver.inbox import InboxArchive
 from notify.archiver.mover import move_waiting
 from notify.archiver.withdrawals import Withdrawals
@@ -76,7 +76,7 @@ class SteppedNotify:
         self.site, self.queues, self.stores, self.schedules = site, queues, stores, schedules
         self.metrics = factory.metrics
         self._inbox = InboxArchive(stores, ArchiverMetrics())
-        self._keeper = ConsentKeeper(stores.consent_sync, stores.database, archiver=True)
+        self._keeper = ChangeKeeper(stores.change_sync, stores.database, archiver=True)
         self._pipelines = {name: factory.pipelines(name) for name in CHANNELS}
         self._pipelines["person"].main.router._now = queues.now
         for pipelines in self._pipelines.values():

@@ -69,7 +69,7 @@ def test_an_urgent_delivery_waits_while_redis_may_have_a_former_url(site, custom
     (archiver,) = site.deployment.processes
     assert archiver.stop() == 0
     test = example_delivery(customer.endpoints.stored(customer.id, "main"), "test-1", None)
-    site.stores.redis.client.hset(site.ledger.consent.key, "lost", 1)
+    site.stores.redis.client.hset(site.ledger.restore.key, "lost", 1)
     site.start_worker("urgent")
     id = site.client.send(test.evolve(priority="urgent"))
     assert site.until_state(id, "waiting", "sent").state == "waiting"

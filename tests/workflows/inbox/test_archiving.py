@@ -88,8 +88,8 @@ def test_items_wait_while_redis_cannot_tell_who_was_erased(without_redis):
 
 
 def test_items_wait_while_redis_is_being_restored(stores):
-    stores.ledger.consent.seen = 7
-    assert stores.ledger.consent.check()
+    stores.ledger.restore.seen = 7
+    assert stores.ledger.restore.check()
     with pytest.raises(StoreUnavailable, match="not restored yet"):
         InboxArchive(stores, ArchiverMetrics()).add([new_item("waits")])
 

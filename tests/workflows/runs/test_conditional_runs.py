@@ -12,7 +12,7 @@ from notify_client import Client, InvalidRequest
 from notify import InvalidNotification, Tenants
 from notify.core.family import run_id
 from notify.core.person import person_key
-from notify.directory.watch import ConsentWatch
+from notify.directory.restore.watch import RestoreWatch
 from notify.operations.doctor import old_workers
 from notify.operations.old_workers import OldWorkerGuard
 from notify.schedules.schedule import notification
@@ -244,7 +244,7 @@ def test_an_item_without_a_digest_gets_its_templates_expiry(site, notify):
 def test_conditions_wait_while_the_directory_is_restored(site, notify, text, priority):
     who = site.someone()
     send(notify, who, site.workflow(text), priority=priority)
-    with patch.object(ConsentWatch, "waiting", property(bool, lambda *_: None), create=True):
+    with patch.object(RestoreWatch, "waiting", property(bool, lambda *_: None), create=True):
         notify.deliver(notify.queues.waiting.pop()[1])
     assert [each.notification.channel for _, each in notify.queues.waiting] == ["person"]
     set_properties(site, who, paid=True, summary="daily")

@@ -32,7 +32,7 @@ class Walk:
         self.topics = TopicStore(redis, prefix=prefix)
         self.stores = SimpleNamespace(
             ledger=SimpleNamespace(
-                consent=SimpleNamespace(waiting=False), messages_so_far=lambda _: {}
+                restore=SimpleNamespace(waiting=False), messages_so_far=lambda _: {}
             ),
             fan_outs=FanOuts(redis, prefix=prefix),
             admissions=Admissions(redis, prefix=prefix),

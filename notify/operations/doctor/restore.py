@@ -11,9 +11,9 @@ from notify.archive.meta import read_meta
 from notify.config import EmailSettings, Settings
 from notify.config.platform import sqlite_file
 from notify.core.times import utc
-from notify.directory.watch import HOLD_REMEDY, ConsentState
+from notify.directory.restore.watch import HOLD_REMEDY, RestoreState
 from notify.errors import StoreUnavailable
-from notify.operations.directory.consent import is_archive_restored, needs_restore
+from notify.operations.directory.restore import is_archive_restored, needs_restore
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 from notify.stores import Stores
 
@@ -23,14 +23,14 @@ _COMPLETE: Final = "Redis has every archived change to people and suppressions"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ConsentFacts:
+class RestoreFacts:
     """The input of the checks that compare Redis with the archive.
 
     ``lacking`` says whether Redis lacks archived changes; None if the archive cannot tell.
     ``backlog`` counts the changes that wait for the archiver.
     """
 
-    state: ConsentState
+    state: RestoreState
     lacking: bool | None
     backlog: int
     refused_tenants: Sequence[str] = ()
@@ -39,8 +39,8 @@ class ConsentFacts:
     is_archive_behind: bool = False
 
 
-def gather(settings: Settings, *, compare: bool = True) -> ConsentFacts:
-    """Collects the facts about consent in Redis and in the archive.
+def gather(settings: Settings, *, compare: bool = True) -> RestoreFacts:
+    """Collects the facts that show whether Redis or the archive was restored.
 
     Raises ``LedgerUnavailable``. Makes neither tables nor a file.
 
@@ -57,9 +57,9 @@ def gather(settings: Settings, *, compare: bool = True) -> ConsentFacts:
                 if version is not None:
                     redis_behind = bool(stores.ledger.counters.behind(read_meta(stores.database)))
                     archive_behind = is_archive_restored(stores)
-        state = stores.ledger.consent.state()
+        state = stores.ledger.restore.state()
         backlog, refused = len(stores.changes), [*_with_refused_senders(stores)]
-        return ConsentFacts(
+        return RestoreFacts(
             state=state,
             lacking=lacking,
             backlog=backlog,
@@ -78,7 +78,7 @@ def _with_refused_senders(stores: Stores) -> Iterator[str]:
             return
 
 
-def _check_restores(facts: ConsentFacts) -> Iterator[Finding]:
+def _check_restores(facts: RestoreFacts) -> Iterator[Finding]:
     state, remedy = facts.state, f"run: {HOLD_REMEDY}"
     if state.is_held or facts.is_redis_behind:
         cause = "was restored from a backup" if state.is_marked else "is behind the archive"
@@ -93,7 +93,7 @@ def _check_restores(facts: ConsentFacts) -> Iterator[Finding]:
         yield fine("archive-restored", "nothing shows that the archive is a restored copy")
 
 
-def check(facts: ConsentFacts) -> Iterator[Finding]:
+def check(facts: RestoreFacts) -> Iterator[Finding]:
     state, lost = facts.state, "Redis has lost people or suppressions"
     if state.is_held and facts.lacking is False:
         yield fine("consent-restored", _COMPLETE)

@@ -16,10 +16,11 @@ from sqlalchemy import Connection, Row, delete, exists, select, update
 from notify.archive.columns import clean
 from notify.archive.database import among, insert_rows
 from notify.archive.schema import CONSENT_CHANGES, META
-from notify.core.consent import Change, Mode, SubjectState, fold
+from notify.core.archive_meta import LAST_CHANGE
+from notify.core.changes import Change, Mode, SubjectState, fold
 from notify.core.times import instant, micros
 
-_COUNTER: Final = META.c.name == "consent"
+_COUNTER: Final = META.c.name == LAST_CHANGE
 _COLUMNS: Final = CONSENT_CHANGES.c
 
 

@@ -1,6 +1,6 @@
 """Notices that Redis has lost data, so that notifications wait.
 
-The archive numbers the changes to consent. The hash ``PREFIX:consent`` has these fields:
+The archive numbers the changes to the directory. The hash ``PREFIX:consent`` has these fields:
 
     position   Redis has every archived change up to this number
     archiver   set once an archiver has run, which could restore a loss
@@ -56,7 +56,7 @@ local function begin_hold(state)
 end
 -- Takes "POSITION:COUNTER", the highest values that the caller knows of.
 -- Returns the position to remember, and 1 if notifications must wait, or else 0.
-local function watch_consent(state, known)
+local function watch_restore(state, known)
   local seen, durable = string.match(known, '(%d+):(%d+)')
   local position, lost, ended, archiver, counter, snapshot, noticed, held = unpack(redis.call(
     'HMGET', state, 'position', 'lost', 'ended', 'archiver', 'counter', 'snapshot', 'noticed',
@@ -81,7 +81,7 @@ end
 _WATCH: Final = Script(
     WATCH_FUNCTIONS
     + """
-local position, waiting = watch_consent(KEYS[1], ARGV[1])
+local position, waiting = watch_restore(KEYS[1], ARGV[1])
 return {position, waiting, unpack(redis.call('HMGET', KEYS[1], 'durable', 'held'))}
 """
 )
@@ -104,7 +104,7 @@ return redis.call('HSETNX', KEYS[1], 'ended', ARGV[1])
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ConsentState:
+class RestoreState:
     """How far Redis is known to agree with the archive."""
 
     position: int = 0
@@ -129,7 +129,7 @@ class ConsentState:
         return self.lost_at is not None and self.ended_by is None
 
 
-class ConsentWatch:
+class RestoreWatch:
     """One process's view of the hash. Thread-safe. Methods raise ``LedgerUnavailable``.
 
     ``waiting`` is what the latest claim or ``check`` has found.
@@ -146,7 +146,7 @@ class ConsentWatch:
 
     @property
     def known(self) -> str:
-        """The argument of the Lua function ``watch_consent``."""
+        """The argument of the Lua function ``watch_restore``."""
         return f"{self.seen}:{self._durable}"
 
     def note_durable(self, counter: int) -> None:
@@ -154,7 +154,7 @@ class ConsentWatch:
         self._durable = max(self._durable, counter)
 
     def note(self, position: int, waiting: int) -> None:
-        """Remembers the results of the Lua function ``watch_consent``."""
+        """Remembers the results of the Lua function ``watch_restore``."""
         # Threads may race here. At worst a lower position is remembered until the next claim.
         self.seen, self.waiting = max(self.seen, position), bool(waiting)
 
@@ -184,7 +184,7 @@ class ConsentWatch:
             return True
         return self._intact_at is not None and notification.created_at < self._intact_at
 
-    def state(self) -> ConsentState:
+    def state(self) -> RestoreState:
         """Reads the hash, and changes nothing."""
         names = "position", "lost", "ended", "held", "restored", "snapshot", "noticed"
         read: Command[list[str | None]] = Command("HMGET", self.key, *names, read_only=True)
@@ -193,7 +193,7 @@ class ConsentWatch:
         lost_at = instant_from_ms(since) if (since := lost or held) else None
         if snapshot is not None and snapshot != noticed:
             lost_at, ended = site_now(), None
-        return ConsentState(
+        return RestoreState(
             position=int(position or 0),
             lost_at=lost_at,
             ended_by=ended,
@@ -206,8 +206,8 @@ class ConsentWatch:
         """Begins a hold, unless there is one."""
         self._redis.run(_HOLD, [self.key], [])
 
-    def end_hold(self, began: ConsentState) -> bool:
-        """Ends the hold, but not the wait for consent.
+    def end_hold(self, began: RestoreState) -> bool:
+        """Ends the hold, once the directory is restored too.
 
         Returns False if another hold has begun since.
         """

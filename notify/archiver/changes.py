@@ -1,6 +1,6 @@
 """Keeps people, preferences, suppressions and facts the same in Redis and in the archive.
 
-``ConsentKeeper`` moves changes from the log to the archive, and restores what Redis has lost.
+``ChangeKeeper`` moves changes from the log to the archive, and restores what Redis has lost.
 ``Copier`` finds what Redis has without a change in the log: what an earlier release has stored,
 and everything that is newer than an archive that was restored from a backup.
 """
@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from notify.archive.consent import (
+from notify.archive.changes import (
     changes_after,
     current_states,
     has_others,
@@ -23,10 +23,10 @@ from notify.archive.database import Database
 from notify.archive.meta import identify, read_meta
 from notify.archive.records.counter import move_checkpoint
 from notify.archiver.poller import Poll, Poller
-from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CONSENT, LAST_RECORD
+from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CHANGE, LAST_RECORD
+from notify.core.changes import PROVIDER_MODES, erased_with
 from notify.core.channels import CHANNELS
-from notify.core.consent import PROVIDER_MODES, erased_with
-from notify.directory.sync import INDEXED, PAGE, ConsentSync, LogPage
+from notify.directory.restore.sync import INDEXED, PAGE, ChangeSync, LogPage
 from notify.telemetry.jobs import Job
 from notify.telemetry.logs import event
 
@@ -44,11 +44,11 @@ _REINDEXED_AT_ONCE: Final = 200
 _CLOCK_MARGIN: Final = timedelta(seconds=30)
 
 
-class ConsentKeeper:
+class ChangeKeeper:
     """Several may run at once. ``archiver`` is false for a command, which will not be there to
     restore a later loss. Methods raise ``Unavailable``."""
 
-    def __init__(self, redis: ConsentSync, archive: Database, *, archiver: bool) -> None:
+    def __init__(self, redis: ChangeSync, archive: Database, *, archiver: bool) -> None:
         self._redis = redis
         self._archive = archive
         self._archiver = archiver
@@ -71,7 +71,7 @@ class ConsentKeeper:
                 if not page.lost:
                     log.error("Redis has lost people or suppressions; restoring", extra=event())
             if last < page.position:
-                log.warning("the archive is older than Redis; copying consent", extra=event())
+                log.warning("the archive is older than Redis; copying changes", extra=event())
                 self._redis.request_recopy(True)
             position = last = save_changes(connection, page.changes, max(last, page.position))
             rows = changes_after(connection, page.position, PAGE) if restoring else []
@@ -99,17 +99,17 @@ class ConsentKeeper:
         unannounced = self._archiver and page.position and not page.has_archiver
         if page.changes or (page.lost and not page.is_held) or unannounced:
             return True
-        return page.archive != archived.get(IDENTITY, 0) or archived[LAST_CONSENT] != page.position
+        return page.archive != archived.get(IDENTITY, 0) or archived[LAST_CHANGE] != page.position
 
 
-def adopt_archive(redis: ConsentSync, archive: Database) -> None:
+def adopt_archive(redis: ChangeSync, archive: Database) -> None:
     """Makes Redis refer to this archive, as the keeper's next step would."""
     with archive.writing() as connection:
         last_change(connection, lock=True)
         redis.adopt_archive(identify(connection))
 
 
-def copy_subjects(redis: ConsentSync, archive: Database, subjects: list[str]) -> bool:
+def copy_subjects(redis: ChangeSync, archive: Database, subjects: list[str]) -> bool:
     """Logs those that differ from the archive. Returns False if the keeper must catch up first."""
     with archive.writing() as connection:
         # Under the lock, every change is either in the archive or still in the log.
@@ -125,7 +125,7 @@ class Copier:
     """
 
     def __init__(
-        self, redis: ConsentSync, archive: Database, clock: Callable[[], float] = time.monotonic
+        self, redis: ChangeSync, archive: Database, clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._redis = redis
         self._archive = archive
@@ -194,7 +194,7 @@ class Copier:
                 yield subjects
 
 
-def note_checkpoint(redis: ConsentSync, archive: Database) -> bool:
+def note_checkpoint(redis: ChangeSync, archive: Database) -> bool:
     """Tells Redis how far the archive's records have come. There is never a next page."""
     known = redis.records_checkpoint()
     if (checkpoint := move_checkpoint(archive, known)) != known:
@@ -202,11 +202,11 @@ def note_checkpoint(redis: ConsentSync, archive: Database) -> bool:
     return False
 
 
-def consent_jobs(
-    redis: ConsentSync, archive: Database, poller: Poller, require_standing: Callable[[], None]
+def change_jobs(
+    redis: ChangeSync, archive: Database, poller: Poller, require_standing: Callable[[], None]
 ) -> dict[str, Job]:
     """Returns the archiver's jobs, which go on through outages of Redis and of the archive."""
-    keeper, copier = ConsentKeeper(redis, archive, archiver=True), Copier(redis, archive)
+    keeper, copier = ChangeKeeper(redis, archive, archiver=True), Copier(redis, archive)
 
     def keep() -> bool:
         require_standing()
@@ -217,10 +217,10 @@ def consent_jobs(
         return poller.job(lambda: step() and not poller.stop.wait(pause), has_work, _GATHERING)
 
     return {
-        "consent": job(keep, lambda poll: keeper.has_work(poll.consent, poll.archive.meta)),
-        "copies of consent": job(copier.step, lambda _: copier.has_work()),
+        "changes": job(keep, lambda poll: keeper.has_work(poll.log, poll.archive.meta)),
+        "copies of changes": job(copier.step, lambda _: copier.has_work()),
         "checkpoints": job(
             lambda: note_checkpoint(redis, archive),
-            lambda poll: poll.consent.records_checkpoint != poll.archive.meta[LAST_RECORD],
+            lambda poll: poll.log.records_checkpoint != poll.archive.meta[LAST_RECORD],
         ),
     }

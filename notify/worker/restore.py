@@ -1,4 +1,4 @@
-"""Keeps a worker informed of how much consent Redis should have, so that it notices a loss.
+"""Keeps a worker informed of how many changes Redis should have, so that it notices a loss.
 
 A claim compares Redis's position with the highest that its worker has seen. An idle worker makes no
 claims, so a thread reads the position every second. A worker that has just started has seen
@@ -9,7 +9,7 @@ import threading
 from contextlib import suppress
 from typing import Final
 
-from notify.core.archive_meta import LAST_CONSENT
+from notify.core.archive_meta import LAST_CHANGE
 from notify.errors import LedgerUnavailable
 from notify.stores import Stores
 from notify.stores.loss_check import (
@@ -27,7 +27,7 @@ _FIRST_LOOK_TIMEOUT: Final = 2.0
 
 def start_watching(stores: Stores, jobs: Jobs, stop: threading.Event) -> None:
     """Starts the job, and waits for its first look."""
-    watch, changes, looked = stores.ledger.consent, stores.changes, threading.Event()
+    watch, changes, looked = stores.ledger.restore, stores.changes, threading.Event()
     archived: list[dict[str, int]] = []
     url, loaded = stores.settings.archive.url, threading.Event()
     # This is not part of the job, which would then hang on a dead disk and end the worker.
@@ -36,10 +36,10 @@ def start_watching(stores: Stores, jobs: Jobs, stop: threading.Event) -> None:
     )
 
     def compare(meta: dict[str, int]) -> None:
-        last = meta.get(LAST_CONSENT, 0)
+        last = meta.get(LAST_CHANGE, 0)
         # Changes that are still in the log may be archived without being counted yet.
         watch.note(min(1, last) if len(changes) else last, watch.waiting)
-        compare_with_archive(stores.ledger, meta, stores.consent_sync.read(limit=1).archive)
+        compare_with_archive(stores.ledger, meta, stores.change_sync.read(limit=1).archive)
 
     def look() -> None:
         with suppress(LedgerUnavailable):
@@ -53,5 +53,5 @@ def start_watching(stores: Stores, jobs: Jobs, stop: threading.Event) -> None:
     reading.start()
     loaded.wait(CHILD_TIMEOUT)
     reading.join(TIMEOUT)
-    jobs.start("consent", repeating(look, _EVERY, stop))
+    jobs.start("restore", repeating(look, _EVERY, stop))
     looked.wait(_FIRST_LOOK_TIMEOUT)

@@ -1,4 +1,4 @@
-"""The archiver's side of consent in Redis: takes changes from the log, and restores subjects.
+"""The archiver's side of the directory: takes changes from the log, and restores subjects.
 
 A step begins with ``read`` and ends with ``settle``, which does nothing if Redis has changed in
 between: through another archiver's step, or through a loss. ``watch`` describes the hash.
@@ -19,8 +19,7 @@ from itertools import filterfalse
 from typing import Any, Final
 
 from notify.core.archive_meta import IDENTITY, LAST_RECORD
-from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
-from notify.core.consent import (
+from notify.core.changes import (
     DEVICES,
     ENDPOINTS,
     ERASURE_MARKS,
@@ -34,9 +33,9 @@ from notify.core.consent import (
     Mode,
     SubjectState,
 )
+from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
 from notify.core.times import micros
 from notify.directory.addresses import AddressIndex
-from notify.directory.archive_identity import ADOPT_ARCHIVE, MERGE_FUNCTIONS, has_history
 from notify.directory.cancellations import (
     ADOPT,
     CANCELLATION_FUNCTIONS,
@@ -49,10 +48,11 @@ from notify.directory.changes import CHANGE_FUNCTIONS, log_key, read_change, sta
 from notify.directory.erasures import MARK_FUNCTIONS
 from notify.directory.facts import FACT_FUNCTIONS
 from notify.directory.provider_modes import MODE_FUNCTIONS
+from notify.directory.restore.archive_identity import ADOPT_ARCHIVE, MERGE_FUNCTIONS, has_history
+from notify.directory.restore.watch import WATCH_FUNCTIONS
 from notify.directory.tenant_search import TenantSearch
 from notify.directory.tenants import TENANT_INDEX_FUNCTIONS
 from notify.directory.topics import TOPIC_INDEX_FUNCTIONS
-from notify.directory.watch import WATCH_FUNCTIONS
 from notify.redis_client.connection import Command, Script, SharedRedis, translated
 
 PAGE: Final = 1000
@@ -98,7 +98,7 @@ def _read_page(reply: Sequence[Any]) -> LogPage:
     )
 
 
-class ConsentSync:
+class ChangeSync:
     """Reads the change log for the archiver, and restores its subjects in Redis.
 
     Thread-safe. Methods raise ``LedgerUnavailable``.
@@ -371,7 +371,7 @@ return {redis.call('HMGET', KEYS[2], 'version', 'position', 'lost', 'archiver', 
   redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', ARGV[1])}
 """)
 
-_COMPARE_COUNTER: Final = Script(WATCH_FUNCTIONS + "watch_consent(KEYS[2], ARGV[1])")
+_COMPARE_COUNTER: Final = Script(WATCH_FUNCTIONS + "watch_restore(KEYS[2], ARGV[1])")
 
 _NOTE_CHECKPOINT: Final = Script("""
 if tonumber(ARGV[1]) > (tonumber(redis.call('HGET', KEYS[2], 'records')) or 0) then

@@ -11,15 +11,15 @@ has the whole history, so the subjects that both have are merged. The hash of ``
 from collections.abc import Mapping
 from typing import Final
 
-from notify.core.archive_meta import COUNTER, EARLIER_ARCHIVE, IDENTITY, LAST_CONSENT
-from notify.core.consent import FOLLOWING, PEOPLE, SUPPRESSIONS
-from notify.directory.watch import WATCH_FUNCTIONS
+from notify.core.archive_meta import COUNTER, EARLIER_ARCHIVE, IDENTITY, LAST_CHANGE
+from notify.core.changes import FOLLOWING, PEOPLE, SUPPRESSIONS
+from notify.directory.restore.watch import WATCH_FUNCTIONS
 from notify.redis_client.connection import Script
 
 
 def has_history(archived: Mapping[str, int]) -> bool:
     """Whether the archive with these rows of ``meta`` may have something that Redis lacks."""
-    return bool(archived.get(LAST_CONSENT) or archived.get(COUNTER))
+    return bool(archived.get(LAST_CHANGE) or archived.get(COUNTER))
 
 
 def is_another_archive(noted: int | None, archived: Mapping[str, int]) -> bool:

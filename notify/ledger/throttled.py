@@ -1,4 +1,4 @@
-"""Notes of the notifications that a recipient's throttle holds back.
+"""Notes of the notifications that a recipient's throttle delays.
 
 Such a notification waits in a delay queue and has not been claimed, so the ledger has no record of
 it. The notes let a lookup find it by its id or its recipient. They only inform, and they expire on
@@ -19,7 +19,7 @@ from notify.redis_client.connection import Command, Script, SharedRedis
 # A notification that returns from its delay queue may still wait behind a backlog.
 _KEPT_LONGER: Final = timedelta(hours=1)
 
-# KEYS: the note, and the recipient's ids by the end of their holds
+# KEYS: the note, and the recipient's ids by the end of their delays
 _NOTE: Final = Script("""
 local id, note, ends, kept, expired = unpack(ARGV)
 redis.call('SET', KEYS[1], note, 'PX', kept)
@@ -30,8 +30,8 @@ if redis.call('PTTL', KEYS[2]) < tonumber(kept) then redis.call('PEXPIRE', KEYS[
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ThrottleHold:
-    """The throttle held a notification ``at`` a time, and it is not sent before ``until``."""
+class ThrottleDelay:
+    """The throttle delayed a notification ``at`` a time, and it is not sent before ``until``."""
 
     at: datetime
     until: datetime
@@ -45,8 +45,8 @@ class ThrottleHold:
     recipient_key: str = ""
 
 
-class ThrottleHolds:
-    """Stores the notes of notifications that a throttle holds back.
+class ThrottleDelays:
+    """Stores the notes of notifications that a throttle delays.
 
     Thread-safe. Every method raises ``LedgerUnavailable``.
     """
@@ -56,26 +56,26 @@ class ThrottleHolds:
         self._prefix = prefix
 
     def note(self, envelope: Envelope, now: datetime, seconds: float) -> None:
-        """Notes that a notification is held for so many seconds."""
-        held, until = envelope.notification, now + timedelta(seconds=seconds)
+        """Notes that a notification is delayed for so many seconds."""
+        delayed, until = envelope.notification, now + timedelta(seconds=seconds)
         times = [each.timestamp() for each in (now, until, envelope.first_queued)]
-        details = [held.channel, held.priority, mask(held.recipient), held.template]
-        key = hash_recipient(held.channel, held.recipient)
-        note = json.dumps([*times, *details, dict(held.labels), key], separators=(",", ":"))
+        details = [delayed.channel, delayed.priority, mask(delayed.recipient), delayed.template]
+        key = hash_recipient(delayed.channel, delayed.recipient)
+        note = json.dumps([*times, *details, dict(delayed.labels), key], separators=(",", ":"))
         kept = int((seconds + _KEPT_LONGER.total_seconds()) * 1000)
-        arguments = held.id, note, until.timestamp(), kept, (now - _KEPT_LONGER).timestamp()
-        keys = self._key(held.id), self._index(held.channel, held.recipient)
+        arguments = delayed.id, note, until.timestamp(), kept, (now - _KEPT_LONGER).timestamp()
+        keys = self._key(delayed.id), self._index(delayed.channel, delayed.recipient)
         self._redis.run(_NOTE, keys, arguments)
 
-    def get(self, id: str) -> ThrottleHold | None:
-        """Returns the latest hold of a notification, which may be over."""
+    def get(self, id: str) -> ThrottleDelay | None:
+        """Returns the latest delay of a notification, which may be over."""
         note = self._execute("GET", self._key(id))
         if note is None:
             return None
         values = json.loads(note)
         at, until, first_queued = (datetime.fromtimestamp(each, UTC) for each in values[:3])
         channel, priority, recipient, template, labels = values[3:8]
-        return ThrottleHold(
+        return ThrottleDelay(
             at=at,
             until=until,
             first_queued=first_queued,
@@ -92,12 +92,12 @@ class ThrottleHolds:
         return scan_names(self._redis, self._key(""))
 
     def ids(self, channel: str, recipient: str, limit: int | None = None) -> list[str]:
-        """Returns the ids that were held for a recipient lately, the longest hold first."""
+        """Returns the ids that were delayed for a recipient lately, the longest delay first."""
         last = -1 if limit is None else limit - 1
         return list(self._execute("ZREVRANGE", self._index(channel, recipient), 0, last))
 
     def erase(self, channel: str, recipient: str) -> None:
-        """Removes a recipient's notes. A notification that is held again gets a new one."""
+        """Removes a recipient's notes. A notification that is delayed again gets a new one."""
         notes = map(self._key, self.ids(channel, recipient))
         self._execute("DEL", self._index(channel, recipient), *notes)
 

@@ -1,0 +1,34 @@
+"""Notices that a store has lost data, and restores the directory in Redis.
+
+Any loss in Redis is a *restore*, whether Redis was started from a backup, was emptied, or has lost
+its last writes. The wait until it has its data again is a *hold*.
+
+Ten signs show a loss, and each finds a failure that no other finds. The first five are fields of
+the hash that ``watch`` describes. The others are kept with the store that they describe.
+
+| Sign, and its module         | Written by   | Read by            | Only it finds                 |
+|------------------------------|--------------|--------------------|-------------------------------|
+| Position in the change log   | the archiver | each claim, the    | lost changes that are newer   |
+| ``watch``, ``sync``          |              | archiver, a start  | than the durable counter      |
+| Durable counter              | the archiver | each claim, the    | an older Redis that lacks     |
+| ``ledger.counters``          |              | archiver, a start  | only results                  |
+| Backup's mark                | a backup, in | each claim, the    | all stores restored from one  |
+| ``snapshots``                | its snapshot | archiver           | backup                        |
+| Archive's identity           | the archiver | the archiver, a    | another archive, whose        |
+| ``archive_identity``         |              | start, recover     | numbers mean something else   |
+| Records' checkpoint          | the archiver | the doctor, the    | an archive that is older      |
+| ``archive.records.counter``  |              | exporter, recover  | than Redis                    |
+| Partitions' markers          | each claim   | each claim, the    | lost claims that the archive  |
+| ``ledger.scripts``           |              | doctor, recover    | never had                     |
+| Missing queues               | whoever      | the doctor, the    | a deleted queue, or an empty  |
+| ``stores.queue_losses``      | declares     | exporter, recover  | RabbitMQ                      |
+| Queues' identities           | whoever      | whoever declares,  | queues that were replaced     |
+| ``stores.queue_identities``  | declares     | recover            | after Redis's snapshot        |
+| Newest results               | the workers  | recover            | an older Redis, if the        |
+| ``recovery.evidence``        |              |                    | archive has no counter        |
+| Records older than any queue | the archiver | recover            | a replaced RabbitMQ beside an |
+| ``recovery.evidence``        |              |                    | empty Redis                   |
+
+"A start" is ``stores.loss_check``, which a worker or the beat calls before it has seen Redis.
+``recovery`` is ``operations.recovery``, which repairs what the signs have found.
+"""

@@ -23,76 +23,96 @@ route:
   routes:
     - matchers: [alertname="NotifyInhibitor"]
       receiver: nobody
-    # The former name of NotifyDelayQueueStuck, which fires with it.
-    - matchers: [alertname="NotifyRungStuck"]
-      receiver: nobody
-    # Three independent symptoms of a slow channel are grouped into one page.
-    - matchers: [severity="page", alertname=~"Notify(HeartbeatSilent|QueueOld|UrgentLate)"]
+    # The symptoms of a slow channel are grouped into one page.
+    - matchers: [severity="page", alertname="NotifySendingLate"]
       receiver: page
       group_by: [channel]
     - matchers: [severity="page"]
       receiver: page
 
 # The label "cause" comes from NotifyInhibitor, which fires with each page and for three minutes after.
+# It also has the page's "problem", "channel" and "priority".
 # Only a page therefore inhibits other alerts, and an effect that outlasts those minutes pages.
 inhibit_rules:
-  # While either server is down, nothing is sent or scheduled, and no worker or beat starts.
+  # While either server is down or full, nothing is sent or scheduled, and no worker or beat starts.
   - source_matchers: [cause=~"Notify(RedisDown|BrokerDown|BrokerAlarm)"]
-    target_matchers:
-      - alertname=~"Notify(HeartbeatSilent|UrgentLate|QueueOld|QueueGrows|OutcomesHeld|ScheduleLate)"
+    target_matchers: [alertname=~"Notify(SendingLate|ApiErrors)"]
+  - source_matchers: [cause=~"Notify(RedisDown|BrokerDown|BrokerAlarm)"]
+    target_matchers: [alertname="NotifyScheduleMisfired", problem="late"]
   - source_matchers: [cause=~"Notify(RedisDown|BrokerDown)"]
-    target_matchers: [alertname=~"Notify(NoConsumer|NoLeader|ArchiverStopped|ProcessDown|ProcessRestarts)"]
+    target_matchers: [alertname="NotifyProcessDown", problem=~"worker|archiver|beat|scrape"]
+  - source_matchers: [cause=~"Notify(RedisDown|BrokerDown)"]
+    target_matchers: [alertname="NotifyProcessRestarts"]
   - source_matchers: [cause="NotifyRedisDown"]
-    target_matchers: [alertname="NotifyWorkerPaused"]
-  - source_matchers: [cause=~"Notify(BrokerDown|BrokerAlarm|QueueMissing)"]
-    target_matchers: [alertname=~"Notify(PublishingFails|DelayQueueStuck)"]
-  - source_matchers: [cause="NotifyPublishingFails"]
-    target_matchers: [alertname="NotifyOutcomesHeld"]
-  - source_matchers: [cause="NotifyRedisEvicts"]
-    target_matchers: [alertname=~"Notify(LedgerLostKeys|RedisMemory)"]
-  - source_matchers: [cause="NotifyConsentLost"]
-    target_matchers: [alertname=~"Notify(HeartbeatSilent|QueueOld|QueueGrows)", priority!="urgent"]
+    target_matchers: [alertname=~"Notify(WorkerPaused|WritesFail)", problem!="publishes"]
+  - source_matchers: [cause="NotifyRedisMemory", problem="full"]
+    target_matchers: [alertname=~"Notify(SendingLate|ApiErrors|WorkerPaused|WritesFail)", problem!="publishes"]
+  - source_matchers: [cause="NotifyRedisMemory", problem="full"]
+    target_matchers: [alertname="NotifyProcessDown", problem=~"worker|archiver|beat"]
+  - source_matchers: [cause="NotifyRedisMemory", problem=~"full|eviction"]
+    target_matchers: [alertname="NotifyRedisMemory", problem="usage"]
+  - source_matchers: [cause="NotifyRedisMemory", problem="eviction"]
+    target_matchers: [alertname="NotifyRedisRestore", problem=~"unreviewed|shard"]
+  - source_matchers: [cause=~"Notify(BrokerDown|BrokerAlarm)"]
+    target_matchers: [alertname=~"Notify(WritesFail|DelayQueueStuck)"]
+  - source_matchers: [cause="NotifyBrokerAlarm"]
+    target_matchers: [alertname="NotifyProcessDown", problem="beat"]
+  - source_matchers: [cause="NotifyQueueMissing", problem="missing"]
+    target_matchers: [alertname=~"Notify(WritesFail|DelayQueueStuck|ApiErrors)"]
+  - source_matchers: [cause="NotifyWritesFail", problem="publishes"]
+    target_matchers: [alertname="NotifyWritesFail", problem="outcomes"]
+  - source_matchers: [cause="NotifyWritesFail", problem="publishes"]
+    target_matchers: [alertname="NotifyApiErrors"]
+  - source_matchers: [cause="NotifyRedisRestore", problem="hold"]
+    target_matchers: [alertname="NotifySendingLate", problem=~"heartbeat|age|growth", priority!="urgent"]
+  - source_matchers: [cause="NotifyRedisRestore"]
+    target_matchers: [alertname="NotifyRedisRestore", problem="unreviewed"]
+
+  # An archiver without its archive, or without one of its queues, runs but does not consume.
   - source_matchers: [cause="NotifyArchiveAway"]
-    target_matchers: [alertname=~"Notify(ArchiverLate|ArchiverStopped|RecordsWait)"]
-  - source_matchers: [cause="NotifyArchiverStopped"]
-    target_matchers: [alertname=~"Notify(ArchiverLate|RecordsWait|ReceiptsSilent)"]
-  - source_matchers:
-      - cause=~"Notify(RedisDown|BrokerDown|BrokerAlarm|QueueMissing|PublishingFails|ArchiveAway)"
-    target_matchers: [alertname=~"Notify(ApiErrors|ApiSlow)"]
+    target_matchers: [alertname=~"Notify(ArchiverLate|ApiErrors)", problem!="dropped"]
+  - source_matchers: [cause="NotifyArchiveAway"]
+    target_matchers: [alertname="NotifyProcessDown", problem="archiver"]
+  - source_matchers: [cause="NotifyQueueMissing", problem="missing", priority=""]
+    target_matchers: [alertname="NotifyProcessDown", problem="archiver"]
+  - source_matchers: [cause="NotifyArchiveAway"]
+    target_matchers: [alertname="NotifyReceiptsMissed", problem="silence"]
+  - source_matchers: [cause="NotifyProcessDown", problem="archiver"]
+    target_matchers: [alertname=~"Notify(ArchiverLate|ReceiptsMissed)", problem=~"queues|records|silence"]
 
   # A stalled queue explains its own symptoms, but not those of another queue.
   - source_matchers: [cause="NotifyQueueMissing"]
-    target_matchers: [alertname="NotifyNoConsumer"]
+    target_matchers: [alertname="NotifyProcessDown", problem="worker"]
     equal: [channel, priority]
-  - source_matchers: [cause=~"Notify(WorkerPaused|NoConsumer|QueueMissing)"]
-    target_matchers: [alertname=~"Notify(HeartbeatSilent|QueueOld|QueueGrows)"]
+  - source_matchers: [cause=~"Notify(WorkerPaused|ProcessDown|QueueMissing)"]
+    target_matchers: [alertname="NotifySendingLate"]
     equal: [channel, priority]
-  - source_matchers: [cause=~"Notify(WorkerPaused|NoConsumer|QueueMissing)", priority="urgent"]
-    target_matchers: [alertname="NotifyUrgentLate"]
+  - source_matchers: [cause=~"Notify(WorkerPaused|ProcessDown|QueueMissing)", priority="urgent"]
+    target_matchers: [alertname="NotifySendingLate", problem="latency"]
     equal: [channel]
   # Without a provider, the channel's idle queues do not pause, but their heartbeats are dropped.
   - source_matchers: [cause="NotifyWorkerPaused"]
-    target_matchers: [alertname="NotifyHeartbeatSilent"]
+    target_matchers: [alertname="NotifySendingLate", problem="heartbeat"]
     equal: [channel]
 
   # If no provider of the channel is left, the paused workers' page covers every purpose.
   - source_matchers: [cause="NotifyWorkerPaused", priority="urgent"]
-    target_matchers: [alertname="NotifyPurposeDown"]
+    target_matchers: [alertname="NotifyProviderDown", problem="purpose"]
     equal: [channel]
 
-  # An alert for undone work inhibits the alert for its process. With the reverse rule, a host that
-  # is down for maintenance would hide that the last worker on another host is down too.
-  - source_matchers: [cause="NotifyNoConsumer"]
-    target_matchers: [alertname="NotifyProcessDown", process=~"worker.*"]
-  - source_matchers: [cause="NotifyNoLeader"]
-    target_matchers: [alertname="NotifyProcessDown", process="beat"]
-  - source_matchers: [cause="NotifyArchiverStopped"]
-    target_matchers: [alertname="NotifyProcessDown", process="archiver"]
-  - source_matchers: [cause="NotifyApiDown"]
-    target_matchers: [alertname="NotifyProcessDown", process="api"]
+  # Undone work inhibits the failed scrape of its process. With the reverse rule, a host that is
+  # down for maintenance would hide that the last worker on another host is down too.
+  - source_matchers: [cause="NotifyProcessDown", problem="worker"]
+    target_matchers: [alertname="NotifyProcessDown", problem="scrape", process=~"worker.*"]
+  - source_matchers: [cause="NotifyProcessDown", problem="beat"]
+    target_matchers: [alertname="NotifyProcessDown", problem="scrape", process="beat"]
+  - source_matchers: [cause="NotifyProcessDown", problem="archiver"]
+    target_matchers: [alertname="NotifyProcessDown", problem="scrape", process="archiver"]
+  - source_matchers: [cause="NotifyProcessDown", problem="api"]
+    target_matchers: [alertname="NotifyProcessDown", problem="scrape", process="api"]
 
   # The exporter publishes the heartbeats. If the only host is down, this is the only page.
-  - source_matchers: [cause="NotifyExporterBlind"]
-    target_matchers: [alertname=~"Notify(HeartbeatSilent|ProcessDown|NoLeader|ApiDown)"]
+  - source_matchers: [cause="NotifyProcessDown", problem="exporter"]
+    target_matchers: [alertname=~"Notify(SendingLate|ProcessDown)", problem=~"heartbeat|scrape|beat|api"]
   - source_matchers: [cause="NotifyNothingScraped"]
-    target_matchers: [alertname=~"Notify(ExporterBlind|NoLeader)"]
+    target_matchers: [alertname="NotifyProcessDown"]

@@ -3,6 +3,8 @@
 # Comments explain the thresholds. A cause has a shorter "for" than its effects, so that
 # alertmanager.yml can inhibit them before they page.
 #
+# Conditions with one remedy share an alert and its runbook. The label "problem" tells them apart.
+#
 #     promtool check rules notify.rules.yml
 #
 # The rules aggregate over all processes of a deployment, so it does not matter which host runs a worker,
@@ -14,14 +16,14 @@ groups:
       # One heartbeat per minute: allow three missed in a row, plus two minutes for a restart. A
       # heartbeat can wait behind a large batch, so on non-urgent queues sent notifications also count
       # as a sign of life.
-      - alert: NotifyHeartbeatSilent
+      - alert: NotifySendingLate
         expr: >-
           time() - max by (channel, priority) (notify_heartbeat_last_success_timestamp_seconds{priority="urgent"}) > 180
           or (time() - max by (channel, priority) (notify_heartbeat_last_success_timestamp_seconds{priority!="urgent"}) > 180
           unless on (channel, priority)
           sum by (channel, priority) (increase(notify_notifications_total{done="delivered"}[5m])) > 0)
         for: 2m
-        labels: {severity: page}
+        labels: {severity: page, problem: heartbeat}
         annotations:
           summary: "{{ $labels.channel }} {{ $labels.priority }}: heartbeats are not getting through"
           description: >-
@@ -33,7 +35,7 @@ groups:
       # when a notification is sent, which after an outage is when all is well again. The alert
       # therefore fires only while late notifications are still being sent and urgent ones are still
       # waiting.
-      - alert: NotifyUrgentLate
+      - alert: NotifySendingLate
         expr: >-
           sum by (channel) (increase(notify_delivery_seconds_count{priority="urgent"}[10m]))
           - sum by (channel) (increase(notify_delivery_seconds_bucket{priority="urgent",le="60.0"}[10m])) > 5
@@ -47,7 +49,7 @@ groups:
           (max by (channel) (notify_queue_messages{role="work",priority="urgent"}) == 0
           unless on () max(notify_queue_messages{role="delay",priority="urgent"}) > 0)
         for: 2m
-        labels: {severity: page}
+        labels: {severity: page, problem: latency}
         annotations:
           summary: "{{ $labels.channel }}: urgent notifications take more than a minute"
           description: >-
@@ -58,50 +60,36 @@ groups:
 
       # Urgent messages are normally taken within a second; normal ones may wait behind a burst. A
       # failing SMS is not retried after four hours (retry.give_up_after).
-      - alert: NotifyQueueOld
+      - alert: NotifySendingLate
         expr: max by (channel, priority) (notify_queue_oldest_age_seconds{role="work",priority="urgent"}) > 120
         for: 3m
-        labels: {severity: page}
+        labels: {severity: page, problem: age}
         annotations: &old
           summary: "{{ $labels.channel }} {{ $labels.priority }}: messages wait for {{ $value | humanizeDuration }}"
           description: >-
             The message most recently taken from the {{ $labels.channel }} {{ $labels.priority }} queue
             had waited this long, and more messages are waiting.
           runbook_url: "{{ $externalURL }}/user/notify/queue-old.md"
-      - alert: NotifyQueueOld
+      - alert: NotifySendingLate
         expr: >-
           max by (channel, priority) (notify_queue_oldest_age_seconds{role="work",priority="normal"}) > 3600
           or max by (channel, priority) (notify_queue_oldest_age_seconds{role="work",priority="bulk"}) > 14400
         for: 10m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: age}
         annotations: *old
 
-      - alert: NotifyQueueGrows
+      - alert: NotifySendingLate
         expr: >-
           max by (channel, priority) (notify_queue_messages{role="work",state="ready"}) > 1000
           and max by (channel, priority) (deriv(notify_queue_messages{role="work",state="ready"}[15m])) > 0
         for: 15m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: growth}
         annotations:
           summary: "{{ $labels.channel }} {{ $labels.priority }}: {{ $value | humanize }} messages are waiting, and the queue is growing"
           description: >-
             For half an hour, messages have been published to the {{ $labels.channel }}
             {{ $labels.priority }} queue faster than its workers send them.
           runbook_url: "{{ $externalURL }}/user/notify/queue-grows.md"
-
-      # A restart takes seconds. Paused workers have their own alert.
-      - alert: NotifyNoConsumer
-        expr: >-
-          max by (channel, priority) (notify_queue_consumers{role="work"}) == 0
-          unless on (channel, priority) min by (channel, priority) (notify_paused) == 1
-        for: 3m
-        labels: {severity: page}
-        annotations:
-          summary: "{{ $labels.channel }} {{ $labels.priority }}: the queue has no consumer"
-          description: >-
-            No worker consumes the {{ $labels.channel }} {{ $labels.priority }} queue. Its messages are
-            safe, but they are not being sent.
-          runbook_url: "{{ $externalURL }}/user/notify/no-consumer.md"
 
       # Longer than a breaker stays open by default (at most two minutes).
       - alert: NotifyWorkerPaused
@@ -118,7 +106,7 @@ groups:
       - alert: NotifyProviderDown
         expr: max by (channel, provider) (notify_breaker_open{channel!="push"}) == 1
         for: 5m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: breaker}
         annotations:
           summary: "{{ $labels.channel }}: provider {{ $labels.provider }} is down"
           description: >-
@@ -131,7 +119,7 @@ groups:
       - alert: NotifyProviderDown
         expr: max by (channel, provider) (notify_breaker_open{channel="push"}) == 1
         for: 5m
-        labels: {severity: page}
+        labels: {severity: page, problem: breaker}
         annotations:
           summary: "{{ $labels.channel }}: provider {{ $labels.provider }} is down"
           description: >-
@@ -140,10 +128,10 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
 
       # The queue does not pause either while a provider for another purpose works.
-      - alert: NotifyPurposeDown
+      - alert: NotifyProviderDown
         expr: max by (channel, provider) (notify_purpose_down) == 1
         for: 3m
-        labels: {severity: page}
+        labels: {severity: page, problem: purpose}
         annotations:
           summary: "{{ $labels.channel }}: the messages for {{ $labels.provider }} have no provider"
           description: >-
@@ -152,31 +140,19 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
 
       # Refusals need not open the breaker. Those of webhooks come from the recipients' own servers.
-      - alert: NotifyProviderRefuses
+      - alert: NotifyProviderDown
         expr: >-
           (sum by (channel, provider)
           (increase(notify_attempts_total{channel!="webhook",reason=~"provider_(denied|refused)"}[30m])) >= 20)
           / sum by (channel, provider) (increase(notify_attempts_total[30m])) > 0.5
         for: 5m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: refusals}
         annotations:
           summary: "{{ $labels.channel }}: {{ $labels.provider }} refuses {{ $value | humanizePercentage }} of the attempts"
           description: >-
             In the last half hour, {{ $labels.provider }} has refused at least 20 attempts, and more than half
             of all. The cause can be the account, a sender, a template or a destination.
           runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
-
-      # This indicates a Redis or RabbitMQ problem as seen by the worker, not provider retries.
-      - alert: NotifyOutcomesHeld
-        expr: min_over_time(notify_held[5m]) > 0
-        for: 1m
-        labels: {severity: page}
-        annotations:
-          summary: "{{ $labels.channel }} {{ $labels.priority }}: {{ $value }} outcomes cannot be stored"
-          description: >-
-            A worker is holding messages whose outcome it can neither write to Redis nor publish to
-            RabbitMQ. When it holds as many as its concurrency, it sends nothing.
-          runbook_url: "{{ $externalURL }}/user/notify/outcomes-held.md"
 
       # A single unknown outcome is chance; six in 15 minutes have a common cause.
       - alert: NotifyUnknownOutcomes
@@ -190,12 +166,12 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/unknown-outcomes.md"
 
       # A country's series begins with its first capped SMS, in which increase() sees nothing.
-      - alert: NotifySmsCapped
+      - alert: NotifyCapped
         expr: >-
           sum by (country) (increase(notify_sms_capped_total[15m])) > 0
           or sum by (country) (notify_sms_capped_total
           unless last_over_time(notify_sms_capped_total[1h] offset 15m)) > 0
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: country}
         annotations:
           summary: "SMS to {{ $labels.country }} are capped"
           description: >-
@@ -204,12 +180,12 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/sms-capped.md"
 
       # A channel's series begins with its first capped message, too.
-      - alert: NotifyFloodCapped
+      - alert: NotifyCapped
         expr: >-
           sum by (channel) (increase(notify_flood_capped_total[15m])) > 0
           or sum by (channel) (notify_flood_capped_total
           unless last_over_time(notify_flood_capped_total[1h] offset 15m)) > 0
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: flood}
         annotations:
           summary: "{{ $labels.channel }}: a flood to a recipient is capped"
           description: >-
@@ -233,22 +209,6 @@ groups:
 
   - name: notify-dead-letters
     rules:
-      # A page, because nobody is suppressed for a bounce or a complaint meanwhile.
-      - alert: NotifyArchiverStopped
-        expr: >-
-          min(max by (role) (notify_queue_consumers{role=~"dead|receipts|inbox|replies"})) == 0
-          unless on () max(notify_archive_up) == 0
-        for: 3m
-        labels: {severity: page}
-        annotations:
-          summary: "no archiver is running"
-          description: >-
-            The queue notify.dead, notify.receipts, notify.inbox or notify.replies has no consumer.
-            Without an archiver,
-            bounces and complaints suppress nobody, workflows fall back as if nothing was delivered,
-            inbox items and callbacks wait, and records are dropped beyond archive.max_backlog.
-          runbook_url: "{{ $externalURL }}/user/notify/archiver-stopped.md"
-
       - alert: NotifyArchiveAway
         expr: max(notify_archive_up) == 0
         for: 5m
@@ -261,13 +221,25 @@ groups:
             workflows send their fallback. Records are dropped beyond archive.max_backlog.
           runbook_url: "{{ $externalURL }}/user/notify/archive-away.md"
 
+      - alert: NotifyArchiveRestored
+        expr: max(notify_archive_restored) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "the archive is empty, or older than Redis"
+          description: >-
+            Its volume is missing, or it was restored from a backup. Dead letters and inbox items are
+            missing, and erased data may be back. Put the right archive in place, and then run "notify
+            recover --yes".
+          runbook_url: "{{ $externalURL }}/user/notify/restore-from-backup.md"
+
       # A commit normally takes less than a second, at about a thousand dead letters per second.
       - alert: NotifyArchiverLate
         expr: >-
           max(notify_archive_oldest_waiting_seconds) > 300
           or max(notify_queue_messages{role=~"dead|receipts|inbox|replies",state="ready"}) > 5000
         for: 10m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: queues}
         annotations:
           summary: "dead letters, receipts or inbox items are waiting to be archived"
           description: >-
@@ -277,12 +249,12 @@ groups:
 
       # The archiver drains the stream every second or sooner, so any records that wait while it moves none
       # are stuck. 20,000 is a tenth of the default archive.max_backlog.
-      - alert: NotifyRecordsWait
+      - alert: NotifyArchiverLate
         expr: >-
           max(notify_records_waiting) > 20000
           or (max(notify_records_waiting) > 0 and sum(increase(notify_records_moved_total[5m])) == 0)
         for: 5m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: records}
         annotations:
           summary: "records are waiting to be archived"
           description: >-
@@ -290,9 +262,9 @@ groups:
             callbacks are delayed. Sending continues.
           runbook_url: "{{ $externalURL }}/user/notify/records-wait.md"
 
-      - alert: NotifyRecordsDropped
+      - alert: NotifyArchiverLate
         expr: sum(increase(notify_records_dropped_total[15m])) > 0
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: dropped}
         annotations:
           summary: "records of sent notifications were dropped"
           description: >-
@@ -300,15 +272,27 @@ groups:
             notifications were sent, but cannot be found by recipient and get no receipts or callbacks.
           runbook_url: "{{ $externalURL }}/user/notify/records-wait.md"
 
+      # A callback is normally published within a second.
+      - alert: NotifyArchiverLate
+        expr: max(notify_callbacks_oldest_waiting_seconds) > 900
+        for: 5m
+        labels: {severity: ticket, problem: callbacks}
+        annotations:
+          summary: "callbacks are not being published"
+          description: >-
+            An application is not told the results of its notifications. Its name is missing from
+            callbacks.toml, that file has an error, or RabbitMQ does not accept the callbacks.
+          runbook_url: "{{ $externalURL }}/user/notify/callbacks-wait.md"
+
       # A provider that reports only bounces can be silent for good reasons. The offset gives the
       # receipts for a sudden batch time to arrive.
-      - alert: NotifyReceiptsSilent
+      - alert: NotifyReceiptsMissed
         expr: >-
           sum by (channel, provider) (increase(notify_attempts_total{outcome="sent"}[50m] offset 10m)) > 20
           and sum by (channel, provider) (increase(notify_receipts_total{state="delivered"}[1d])) > 0
           unless sum by (channel, provider) (increase(notify_receipts_total[1h])) > 0
         for: 5m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: silence}
         annotations:
           summary: "no receipts from {{ $labels.provider }}"
           description: >-
@@ -316,10 +300,40 @@ groups:
             are not reaching Notify, or it is not delivering.
           runbook_url: "{{ $externalURL }}/user/notify/receipts-silent.md"
 
+      # The series appears with the first such receipt, which increase() alone would miss.
+      - alert: NotifyReceiptsMissed
+        expr: >-
+          sum by (channel, provider) (
+            increase(notify_receipts_total{state="unlisted"}[1h]) > 0
+            or (notify_receipts_total{state="unlisted"} unless notify_receipts_total{state="unlisted"} offset 1h)
+          )
+        labels: {severity: ticket, problem: status}
+        annotations:
+          summary: "{{ $labels.provider }} reports a status that its profile does not list"
+          description: >-
+            These receipts are stored but change nothing, so deliveries, failures or opt-outs may be
+            missed. The archiver's log shows the status.
+          runbook_url: "{{ $externalURL }}/user/notify/receipt-status-unknown.md"
+
+      # The series appears with the first such reply, which increase() alone would miss.
+      - alert: NotifyReceiptsMissed
+        expr: >-
+          sum by (provider) (
+            increase(notify_unreadable_replies_total[1h]) > 0
+            or (notify_unreadable_replies_total unless notify_unreadable_replies_total offset 1h)
+          )
+        labels: {severity: ticket, problem: reply}
+        annotations:
+          summary: "{{ $labels.provider }} posts replies that Notify cannot read"
+          description: >-
+            A STOP among them suppresses nobody, and no application gets them. The API's log shows
+            the cause.
+          runbook_url: "{{ $externalURL }}/user/notify/reply-unreadable.md"
+
       # At least 10, and more than a tenth of at least 20 messages. A long SMS can have a receipt for
       # each part, so they must also be a tenth of the receipts. "unless ... offset" counts a new
       # series in full, whose first value increase() would miss.
-      - alert: NotifyUndeliveredHigh
+      - alert: NotifyDeliveryRates
         expr: >-
           sum by (channel, provider) (
             (notify_receipts_total{state="undelivered"} unless notify_receipts_total{state="undelivered"} offset 1h)
@@ -334,7 +348,7 @@ groups:
             or increase(notify_receipts_total{state=~"delivered|undelivered"}[1h])
           ) / 10
         for: 10m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: undelivered}
         annotations:
           summary: "more than 10% of the messages through {{ $labels.provider }} are undelivered"
           description: >-
@@ -343,7 +357,7 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/delivery-rates.md"
 
       # At least 3, and more than 0.3% of at least 20 messages. People complain hours after a send.
-      - alert: NotifyComplaintsHigh
+      - alert: NotifyDeliveryRates
         expr: >-
           sum by (channel, provider) (
             (notify_complaints_total unless notify_complaints_total offset 1d)
@@ -354,55 +368,13 @@ groups:
             or increase(notify_attempts_total{outcome="sent"}[1d])
           ) >= 20) * 0.003
         for: 10m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: complaints}
         annotations:
           summary: "more than 0.3% of the messages through {{ $labels.provider }} are reported as spam"
           description: >-
             There were {{ $value | printf "%.0f" }} complaints in the last day. Mailbox providers may
             filter all of your email, and the provider may suspend the account.
           runbook_url: "{{ $externalURL }}/user/notify/delivery-rates.md"
-
-      # The series appears with the first such receipt, which increase() alone would miss.
-      - alert: NotifyReceiptStatusUnknown
-        expr: >-
-          sum by (channel, provider) (
-            increase(notify_receipts_total{state="unlisted"}[1h]) > 0
-            or (notify_receipts_total{state="unlisted"} unless notify_receipts_total{state="unlisted"} offset 1h)
-          )
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.provider }} reports a status that its profile does not list"
-          description: >-
-            These receipts are stored but change nothing, so deliveries, failures or opt-outs may be
-            missed. The archiver's log shows the status.
-          runbook_url: "{{ $externalURL }}/user/notify/receipt-status-unknown.md"
-
-      # The series appears with the first such reply, which increase() alone would miss.
-      - alert: NotifyReplyUnreadable
-        expr: >-
-          sum by (provider) (
-            increase(notify_unreadable_replies_total[1h]) > 0
-            or (notify_unreadable_replies_total unless notify_unreadable_replies_total offset 1h)
-          )
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.provider }} posts replies that Notify cannot read"
-          description: >-
-            A STOP among them suppresses nobody, and no application gets them. The API's log shows
-            the cause.
-          runbook_url: "{{ $externalURL }}/user/notify/reply-unreadable.md"
-
-      # A callback is normally published within a second.
-      - alert: NotifyCallbacksWait
-        expr: max(notify_callbacks_oldest_waiting_seconds) > 900
-        for: 5m
-        labels: {severity: ticket}
-        annotations:
-          summary: "callbacks are not being published"
-          description: >-
-            An application is not told the results of its notifications. Its name is missing from
-            callbacks.toml, that file has an error, or RabbitMQ does not accept the callbacks.
-          runbook_url: "{{ $externalURL }}/user/notify/callbacks-wait.md"
 
       # Suppressed recipients and cancellations are not failures.
       - alert: NotifyDeadLetters
@@ -411,7 +383,7 @@ groups:
           unless on (channel)
           sum by (channel) (increase(notify_dead_letters_total{reason!~"suppressed|endpoint_disabled|cancelled"}[15m]))
           < on (channel) sum by (channel) (increase(notify_notifications_total{done="delivered"}[15m])) / 19
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: many}
         annotations:
           summary: "{{ $labels.channel }}: {{ $value | printf \"%.0f\" }} dead letters in 15 minutes"
           description: >-
@@ -420,10 +392,10 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/dead-letters.md"
 
       # Each of these reasons indicates a bug, a broken setup or a misbehaving publisher.
-      - alert: NotifyUnexpectedLetters
+      - alert: NotifyDeadLetters
         expr: >-
           sum by (reason) (increase(notify_dead_letters_total{reason=~"conflict|poison|unroutable|unparseable|invalid|internal_error|delivery_limit|ledger_lost|other"}[1h])) > 0
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: unexpected}
         annotations:
           summary: "dead letters with the reason {{ $labels.reason }}"
           description: >-
@@ -433,41 +405,6 @@ groups:
 
   - name: notify-servers
     rules:
-      # A full Redis rejects writes, and nothing is sent without a claim.
-      - alert: NotifyRedisMemory
-        expr: >-
-          max by (shard) (notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)
-          or notify_ledger_shard_memory_used_bytes / (notify_ledger_shard_memory_max_bytes > 0))
-          > 0.7 <= 0.9
-        for: 5m
-        labels: {severity: ticket}
-        annotations: &memory
-          summary: >-
-            Redis{{ with $labels.shard }} shard {{ . }}{{ end }} has used
-            {{ $value | humanizePercentage }} of its memory
-          description: >-
-            The ledger is filling Redis's memory. At 100%, Redis rejects writes and no notification is
-            sent.
-          runbook_url: "{{ $externalURL }}/user/notify/redis-memory.md"
-      - alert: NotifyRedisMemory
-        expr: >-
-          max by (shard) (notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)
-          or notify_ledger_shard_memory_used_bytes / (notify_ledger_shard_memory_max_bytes > 0))
-          > 0.9
-        for: 1m
-        labels: {severity: page}
-        annotations: *memory
-
-      - alert: NotifyRedisEvicts
-        expr: sum(increase(notify_redis_evicted_keys_total[15m])) > 0
-        labels: {severity: page}
-        annotations:
-          summary: "Redis is evicting keys"
-          description: >-
-            Redis has evicted keys, so its maxmemory-policy is not noeviction. The ledger may have lost
-            entries, and duplicates are possible.
-          runbook_url: "{{ $externalURL }}/user/notify/redis-evicts.md"
-
       - alert: NotifyRedisDown
         expr: max(notify_redis_up) == 0
         for: 1m
@@ -478,42 +415,81 @@ groups:
             No exporter can reach Redis. Nothing is sent without a claim, so messages wait in RabbitMQ.
           runbook_url: "{{ $externalURL }}/user/notify/redis-down.md"
 
-      # A failover takes less than this, and the shard then has its new primary's name.
-      - alert: NotifyLedgerShardDown
-        expr: max by (shard) (notify_ledger_shard_up) == 0
+      # A full Redis rejects writes, and nothing is sent without a claim.
+      - alert: NotifyRedisMemory
+        expr: max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)) > 0.7 <= 0.9
+        for: 5m
+        labels: {severity: ticket, problem: usage}
+        annotations: &memory
+          summary: "Redis has used {{ $value | humanizePercentage }} of its memory"
+          description: >-
+            The ledger is filling Redis's memory. At 100%, Redis rejects writes and no notification is
+            sent.
+          runbook_url: "{{ $externalURL }}/user/notify/redis-memory.md"
+      - alert: NotifyRedisMemory
+        expr: max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)) > 0.9
         for: 1m
-        labels: {severity: page}
-        annotations:
-          summary: "the ledger's shard {{ $labels.shard }} is down"
-          description: >-
-            A shard of the ledger's cluster does not respond, or lacks its replicas. Its share of the
-            notifications waits in delay queues, and the others are sent.
-          runbook_url: "{{ $externalURL }}/user/notify/shard-down.md"
+        labels: {severity: page, problem: usage}
+        annotations: *memory
 
-      # A failover gives a shard a new name, and increase() would miss the first count under that.
-      - alert: NotifyLedgerLostKeys
+      # Paused workers wait for 1 MB, or for 5% of a small limit. Only this rule inhibits the effects,
+      # because a Redis at 90% explains no other page.
+      - alert: NotifyRedisMemory
         expr: >-
-          max by (shard) (notify_ledger_shard_loss_timestamp_seconds) > time() - 3600
-          or on () sum(increase(notify_ledger_losses_total[1h])) > 0
-        labels: {severity: page}
+          count(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0) > 0.95
+          and notify_redis_memory_max_bytes - notify_redis_memory_used_bytes < 2 ^ 20) > 0
+        for: 1m
+        labels: {severity: page, problem: full}
         annotations:
-          summary: "the ledger has lost entries{{ with $labels.shard }} on {{ . }}{{ end }}"
+          summary: "Redis is full"
           description: >-
-            Redis has lost acknowledged writes: it was flushed, restored, or failed over to a lagging
-            replica. Notifications that were already sent may be sent again if they are republished.
-          runbook_url: "{{ $externalURL }}/user/notify/ledger-lost-keys.md"
+            Redis rejects writes, so nothing is sent or scheduled. Messages wait in RabbitMQ.
+          runbook_url: "{{ $externalURL }}/user/notify/redis-memory.md"
 
-      # A running archiver ends most waits by itself, so a short one pages nobody.
-      - alert: NotifyConsentLost
+      - alert: NotifyRedisMemory
+        expr: sum(increase(notify_redis_evicted_keys_total[15m])) > 0
+        labels: {severity: page, problem: eviction}
+        annotations:
+          summary: "Redis is evicting keys"
+          description: >-
+            Redis has evicted keys, so its maxmemory-policy is not noeviction. The ledger may have lost
+            entries, and duplicates are possible.
+          runbook_url: "{{ $externalURL }}/user/notify/redis-evicts.md"
+
+      # A running archiver ends most holds by itself, so a short one pages nobody.
+      - alert: NotifyRedisRestore
         expr: max(notify_consent_wait_seconds) > 0
         for: 5m
-        labels: {severity: page}
+        labels: {severity: page, problem: hold}
         annotations:
-          summary: "notifications wait, because Redis was restored or has lost data"
+          summary: "sending is on hold, because Redis was restored or has lost data"
           description: >-
-            Redis may lack opt-outs and results, so only new urgent notifications are sent.
-            "notify recover --yes" restores them from the archive, and ends the wait.
-          runbook_url: "{{ $externalURL }}/user/notify/consent-lost.md"
+            Redis may lack opt-outs and results, so only new urgent notifications are sent. "notify
+            recover --yes" copies them from the archive, and ends the hold.
+          runbook_url: "{{ $externalURL }}/user/notify/redis-restore.md"
+
+      # Schedules that are in the backup copy but not in Redis, when Redis no longer knows that copy.
+      - alert: NotifyRedisRestore
+        expr: max(notify_schedules{state="lost"}) > 0
+        labels: {severity: page, problem: schedules}
+        annotations:
+          summary: "Redis has lost {{ $value }} schedules"
+          description: >-
+            They no longer fire. On the beat's host, run: notify recover --yes
+          runbook_url: "{{ $externalURL }}/user/notify/redis-restore.md"
+
+      # A ticket, because sending continues and a duplicate cannot be taken back. The two rules above
+      # page if anything has stopped.
+      - alert: NotifyRedisRestore
+        expr: max(notify_redis_loss_unreviewed) == 1
+        labels: {severity: ticket, problem: unreviewed}
+        annotations:
+          summary: "Redis was restored or has lost data, and duplicates are possible"
+          description: >-
+            Redis has lost acknowledged writes: it crashed, was flushed or restored, or failed over to a
+            lagging replica. Find the cause. "notify recover --yes" repairs what is left, and ends this
+            alert.
+          runbook_url: "{{ $externalURL }}/user/notify/redis-restore.md"
 
       - alert: NotifyBrokerDown
         expr: max(notify_broker_up) == 0
@@ -537,14 +513,26 @@ groups:
             the alarm clears. Retries and dead letters cannot be published either.
           runbook_url: "{{ $externalURL }}/user/notify/broker-alarm.md"
 
+      # This indicates a Redis or RabbitMQ problem as seen by the worker, not provider retries.
+      - alert: NotifyWritesFail
+        expr: min_over_time(notify_held[5m]) > 0
+        for: 1m
+        labels: {severity: page, problem: outcomes}
+        annotations:
+          summary: "{{ $labels.channel }} {{ $labels.priority }}: {{ $value }} outcomes cannot be stored"
+          description: >-
+            A worker is keeping messages whose outcome it can neither write to Redis nor publish to
+            RabbitMQ. When it keeps as many as its concurrency, it sends nothing.
+          runbook_url: "{{ $externalURL }}/user/notify/outcomes-held.md"
+
       # The short window resolves the alert soon after the last failure. A heartbeat is published every
       # minute.
-      - alert: NotifyPublishingFails
+      - alert: NotifyWritesFail
         expr: >-
           sum by (outcome) (increase(notify_publishes_total{outcome!="confirmed"}[5m])) > 5
           and sum by (outcome) (increase(notify_publishes_total{outcome!="confirmed"}[2m])) > 0
         for: 3m
-        labels: {severity: page}
+        labels: {severity: page, problem: publishes}
         annotations:
           summary: "publishes are failing: {{ $labels.outcome }}"
           description: >-
@@ -564,20 +552,10 @@ groups:
             or queue is missing or full. In a delay queue, these are retries that do not return.
           runbook_url: "{{ $externalURL }}/user/notify/delay-queue-stuck.md"
 
-      # The former name of the alert above, for Alertmanager routes that were written for it.
-      - alert: NotifyRungStuck
-        expr: max by (queue) (min_over_time(notify_queue_messages{state="held_back"}[5m])) > 0
-        for: 1m
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.queue }}: {{ $value }} messages are stuck"
-          description: This name is deprecated. Route the alert NotifyDelayQueueStuck instead.
-          runbook_url: "{{ $externalURL }}/user/notify/delay-queue-stuck.md"
-
       - alert: NotifyQueueMissing
         expr: max by (queue, channel, priority) (notify_queue_missing) == 1
         for: 2m
-        labels: {severity: page}
+        labels: {severity: page, problem: missing}
         annotations:
           summary: "{{ $labels.queue }} does not exist"
           description: >-
@@ -585,10 +563,10 @@ groups:
             creates it.
           runbook_url: "{{ $externalURL }}/user/notify/queue-missing.md"
 
-      - alert: NotifyQueueRecreated
+      - alert: NotifyQueueMissing
         expr: count(max by (queue) (notify_queue_recreated) == 1) > 0
         for: 2m
-        labels: {severity: page}
+        labels: {severity: page, problem: recreated}
         annotations:
           summary: "queues have lost their messages"
           description: >-
@@ -598,31 +576,9 @@ groups:
 
   - name: notify-schedules
     rules:
-      - alert: NotifyNoLeader
-        expr: sum(notify_beat_leading) == 0 or absent(notify_beat_leading)
-        for: 3m
-        labels: {severity: page}
-        annotations:
-          summary: "no beat is the leader"
-          description: >-
-            No schedule fires. Either no beat is running, or none can get the lock in Redis.
-          runbook_url: "{{ $externalURL }}/user/notify/beat-without-leader.md"
-
-      # During a handover, both beats may briefly report being the leader.
-      - alert: NotifyTwoLeaders
-        expr: sum(notify_beat_leading) > 1
-        for: 2m
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $value }} beats are leaders at the same time"
-          description: >-
-            Each of them fires every schedule. Occurrence ids prevent duplicates, but whatever lets two
-            beats hold the lock may cause other problems.
-          runbook_url: "{{ $externalURL }}/user/notify/two-leaders.md"
-
       # A beat catches up as soon as it starts, often before its first scrape, where `increase`
       # cannot see it. So the next two rules also read the totals of beats started in the last hour.
-      - alert: NotifyScheduleLate
+      - alert: NotifyScheduleMisfired
         expr: >-
           sum(increase(notify_schedule_lag_seconds_count[1h]))
           - sum(increase(notify_schedule_lag_seconds_bucket{le="60.0"}[1h])) > 0.5
@@ -630,7 +586,7 @@ groups:
             (notify_schedule_lag_seconds_count - ignoring (le) notify_schedule_lag_seconds_bucket{le="60.0"})
             and on (job, instance) time() - process_start_time_seconds < 3600
           ) > 0
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: late}
         annotations:
           summary: "schedules fire more than a minute late"
           description: >-
@@ -645,31 +601,21 @@ groups:
             notify_schedule_occurrences_total{outcome=~"missed|failed"}
             and on (job, instance) time() - process_start_time_seconds < 3600
           ) > 0
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: missed}
         annotations:
           summary: "scheduled occurrences: {{ $labels.outcome }}"
           description: >-
             During the last hour, planned times passed without a notification.
           runbook_url: "{{ $externalURL }}/user/notify/schedule-misfired.md"
 
-      - alert: NotifyScheduleQuarantined
+      - alert: NotifyScheduleMisfired
         expr: max(notify_schedules{state="quarantined"}) > 0
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: quarantine}
         annotations:
           summary: "{{ $value }} schedules are quarantined"
           description: >-
             Unusable schedules have been stopped so that they do not block the others.
           runbook_url: "{{ $externalURL }}/user/notify/schedule-quarantined.md"
-
-      # Schedules that are in the backup copy but not in Redis, when Redis no longer knows that copy.
-      - alert: NotifySchedulesLost
-        expr: max(notify_schedules{state="lost"}) > 0
-        labels: {severity: page}
-        annotations:
-          summary: "Redis has lost {{ $value }} schedules"
-          description: >-
-            They no longer fire. On the beat's host, run: notify schedule apply --copy --yes
-          runbook_url: "{{ $externalURL }}/user/notify/schedules.md"
 
       # Two nightly backups in a row have failed or did not run.
       - alert: NotifyBackupOld
@@ -693,18 +639,6 @@ groups:
 
   - name: notify-api
     rules:
-      # While any host's API is up, NotifyProcessDown covers the others.
-      - alert: NotifyApiDown
-        expr: max(up{job="notify",process="api"}) == 0
-        for: 3m
-        labels: {severity: page}
-        annotations:
-          summary: "the HTTP API is down"
-          description: >-
-            Applications cannot send over HTTP, providers cannot post receipts, and the console is
-            unavailable. Notifications that were already accepted are still sent.
-          runbook_url: "{{ $externalURL }}/user/notify/api-down.md"
-
       # More than 5% and more than five. Grouped by route, so that many successful lookups cannot hide
       # failing sends. The short window resolves the alert soon after the last failure.
       - alert: NotifyApiErrors
@@ -713,7 +647,7 @@ groups:
           > sum by (method, route) (increase(notify_http_requests_total{app="api"}[10m])) / 20
           and sum by (method, route) (increase(notify_http_requests_total{app="api",status=~"5.."}[2m])) > 0
         for: 6m
-        labels: {severity: page}
+        labels: {severity: page, problem: errors}
         annotations:
           summary: "the API returns errors for {{ $labels.method }} {{ $labels.route }}"
           description: >-
@@ -722,13 +656,13 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/api-errors.md"
 
       # A response normally takes milliseconds, and less than a second for a full batch.
-      - alert: NotifyApiSlow
+      - alert: NotifyApiErrors
         expr: >-
           sum by (route) (increase(notify_http_request_seconds_count{app="api"}[10m]))
           - sum by (route) (increase(notify_http_request_seconds_bucket{app="api",le="1.0"}[10m])) > 5
           > sum by (route) (increase(notify_http_request_seconds_count{app="api"}[10m])) / 20
         for: 6m
-        labels: {severity: ticket}
+        labels: {severity: ticket, problem: slow}
         annotations:
           summary: "the API takes more than a second for {{ $labels.route }}"
           description: >-
@@ -749,11 +683,74 @@ groups:
 
   - name: notify-processes
     rules:
-      # If no other process does its work, the alert for that work fires first and inhibits this one.
+      # A restart takes seconds. Paused workers have their own alert.
+      - alert: NotifyProcessDown
+        expr: >-
+          max by (channel, priority) (notify_queue_consumers{role="work"}) == 0
+          unless on (channel, priority) min by (channel, priority) (notify_paused) == 1
+        for: 3m
+        labels: {severity: page, problem: worker}
+        annotations:
+          summary: "{{ $labels.channel }} {{ $labels.priority }}: the queue has no consumer"
+          description: >-
+            No worker consumes the {{ $labels.channel }} {{ $labels.priority }} queue. Its messages are
+            safe, but they are not being sent.
+          runbook_url: "{{ $externalURL }}/user/notify/no-consumer.md"
+
+      # A page, because nobody is suppressed for a bounce or a complaint meanwhile.
+      - alert: NotifyProcessDown
+        expr: >-
+          min(max by (role) (notify_queue_consumers{role=~"dead|receipts|inbox|replies"})) == 0
+          unless on () max(notify_archive_up) == 0
+        for: 3m
+        labels: {severity: page, problem: archiver}
+        annotations:
+          summary: "no archiver is running"
+          description: >-
+            The queue notify.dead, notify.receipts, notify.inbox or notify.replies has no consumer.
+            Without an archiver,
+            bounces and complaints suppress nobody, workflows fall back as if nothing was delivered,
+            inbox items and callbacks wait, and records are dropped beyond archive.max_backlog.
+          runbook_url: "{{ $externalURL }}/user/notify/archiver-stopped.md"
+
+      - alert: NotifyProcessDown
+        expr: sum(notify_beat_leading) == 0 or absent(notify_beat_leading)
+        for: 3m
+        labels: {severity: page, problem: beat}
+        annotations:
+          summary: "no beat is the leader"
+          description: >-
+            No schedule fires. Either no beat is running, or none can get the lock in Redis.
+          runbook_url: "{{ $externalURL }}/user/notify/beat-without-leader.md"
+
+      # While any host's API is up, the problem "scrape" covers the others.
+      - alert: NotifyProcessDown
+        expr: max(up{job="notify",process="api"}) == 0
+        for: 3m
+        labels: {severity: page, problem: api}
+        annotations:
+          summary: "the HTTP API is down"
+          description: >-
+            Applications cannot send over HTTP, providers cannot post receipts, and the console is
+            unavailable. Notifications that were already accepted are still sent.
+          runbook_url: "{{ $externalURL }}/user/notify/api-down.md"
+
+      - alert: NotifyProcessDown
+        expr: time() - max(notify_exporter_last_look_timestamp_seconds) > 120 or absent(notify_exporter_last_look_timestamp_seconds)
+        for: 2m
+        labels: {severity: page, problem: exporter}
+        annotations:
+          summary: "no exporter is polling RabbitMQ and Redis"
+          description: >-
+            No exporter has polled for four minutes. The alerts for queues, heartbeats, RabbitMQ and
+            Redis have no data, and no heartbeats are published.
+          runbook_url: "{{ $externalURL }}/user/notify/exporter-blind.md"
+
+      # If no other process does its work, the rule for that work fires first and inhibits this one.
       - alert: NotifyProcessDown
         expr: up{job="notify"} == 0
         for: 4m
-        labels: {severity: page}
+        labels: {severity: page, problem: scrape}
         annotations:
           summary: "{{ $labels.process }} on {{ $labels.instance }} is down"
           description: >-
@@ -807,16 +804,63 @@ groups:
             all of them, or a changed configuration was not loaded everywhere.
           runbook_url: "{{ $externalURL }}/user/notify/versions-differ.md"
 
-      - alert: NotifyExporterBlind
-        expr: time() - max(notify_exporter_last_look_timestamp_seconds) > 120 or absent(notify_exporter_last_look_timestamp_seconds)
-        for: 2m
+  - name: notify-clusters
+    # For a Redis Cluster or several hosts. These rules are silent on a single host.
+    rules:
+      # A failover takes less than this, and the shard then has its new primary's name.
+      - alert: NotifyLedgerShardDown
+        expr: max by (shard) (notify_ledger_shard_up) == 0
+        for: 1m
         labels: {severity: page}
         annotations:
-          summary: "no exporter is polling RabbitMQ and Redis"
+          summary: "the ledger's shard {{ $labels.shard }} is down"
           description: >-
-            No exporter has polled for four minutes. The alerts for queues, heartbeats, RabbitMQ and
-            Redis have no data, and no heartbeats are published.
-          runbook_url: "{{ $externalURL }}/user/notify/exporter-blind.md"
+            A shard of the ledger's cluster does not respond, or lacks its replicas. Its share of the
+            notifications waits in delay queues, and the others are sent.
+          runbook_url: "{{ $externalURL }}/user/notify/shard-down.md"
+
+      - alert: NotifyRedisMemory
+        expr: >-
+          max by (shard) (notify_ledger_shard_memory_used_bytes / (notify_ledger_shard_memory_max_bytes > 0))
+          > 0.7 <= 0.9
+        for: 5m
+        labels: {severity: ticket, problem: shard}
+        annotations: &shard
+          summary: "Redis shard {{ $labels.shard }} has used {{ $value | humanizePercentage }} of its memory"
+          description: >-
+            At 100%, the shard rejects writes, and its share of the notifications is not sent.
+          runbook_url: "{{ $externalURL }}/user/notify/redis-memory.md"
+      - alert: NotifyRedisMemory
+        expr: >-
+          max by (shard) (notify_ledger_shard_memory_used_bytes / (notify_ledger_shard_memory_max_bytes > 0))
+          > 0.9
+        for: 1m
+        labels: {severity: page, problem: shard}
+        annotations: *shard
+
+      # Adds the shard's name to the problem "unreviewed".
+      - alert: NotifyRedisRestore
+        expr: >-
+          max by (shard) (notify_ledger_shard_loss_timestamp_seconds) > time() - 3600
+          unless on () max(notify_redis_loss_unreviewed) == 0
+        labels: {severity: ticket, problem: shard}
+        annotations:
+          summary: "Redis shard {{ $labels.shard }} was restored or has lost data"
+          description: >-
+            Duplicates are possible among its ids. Find the cause, and run "notify recover --yes".
+          runbook_url: "{{ $externalURL }}/user/notify/redis-restore.md"
+
+      # During a handover, both beats may briefly report being the leader.
+      - alert: NotifyTwoLeaders
+        expr: sum(notify_beat_leading) > 1
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} beats are leaders at the same time"
+          description: >-
+            Each of them fires every schedule. Occurrence ids prevent duplicates, but whatever lets two
+            beats hold the lock may cause other problems.
+          runbook_url: "{{ $externalURL }}/user/notify/two-leaders.md"
 
   - name: notify-inhibition
     rules:
@@ -824,7 +868,7 @@ groups:
       # appear. If the cause itself inhibited them, they would page just after the recovery.
       - alert: NotifyInhibitor
         expr: >-
-          max by (cause, channel, priority) (label_replace(
+          max by (cause, problem, channel, priority) (label_replace(
           max_over_time(ALERTS{alertname=~"Notify.+",alertstate="firing",severity="page"}[3m]),
           "cause", "$1", "alertname", "(.+)"))
         labels: {severity: none}

@@ -86,6 +86,13 @@ def links(path: Path) -> set[str]:
     return set(re.findall(r"\]\(([^)/#:]+\.md)\)", path.read_text(encoding="utf-8")))
 
 
+def merged_alerts() -> dict[str, str]:
+    """The upgrade page's successor of each former alert, as ``Alert`` or ``Alert/problem``."""
+    text = MANUAL.with_name("upgrading-from-0.6.md").read_text(encoding="utf-8")
+    rows = re.findall(r"(?m)^\| `(Notify\w+)` \| `(Notify\w+)` \| `?(\w*)", text)
+    return {old: f"{new}/{problem}".rstrip("/") for old, new, problem in rows}
+
+
 def _blocks(text: str) -> Iterator[list[str]]:
     """Indented ones; a line that ends with a backslash goes on with the next."""
     text = re.sub(r"^```.*?^```$", "", text, flags=re.MULTILINE | re.DOTALL).replace("\\\n", "")

@@ -22,20 +22,14 @@ from typing import Any, Final
 import requests
 
 from notify.local.servers.ports import choose
-from tests.support.monitoring.promtool import RULES, RUNBOOKS, program
+from tests.support.monitoring.promtool import RULES, RUNBOOKS, condition_of, program
 from tests.support.waiting import PATIENCE, eventually
 
 SPEED: Final = 30
 _EVERY: Final = "500ms"
 _WINDOW: Final = re.compile(r"(?:(?<=\[)|(?<=offset ))(\d+)([smhd])\b")
 _UNITS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
-_AGES: Final = {
-    "NotifyHeartbeatSilent",
-    "NotifyQueueOld",
-    "NotifyArchiverLate",
-    "NotifyExporterBlind",
-    "NotifyCallbacksWait",
-}
+_AGES: Final = {"NotifySendingLate", "NotifyArchiverLate", "NotifyProcessDown"}
 # Not the 5,000 messages of the queue of the dead.
 _AGE: Final = re.compile(r"> (120|180|300|900|3600)\b")
 
@@ -146,10 +140,10 @@ class Witness:
         """The names of those that fire now."""
         firing = self._prometheus.alerts()
         for alert in firing:
-            name = alert["labels"]["alertname"]
+            name = condition_of(alert["labels"])
             if name not in self.seen:
                 self.seen[name] = [alert["labels"], alert["annotations"]]
-        return {alert["labels"]["alertname"] for alert in firing}
+        return {condition_of(alert["labels"]) for alert in firing}
 
     @contextmanager
     def watching(self) -> Iterator[None]:

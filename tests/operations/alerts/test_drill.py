@@ -36,7 +36,7 @@ from notify.testing.sandbox import Answer, Sandbox
 from tests.operations.alerts.prometheus import Witness, faster, running, shipped_rules
 from tests.support.deployment import Deployment, Process, sms
 from tests.support.monitoring.alertmanager import Alertmanager, running_alertmanager
-from tests.support.monitoring.promtool import RULES, alerts_of
+from tests.support.monitoring.promtool import RULES, condition_of, conditions_of
 from tests.support.monitoring.scrapes import samples, until_shown, value
 from tests.support.ports import first_of
 from tests.support.rabbitmq.amqp_client import connect, drop
@@ -85,6 +85,8 @@ heartbeat_every = "2s"
 [archive]
 max_backlog = 1000
 """
+# These need a cluster, or a Redis that stays full. Their alerts fire here for other problems.
+ONLY_IN_CASES = {"NotifyRedisMemory/shard", "NotifyRedisRestore/shard", "NotifyRedisMemory/full"}
 STARTED = "process_start_time_seconds"
 # The port of a second beat on this host.
 STRANGER = 23
@@ -127,7 +129,7 @@ class Stage:
         """The names of the alerts that Alertmanager has sent to "page" or "ticket"."""
         posts = self.deployment.sandbox.received(f"/hook/{receiver}")
         return {
-            alert["labels"]["alertname"]
+            condition_of(alert["labels"])
             for post in posts
             for alert in json.loads(post.body)["alerts"]
         }
@@ -235,22 +237,22 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     with an_archive_that_is_locked(stage):
         stage.see(records_pile_up, seconds=120)
         stage.see(a_worker_is_killed, the_topology_is_damaged, seconds=60)
-        stage.witness.until("NotifyArchiveAway", "NotifyArchiverLate", seconds=60)
-    stage.witness.until("NotifyCallbacksWait", seconds=90)
+        stage.witness.until("NotifyArchiveAway", "NotifyArchiverLate/queues", seconds=60)
+    stage.witness.until("NotifyArchiverLate/callbacks", seconds=90)
     stage.see(the_archiver_stops)
     the_beat_comes_back(stage, planned)
-    stage.witness.until("NotifyQueueGrows", "NotifyVersionsDiffer", seconds=150)
-    stage.witness.until("NotifyReceiptsSilent", seconds=150)
+    stage.witness.until("NotifySendingLate/growth", "NotifyVersionsDiffer", seconds=150)
+    stage.witness.until("NotifyReceiptsMissed/silence", seconds=150)
     stage.see(backups_have_stopped)
     stage.see(an_application_sends)
     redis_is_in_trouble(stage)
     rabbitmq_is_in_trouble(stage)
-    stage.witness.until("NotifyApiErrors", "NotifyApiSlow", seconds=60)
+    stage.witness.until("NotifyApiErrors/errors", "NotifyApiErrors/slow", seconds=60)
     stage.see(the_api_is_killed, nobody_leads, nobody_looks)
     stage.see(no_shard_answers)
     stage.blind.until("NotifyNothingScraped")
     seen = stage.witness.seen | stage.blind.seen
-    assert seen.keys() == alerts_of(RULES.read_text()).keys()
+    assert seen.keys() | ONLY_IN_CASES == conditions_of(RULES.read_text())
     for name, (_, annotations) in seen.items():
         assert "<error" not in "".join(annotations.values()), name
         assert "<no value>" not in "".join(annotations.values()), name
@@ -297,12 +299,12 @@ def a_person_is_flooded(stage: Stage) -> None:
     write_workflow(stage.deployment.directory / "config", "flood", 'steps = [{ send = ["sms"] }]')
     with Client(load_settings(environ=stage.deployment.environ)) as client:
         client.send_to("nobody", "flood", {"code": "7"})  # their second run
-    stage.witness.until("NotifyFloodCapped", seconds=60)
+    stage.witness.until("NotifyCapped/flood", seconds=60)
 
 
 def an_sms_is_capped(stage: Stage) -> None:
     stage.deployment.send(sms(recipient="+2348031234567"))
-    stage.witness.until("NotifySmsCapped", seconds=60)
+    stage.witness.until("NotifyCapped/country", seconds=60)
 
 
 def one_sender_is_in_trouble(stage: Stage) -> None:
@@ -311,7 +313,7 @@ def one_sender_is_in_trouble(stage: Stage) -> None:
     texts = [sms(recipient=number) for _ in range(10)]
     deployment.send(*texts)
     deployment.cli("providers", "disable", "webhook", "crm")
-    stage.witness.until("NotifyPurposeDown", "NotifyProviderRefuses", seconds=60)
+    stage.witness.until("NotifyProviderDown/purpose", "NotifyProviderDown/refusals", seconds=60)
     deployment.cli("providers", "enable", "webhook", "crm")
     for each in texts:
         deployment.until_sent(each.id)
@@ -348,7 +350,7 @@ def accept_replies(deployment: Deployment) -> str:
 
 def a_reply_has_no_sender(stage: Stage, url: str) -> None:
     requests.post(url, json={"type": "reply", "text": "STOP"}, timeout=30).raise_for_status()
-    stage.witness.until("NotifyReplyUnreadable", seconds=90)
+    stage.witness.until("NotifyReceiptsMissed/reply", seconds=90)
 
 
 def the_last_receipts_come(stage: Stage) -> None:
@@ -369,8 +371,8 @@ def the_last_receipts_come(stage: Stage) -> None:
         stage.hook("filtered", Answer(), count=30)
         for state in (ReceiptState.UNDELIVERED, ReceiptState.OPTED_OUT) * 15:
             publisher.publish(RECEIPTS, encode_receipt(replace(receipt, state=state)))
-        rates = "NotifyUndeliveredHigh", "NotifyComplaintsHigh"
-        stage.witness.until("NotifyReceiptStatusUnknown", *rates, seconds=90)
+        rates = "NotifyDeliveryRates/undelivered", "NotifyDeliveryRates/complaints"
+        stage.witness.until("NotifyReceiptsMissed/status", *rates, seconds=90)
 
         def counted() -> bool:
             publisher.publish(RECEIPTS, encode_receipt(receipt))
@@ -390,7 +392,7 @@ def records_pile_up(stage: Stage) -> list[str]:
     many = (Notification(channel="webhook", recipient=url, data=n) for n in range(1150))
     with Client(stage.deployment.settings) as client:
         assert not [each for each in client.send_many(many) if each.error]
-    return ["NotifyRecordsWait", "NotifyRecordsDropped"]
+    return ["NotifyArchiverLate/records", "NotifyArchiverLate/dropped"]
 
 
 def a_stranger_joins(stage: Stage) -> list[str]:
@@ -421,7 +423,7 @@ def gateways_fail(stage: Stage) -> list[str]:
         text = sms(recipient=SLOW_GATEWAY, priority="urgent")
         stage.deployment.publish_raw(Envelope(notification=text, first_queued=late))
         time.sleep(0.3)  # No more than the worker delivers.
-        return "NotifyUrgentLate" in stage.notified("page")
+        return "NotifySendingLate/latency" in stage.notified("page")
 
     eventually(late_ones_page, "a page about late texts", 90)
     # Nothing pages once they are delivered.
@@ -430,15 +432,15 @@ def gateways_fail(stage: Stage) -> list[str]:
     texts = [sms(recipient=BROKEN_GATEWAY, priority=p) for p in ("urgent", "normal") * 8]
     stage.deployment.send(*texts)
     threading.Thread(target=flood, args=[stage], daemon=True).start()
-    down = ["NotifyProviderDown", "NotifyWorkerPaused", "NotifyHeartbeatSilent"]
-    return [*down, "NotifyQueueOld"]
+    down = ["NotifyProviderDown/breaker", "NotifyWorkerPaused", "NotifySendingLate/heartbeat"]
+    return [*down, "NotifySendingLate/age"]
 
 
 def the_gateway_is_one_page(stage: Stage) -> None:
-    effects = {"NotifyHeartbeatSilent", "NotifyQueueOld"}
+    effects = {"NotifySendingLate/heartbeat", "NotifySendingLate/age"}
     stage.alertmanager.until({"NotifyWorkerPaused"}, effects, 'channel="sms"')
     eventually(lambda: "NotifyWorkerPaused" in stage.notified("page"), "the page", 60)
-    eventually(lambda: "NotifyProviderDown" in stage.notified("ticket"), "the ticket", 60)
+    eventually(lambda: "NotifyProviderDown/breaker" in stage.notified("ticket"), "the ticket", 60)
 
 
 def flood(stage: Stage) -> None:
@@ -446,7 +448,7 @@ def flood(stage: Stage) -> None:
     with Client(stage.deployment.settings) as client:
         for _ in client.send_many(sms(recipient=BROKEN_GATEWAY) for _ in range(1100)):
             pass
-        while "NotifyQueueGrows" not in stage.witness.seen and not stage.over.wait(0.5):
+        while "NotifySendingLate/growth" not in stage.witness.seen and not stage.over.wait(0.5):
             for _ in client.send_many(sms(recipient=BROKEN_GATEWAY) for _ in range(2)):
                 pass
 
@@ -459,13 +461,13 @@ def letters_die(stage: Stage) -> list[str]:
     stage.deployment.send(one)
     stage.deployment.until_sent("same")
     stage.deployment.send(one.evolve(data=2))
-    return ["NotifyDeadLetters", "NotifyUnknownOutcomes", "NotifyUnexpectedLetters"]
+    return ["NotifyDeadLetters/many", "NotifyUnknownOutcomes", "NotifyDeadLetters/unexpected"]
 
 
 def a_worker_is_killed(stage: Stage) -> list[str]:
     stage.kill("worker-webhook-urgent")
-    stage.witness.until("NotifyNoConsumer")
-    return ["NotifyProcessDown"]
+    stage.witness.until("NotifyProcessDown/worker")
+    return ["NotifyProcessDown/scrape"]
 
 
 def the_topology_is_damaged(stage: Stage) -> list[str]:
@@ -483,9 +485,8 @@ def the_topology_is_damaged(stage: Stage) -> list[str]:
     stage.hook("busy", Answer(status=503), count=4)
     return [
         "NotifyDelayQueueStuck",
-        "NotifyRungStuck",
-        "NotifyQueueMissing",
-        "NotifyQueueRecreated",
+        "NotifyQueueMissing/missing",
+        "NotifyQueueMissing/recreated",
     ]
 
 
@@ -501,7 +502,7 @@ def an_archive_that_is_locked(stage: Stage) -> Iterator[None]:
 
 def the_archiver_stops(stage: Stage) -> list[str]:
     stage.processes["archiver"].stop()
-    return ["NotifyArchiverStopped"]
+    return ["NotifyProcessDown/archiver"]
 
 
 def a_schedule_breaks(stage: Stage) -> list[str]:
@@ -510,7 +511,7 @@ def a_schedule_breaks(stage: Stage) -> list[str]:
     with closing(redis.Redis.from_url(stage.deployment.settings.redis.url)) as server:
         server.hset("drill:beat:broken", "definition", "nonsense")
     stage.schedule("often", *stage.hook_to("often"), "--every", "2s", "--grace", "30s")
-    return ["NotifyScheduleQuarantined"]
+    return ["NotifyScheduleMisfired/quarantine"]
 
 
 def a_beat_is_killed(stage: Stage) -> datetime:
@@ -528,7 +529,7 @@ def the_beat_comes_back(stage: Stage, planned: datetime) -> None:
     eventually(lambda: datetime.now(UTC) > late, "a minute and more", 90)
     # This beat counts what is late and missed, so it must live until Prometheus has seen that.
     stage.start("beat")
-    stage.witness.until("NotifyScheduleLate", "NotifyScheduleMisfired")
+    stage.witness.until("NotifyScheduleMisfired/late", "NotifyScheduleMisfired/missed")
     for _ in range(3):
         stage.kill("beat")
         stage.start("beat")
@@ -545,23 +546,27 @@ def redis_is_in_trouble(stage: Stage) -> None:
     with closing(redis.Redis.from_url(stage.deployment.settings.redis.url)) as server:
         used = int(server.info("memory")["used_memory"])
         server.config_set("maxmemory", int(used / 0.8))
-        stage.witness.until("NotifyRedisMemory")
+        stage.witness.until("NotifyRedisMemory/usage")
         server.config_set("maxmemory-policy", "allkeys-random")
         server.config_set("maxmemory", int(server.info("memory")["used_memory"]) + 500_000)
         for n in range(200):
             server.set(f"filler:{n}", "x" * 10_000)
-        stage.witness.until("NotifyRedisEvicts")
+        stage.witness.until("NotifyRedisMemory/eviction")
         server.config_set("maxmemory", 0)
         server.flushall()
-        stage.witness.until("NotifyLedgerLostKeys", "NotifySchedulesLost", "NotifyConsentLost")
+        stage.witness.until(
+            "NotifyRedisRestore/unreviewed",
+            "NotifyRedisRestore/schedules",
+            "NotifyRedisRestore/hold",
+        )
     ended = stage.deployment.run("consent", "end-wait", "--yes")
     assert ended.returncode == 0, ended.stderr
     stage.hook("slow", Answer(delay=4.0), count=1)
     eventually(lambda: stage.deployment.sandbox.received("/hook/slow0"), "the request")
     os.kill(stage.servers.redis_pid, signal.SIGSTOP)
     try:
-        stage.witness.until("NotifyRedisDown", "NotifyOutcomesHeld")
-        stage.alertmanager.until(set(), {"NotifyOutcomesHeld"}, 'channel=~".+"', 'queue=""')
+        stage.witness.until("NotifyRedisDown", "NotifyWritesFail/outcomes")
+        stage.alertmanager.until(set(), {"NotifyWritesFail/outcomes"}, 'channel=~".+"', 'queue=""')
     finally:
         os.kill(stage.servers.redis_pid, signal.SIGCONT)
 
@@ -573,7 +578,7 @@ def rabbitmq_is_in_trouble(stage: Stage) -> None:
     received = stage.deployment.sandbox.received
     eventually(lambda: any(received(f"/hook/late{n}") for n in range(8)), "a request")
     with alarm(stage.servers):
-        stage.witness.until("NotifyBrokerAlarm", "NotifyPublishingFails", seconds=60)
+        stage.witness.until("NotifyBrokerAlarm", "NotifyWritesFail/publishes", seconds=60)
     stage.servers.stop_broker(kill=True)
     stage.witness.until("NotifyBrokerDown")
 
@@ -609,19 +614,19 @@ def an_application_sends(stage: Stage) -> list[str]:
 
 def the_api_is_killed(stage: Stage) -> list[str]:
     stage.kill("api")
-    return ["NotifyApiDown"]
+    return ["NotifyProcessDown/api"]
 
 
 def nobody_leads(stage: Stage) -> list[str]:
     for name in ("beat", "stranger"):
         stage.kill(name)
-    return ["NotifyNoLeader"]
+    return ["NotifyProcessDown/beat"]
 
 
 def nobody_looks(stage: Stage) -> list[str]:
-    stage.witness.until("NotifyNoLeader")
+    stage.witness.until("NotifyProcessDown/beat")
     stage.kill("exporter")
-    return ["NotifyExporterBlind"]
+    return ["NotifyProcessDown/exporter"]
 
 
 def no_shard_answers(stage: Stage) -> list[str]:

@@ -22,7 +22,7 @@ from tests.support.monitoring.alert_cases import (
     WORK,
 )
 from tests.support.monitoring.alertmanager import running_alertmanager
-from tests.support.monitoring.promtool import RULES, alerts_of, promtool
+from tests.support.monitoring.promtool import RULES, condition_of, labels_of, promtool, rule_labels
 
 MINUTES = 25
 DOWN, RAISED, GONE = "1x4 0x9 1x10", "0x4 1x9 0x10", "1x4 stale _x9 1x10"
@@ -55,13 +55,23 @@ OUTAGES = {
     | HELD
     | UNARCHIVED
     | {"notify_redis_up": DOWN, "notify_beat_leading": DOWN},
+    "NotifyRedisMemory/full": PAUSED
+    | HELD
+    | UNARCHIVED
+    | {
+        "notify_redis_memory_used_bytes": "10x4 100x9 10x10",
+        "notify_redis_memory_max_bytes": "100x25",
+        "notify_beat_leading": DOWN,
+    },
     "NotifyBrokerDown": STALLED | UNPUBLISHED | {"notify_broker_up": DOWN},
     "NotifyBrokerAlarm": STALLED | UNPUBLISHED | {"notify_broker_alarm": RAISED},
-    "NotifyQueueMissing": UNCONSUMED | UNPUBLISHED | {f"notify_queue_missing{{{WORK}}}": RAISED},
-    "NotifyNoConsumer": UNCONSUMED | {UP: DOWN},
-    "NotifyExporterBlind": UNSEEN | {UP: DOWN, API_UP: DOWN},
-    "NotifyArchiverStopped": UNARCHIVED | {'up{job="notify",process="archiver"}': DOWN},
-    "NotifyApiDown": {API_UP: DOWN},
+    "NotifyQueueMissing/missing": UNCONSUMED
+    | UNPUBLISHED
+    | {f"notify_queue_missing{{{WORK}}}": RAISED},
+    "NotifyProcessDown/worker": UNCONSUMED | {UP: DOWN},
+    "NotifyProcessDown/exporter": UNSEEN | {UP: DOWN, API_UP: DOWN},
+    "NotifyProcessDown/archiver": UNARCHIVED | {'up{job="notify",process="archiver"}': DOWN},
+    "NotifyProcessDown/api": {API_UP: DOWN},
     "NotifyNothingScraped": UNSEEN | {UP: GONE},
 }
 
@@ -96,7 +106,7 @@ def test_only_the_cause_pages_and_nothing_after_its_end(cause: str, tmp_path: Pa
         for minute, alerts in minutes.items():
             manager.add([{"labels": labels} for labels in alerts])
             sent = {cause} if minute < 15 else set()
-            muted = {each["alertname"] for each in alerts if each["severity"] == "page"} - sent
+            muted = {condition_of(each) for each in alerts if each["severity"] == "page"} - sent
             assert muted or minute != 14
             manager.until(sent, muted)
             now = datetime.now(UTC).isoformat()
@@ -107,15 +117,19 @@ def test_a_paused_channel_does_not_mute_another(tmp_path: Path) -> None:
     sms = {"channel": "sms", "priority": "urgent"}
     alerts = [
         sms | {"alertname": "NotifyInhibitor", "cause": "NotifyWorkerPaused"},
-        sms | {"alertname": "NotifyQueueOld", "severity": "page"},
-        sms | {"alertname": "NotifyHeartbeatSilent", "severity": "page", "channel": "email"},
+        sms | labels_of("NotifySendingLate/age") | {"severity": "page"},
+        sms | labels_of("NotifySendingLate/heartbeat") | {"severity": "page", "channel": "email"},
     ]
     with running_alertmanager(tmp_path / "alertmanager", "http://127.0.0.1:1") as manager:
         manager.add([{"labels": labels} for labels in alerts])
-        manager.until({"NotifyHeartbeatSilent"}, {"NotifyQueueOld"})
+        manager.until({"NotifySendingLate/heartbeat"}, {"NotifySendingLate/age"})
 
 
 def test_alertmanager_names_only_alerts_that_exist() -> None:
     config = RULES.with_name("alertmanager.yml").read_text(encoding="utf-8")
-    names = "|".join(re.findall(r'"Notify\(?([\w|]+)', config)).split("|")
-    assert {f"Notify{name}" for name in names} <= alerts_of(RULES.read_text()).keys()
+    rules = rule_labels(RULES.read_text(encoding="utf-8"))
+    for names, problems in re.findall(r'"Notify\(?([\w|]+)(?:.*problem\W+([\w|]+))?', config):
+        alerts = {f"Notify{name}" for name in names.split("|")}
+        named = [each for each in rules if each["alertname"] in alerts]
+        assert {each["alertname"] for each in named} == alerts
+        assert set(problems.split("|")) - {""} <= {each.get("problem") for each in named}

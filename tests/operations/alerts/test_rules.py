@@ -4,10 +4,20 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.manual import merged_alerts
 from tests.support.monitoring.alert_cases import CASES
-from tests.support.monitoring.promtool import RULES, RUNBOOKS, alerts_of, as_tests, promtool
+from tests.support.monitoring.promtool import (
+    RULES,
+    RUNBOOKS,
+    alerts_of,
+    as_tests,
+    conditions_of,
+    promtool,
+    rule_labels,
+)
 
-ALERTS = alerts_of(RULES.read_text(encoding="utf-8"))
+TEXT = RULES.read_text(encoding="utf-8")
+ALERTS, CONDITIONS = alerts_of(TEXT), conditions_of(TEXT)
 
 
 def test_prometheus_reads_the_rules_and_the_configuration() -> None:
@@ -30,7 +40,7 @@ def test_a_wrong_expectation_is_noticed(tmp_path: Path) -> None:
     assert promtool("test", "rules", *paths).returncode != 0
 
 
-@pytest.mark.parametrize("alert", sorted(ALERTS))
+@pytest.mark.parametrize("alert", sorted(CONDITIONS))
 def test_each_alert_has_a_case_for_firing_and_one_for_silence(alert: str) -> None:
     cases = [case for case in CASES if case.alert == alert]
     assert any(case.fires for case in cases)
@@ -38,7 +48,16 @@ def test_each_alert_has_a_case_for_firing_and_one_for_silence(alert: str) -> Non
 
 
 def test_no_case_is_about_an_alert_that_is_gone() -> None:
-    assert {case.alert for case in CASES} == ALERTS.keys()
+    assert {case.alert for case in CASES} == CONDITIONS
+
+
+def test_the_upgrade_page_names_successors_that_exist() -> None:
+    assert set() < set(merged_alerts().values()) <= CONDITIONS
+
+
+def test_no_two_rules_can_yield_the_same_labels() -> None:
+    labels = [frozenset(each.items()) for each in rule_labels(TEXT)]
+    assert len(set(labels)) == len(labels)
 
 
 def test_what_people_read_is_complete(tmp_path: Path) -> None:
@@ -46,7 +65,7 @@ def test_what_people_read_is_complete(tmp_path: Path) -> None:
     firing = [case for case in CASES if case.fires]
     shown = promtool("test", "rules", *as_tests(firing, tmp_path, annotated=True))
     text = shown.stdout + shown.stderr
-    assert text.count("description=") == len(firing)
+    assert text.count("got:") == len(firing) <= text.count("description=")
     assert "<error" not in text
     assert "<no value>" not in text
     assert "NaN" not in text

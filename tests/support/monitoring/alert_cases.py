@@ -1,7 +1,8 @@
 """For each alert, what makes it fire, and what looks like it and must not.
 
 Series are written as promtool reads them, one value a minute from the first minute on: ``0x9`` is
-ten times 0, ``0+5x9`` counts up by five, ``_`` is a scrape that failed.
+ten times 0, ``0+5x9`` counts up by five, ``_`` is a scrape that failed. ``Alert/problem``
+names one condition of an alert that has several.
 """
 
 from collections.abc import Mapping
@@ -51,6 +52,7 @@ TARGET = 'job="notify",instance="h:9464",process="worker-sms-urgent"'
 API_UP = 'up{job="notify",instance="h:9475",process="api"}'
 SHARD = _labels(shard="10.0.1.2:6379")
 SHARD_LOSS = f"notify_ledger_shard_loss_timestamp_seconds{{{SHARD}}}"
+UNREVIEWED = "notify_redis_loss_unreviewed"
 SENDING = 'app="api",route="/v1/notifications"'
 API_FAILURES = f'notify_http_requests_total{{{SENDING},method="POST",status="503"}}'
 
@@ -95,28 +97,28 @@ _PAIRS: dict[str, Pair] = {
     "NotifyTemplateUnreadable": Pair(
         series=UNREADABLE, fires="1x10 2x9", silent="3x20", labels=_ticket(template="shipped")
     ),
-    "NotifyFloodCapped": Pair(
+    "NotifyCapped/flood": Pair(
         series=FLOOD, fires="1x10 2x9", silent="3x20", labels=_ticket(channel="sms")
     ),
-    "NotifySmsCapped": Pair(
+    "NotifyCapped/country": Pair(
         series=CAPPED, fires="1x10 2x9", silent="3x20", labels=_ticket(country="NG")
     ),
     "NotifyWorkerPaused": Pair(
         series=f"notify_paused{{{SMS}}}", fires="1x20", silent="1x3 0x16", labels=URGENT_PAGE
     ),
-    "NotifyProviderDown": Pair(
+    "NotifyProviderDown/breaker": Pair(
         series='notify_breaker_open{channel="sms",provider="texts"}',
         fires="1x20",
         silent="1x3 0x3 1x3 0x9",
         labels=_ticket(channel="sms", provider="texts"),
     ),
-    "NotifyPurposeDown": Pair(
+    "NotifyProviderDown/purpose": Pair(
         series='notify_purpose_down{channel="sms",provider="texts"}',
         fires="1x20",
         silent="0x18 1x1",
         labels=_page(channel="sms", provider="texts"),
     ),
-    "NotifyProviderRefuses": Pair(
+    "NotifyProviderDown/refusals": Pair(
         series=REFUSED,
         fires="0+6x40",
         silent="0+4x40",
@@ -124,7 +126,7 @@ _PAIRS: dict[str, Pair] = {
         labels=_ticket(channel="sms", provider="acme"),
         at="40m",
     ),
-    "NotifyOutcomesHeld": Pair(
+    "NotifyWritesFail/outcomes": Pair(
         series=f"notify_held{{{SMS}}}", fires="3x20", silent="0x4 3 0x14", labels=URGENT_PAGE
     ),
     "NotifyUnknownOutcomes": Pair(
@@ -136,23 +138,23 @@ _PAIRS: dict[str, Pair] = {
     "NotifyArchiveAway": Pair(
         series="notify_archive_up", fires="0x20", silent="0x3 1x16", labels=_page()
     ),
-    "NotifyUnexpectedLetters": Pair(
+    "NotifyDeadLetters/unexpected": Pair(
         series='notify_dead_letters_total{channel="sms",reason="poison"}',
         fires="0x10 1x9",
         silent="7x20",
         labels=_ticket(reason="poison"),
     ),
-    "NotifyRecordsWait": Pair(
+    "NotifyArchiverLate/records": Pair(
         series="notify_records_moved_total",
         fires="7x20",
         silent="0+50x20",
         labels=_ticket(),
         beside={"notify_records_waiting": "30x20"},
     ),
-    "NotifyRecordsDropped": Pair(
+    "NotifyArchiverLate/dropped": Pair(
         series="notify_records_dropped_total", fires="0x15 100x4", silent="100x20", labels=_ticket()
     ),
-    "NotifyRedisEvicts": Pair(
+    "NotifyRedisMemory/eviction": Pair(
         series="notify_redis_evicted_keys_total", fires="0x15 9x4", silent="9x20", labels=_page()
     ),
     "NotifyRedisDown": Pair(
@@ -175,10 +177,34 @@ _PAIRS: dict[str, Pair] = {
         silent="1x10 0 1x8",
         labels=_page(shard="10.0.1.2:6379"),
     ),
-    "NotifyLedgerLostKeys": Pair(
-        series="notify_ledger_losses_total", fires="0x10 1x9", silent="1x20", labels=_page()
+    "NotifyRedisRestore/unreviewed": Pair(
+        series=UNREVIEWED, fires="0x10 1x9", silent="1x19 0", labels=_ticket()
     ),
-    "NotifyConsentLost": Pair(
+    "NotifyRedisRestore/shard": Pair(
+        series=UNREVIEWED,
+        fires="0x10 1x9",
+        silent="1x19 0",
+        beside={SHARD_LOSS: "_x11 660x9"},
+        labels=_ticket(shard="10.0.1.2:6379"),
+    ),
+    "NotifyRedisMemory/shard": Pair(
+        series=f"notify_ledger_shard_memory_used_bytes{{{SHARD}}}",
+        fires="80x20",
+        silent="60x20",
+        beside={f"notify_ledger_shard_memory_max_bytes{{{SHARD}}}": "100x20"},
+        labels=_ticket(shard="10.0.1.2:6379"),
+    ),
+    "NotifyRedisMemory/full": Pair(
+        series="notify_redis_memory_used_bytes",
+        fires="499500000x20",
+        silent="490000000x20",
+        beside={"notify_redis_memory_max_bytes": "500000000x20"},
+        labels=_page(),
+    ),
+    "NotifyArchiveRestored": Pair(
+        series="notify_archive_restored", fires="0x10 1x9", silent="1x19 0", labels=_page()
+    ),
+    "NotifyRedisRestore/hold": Pair(
         series="notify_consent_wait_seconds",
         fires="0x9 60+60x10",
         silent="0x17 60 120 180",
@@ -193,28 +219,25 @@ _PAIRS: dict[str, Pair] = {
         silent="0x20",
         labels=_page(node="rabbit@a", kind="disk"),
     ),
-    "NotifyPublishingFails": Pair(
+    "NotifyWritesFail/publishes": Pair(
         series='notify_publishes_total{outcome="unconfirmed"}',
         fires="0+3x20",
         silent="0x9 2x10",
         labels=_page(outcome="unconfirmed"),
     ),
-    **dict.fromkeys(
-        ("NotifyDelayQueueStuck", "NotifyRungStuck"),
-        Pair(
-            series=f'notify_queue_messages{{{DELAY_QUEUE},state="held_back"}}',
-            fires="4x20",
-            silent="4x3 0 4x3 0 4x3 0x7",
-            labels=_ticket(queue="notify.delay.normal.5s"),
-        ),
+    "NotifyDelayQueueStuck": Pair(
+        series=f'notify_queue_messages{{{DELAY_QUEUE},state="held_back"}}',
+        fires="4x20",
+        silent="4x3 0 4x3 0 4x3 0x7",
+        labels=_ticket(queue="notify.delay.normal.5s"),
     ),
-    "NotifyQueueMissing": Pair(
+    "NotifyQueueMissing/missing": Pair(
         series=f"notify_queue_missing{{{WORK}}}",
         fires="1x20",
         silent="0x20",
         labels=_page(queue="notify.sms.urgent", channel="sms", priority="urgent"),
     ),
-    "NotifyQueueRecreated": Pair(
+    "NotifyQueueMissing/recreated": Pair(
         series=f"notify_queue_recreated{{{WORK}}}", fires="1x20", silent="0x20", labels=_page()
     ),
     "NotifyTwoLeaders": Pair(
@@ -224,26 +247,26 @@ _PAIRS: dict[str, Pair] = {
         beside={'notify_beat_leading{instance="a:9471"}': "1x20"},
         labels=_ticket(),
     ),
-    "NotifyScheduleLate": Pair(
+    "NotifyScheduleMisfired/late": Pair(
         series="notify_schedule_lag_seconds_count",
         fires="0x10 2x9",
         silent="0x10 1x9",
         beside={'notify_schedule_lag_seconds_bucket{le="60.0"}': "0x10 1x9"},
         labels=_ticket(),
     ),
-    "NotifyScheduleMisfired": Pair(
+    "NotifyScheduleMisfired/missed": Pair(
         series='notify_schedule_occurrences_total{outcome="missed"}',
         fires="0x10 1x9",
         silent="3x20",
         labels=_ticket(outcome="missed"),
     ),
-    "NotifyScheduleQuarantined": Pair(
+    "NotifyScheduleMisfired/quarantine": Pair(
         series='notify_schedules{state="quarantined"}',
         fires="1x20",
         silent="0x20",
         labels=_ticket(),
     ),
-    "NotifySchedulesLost": Pair(
+    "NotifyRedisRestore/schedules": Pair(
         series='notify_schedules{state="lost"}',
         fires="2x20",
         silent="0x20",
@@ -255,7 +278,7 @@ _PAIRS: dict[str, Pair] = {
         silent="0.3x20",
         labels=_ticket(instance="a:9471"),
     ),
-    "NotifyProcessDown": Pair(
+    "NotifyProcessDown/scrape": Pair(
         series=f"up{{{TARGET}}}",
         fires="1x10 0x9",
         silent="1x17 0 1",
@@ -275,14 +298,14 @@ _PAIRS: dict[str, Pair] = {
         labels=_ticket(),
         at="60m",
     ),
-    "NotifyApiDown": Pair(
+    "NotifyProcessDown/api": Pair(
         series=API_UP,
         fires="1x10 0x9",
         silent="1x20",
         beside={API_UP.replace("h:", "other:"): "0x20"},
         labels=_page(),
     ),
-    "NotifyApiErrors": Pair(
+    "NotifyApiErrors/errors": Pair(
         series=API_FAILURES,
         fires="0+10x20",
         silent="0+2x20",
@@ -293,7 +316,7 @@ _PAIRS: dict[str, Pair] = {
         },
         labels=_page(method="POST", route="/v1/notifications"),
     ),
-    "NotifyApiSlow": Pair(
+    "NotifyApiErrors/slow": Pair(
         series=f'notify_http_request_seconds_bucket{{{SENDING},le="1.0"}}',
         fires="0+90x20",
         silent="0+98x20",
@@ -312,7 +335,7 @@ _PAIRS: dict[str, Pair] = {
         silent=f"{15 * 86400}x20",
         labels=_ticket(application="shop"),
     ),
-    "NotifyExporterBlind": Pair(
+    "NotifyProcessDown/exporter": Pair(
         series="notify_exporter_last_look_timestamp_seconds",
         fires="0+60x10 600x9",
         silent="0+60x20",
@@ -345,71 +368,80 @@ def _more() -> list[Case]:
         return Case(alert=alert, what=what, series=series, at=at, fires=labels)
 
     return [
-        case("NotifyProviderRefuses", "is silent for one message's retries", {REFUSED: "0x9 9x10"}),
         case(
-            "NotifyProviderRefuses",
+            "NotifyProviderDown/refusals",
+            "is silent for one message's retries",
+            {REFUSED: "0x9 9x10"},
+        ),
+        case(
+            "NotifyProviderDown/refusals",
             "is silent for receivers of webhooks",
             {REFUSED.replace("sms", "webhook"): "0+9x20"},
         ),
         case(
-            "NotifyProviderRefuses",
+            "NotifyProviderDown/refusals",
             "fires for an account without credit",
             {REFUSED.replace("refused", "denied"): "0+2x20"},
             _ticket(channel="sms", provider="acme"),
         ),
         case(
-            "NotifyProviderDown",
+            "NotifyProviderDown/breaker",
             "pages for a push service",
             {'notify_breaker_open{channel="push",provider="ios"}': "1x20"},
             _page(channel="push", provider="ios"),
         ),
         case(
-            "NotifyHeartbeatSilent",
+            "NotifySendingLate/heartbeat",
             "fires for urgent",
             {f"{HEARTBEAT}{{{SMS}}}": "0+60x5 300x15"},
             URGENT_PAGE,
         ),
         case(
-            "NotifyHeartbeatSilent",
+            "NotifySendingLate/heartbeat",
             "fires for normal",
             {f"{HEARTBEAT}{{{NORMAL}}}": "0x20", delivered: "5x20"},
             NORMAL_PAGE,
         ),
         case(
-            "NotifyHeartbeatSilent",
+            "NotifySendingLate/heartbeat",
             "fires where none was ever seen",
             {f"{HEARTBEAT}{{{SMS}}}": "0x9"},
             URGENT_PAGE,
             at="9m",
         ),
         case(
-            "NotifyHeartbeatSilent",
+            "NotifySendingLate/heartbeat",
             "is silent with heartbeats",
             {f"{HEARTBEAT}{{{SMS}}}": "0+60x20"},
         ),
         case(
-            "NotifyHeartbeatSilent",
+            "NotifySendingLate/heartbeat",
             "is silent after an exporter's restart",
             {f"{HEARTBEAT}{{{SMS}}}": "0+60x10 _x2 0 840+60x7"},
         ),
         case(
-            "NotifyHeartbeatSilent",
+            "NotifySendingLate/heartbeat",
             "is silent behind many others",
             {f"{HEARTBEAT}{{{NORMAL}}}": "0x20", delivered: "0+600x20"},
         ),
-        case("NotifyUrgentLate", "fires", {slow: "0+10x20", soon: "0+8x20"}, _page(channel="sms")),
         case(
-            "NotifyUrgentLate",
+            "NotifySendingLate/latency",
+            "fires",
+            {slow: "0+10x20", soon: "0+8x20"},
+            _page(channel="sms"),
+        ),
+        case(
+            "NotifySendingLate/latency",
             "is silent after the backlog of an outage",
             {slow: "0x14 900+10x5", soon: "0x14 0+10x5"},
         ),
         case(
-            "NotifyUrgentLate",
+            "NotifySendingLate/latency",
             "ends as soon as all is delivered",
             {slow: "0+10x20", soon: "0x20", f"notify_queue_messages{{{WORK}}}": "9x19 0"},
         ),
         case(
-            "NotifyUrgentLate",
+            "NotifySendingLate/latency",
             "fires while retries wait",
             {
                 slow: "0+10x20",
@@ -420,82 +452,91 @@ def _more() -> list[Case]:
             _page(channel="sms"),
         ),
         case(
-            "NotifyPublishingFails",
+            "NotifyWritesFail/publishes",
             "ends soon after the last failure",
             {'notify_publishes_total{outcome="unconfirmed"}': "0+50x17 850x2"},
         ),
         case(
-            "NotifyUrgentLate", "is silent with few late ones", {slow: "0+10x20", soon: "0+9.9x20"}
+            "NotifySendingLate/latency",
+            "is silent with few late ones",
+            {slow: "0+10x20", soon: "0+9.9x20"},
         ),
         case(
-            "NotifyUrgentLate",
+            "NotifySendingLate/latency",
             "is silent where late ones are one in fifty",
             {slow: "0+1000x20", soon: "0+980x20"},
         ),
         case(
-            "NotifyQueueOld",
+            "NotifySendingLate/age",
             "fires for urgent",
             {f"notify_queue_oldest_age_seconds{{{WORK}}}": "0x5 60+60x14"},
             URGENT_PAGE,
         ),
         case(
-            "NotifyQueueOld",
+            "NotifySendingLate/age",
             "fires for normal",
             {f"notify_queue_oldest_age_seconds{{{NORMAL_WORK}}}": "0+60x100"},
             _ticket(channel="sms", priority="normal"),
             at="90m",
         ),
         case(
-            "NotifyQueueOld",
+            "NotifySendingLate/age",
             "is silent for one look",
             {f"notify_queue_oldest_age_seconds{{{WORK}}}": "0x9 3000 0x9"},
         ),
         case(
-            "NotifyQueueOld",
+            "NotifySendingLate/age",
             "fires for a batch",
             {f"notify_queue_oldest_age_seconds{{{BULK_WORK}}}": "0+60x300"},
             _ticket(channel="sms", priority="bulk"),
             at="270m",
         ),
         case(
-            "NotifyQueueOld",
+            "NotifySendingLate/age",
             "is silent for a batch",
             {f"notify_queue_oldest_age_seconds{{{BULK_WORK}}}": "0+60x200"},
             at="200m",
         ),
         case(
-            "NotifyQueueGrows",
+            "NotifySendingLate/growth",
             "fires",
             {ready: "0+200x40"},
             _ticket(channel="sms", priority="normal"),
             at="40m",
         ),
-        case("NotifyQueueGrows", "is silent while it shrinks", {ready: "9000-100x40"}, at="40m"),
-        case("NotifyQueueGrows", "is silent while it is small", {ready: "0+20x40"}, at="40m"),
         case(
-            "NotifyNoConsumer",
+            "NotifySendingLate/growth",
+            "is silent while it shrinks",
+            {ready: "9000-100x40"},
+            at="40m",
+        ),
+        case(
+            "NotifySendingLate/growth", "is silent while it is small", {ready: "0+20x40"}, at="40m"
+        ),
+        case(
+            "NotifyProcessDown/worker",
             "fires",
             {f"notify_queue_consumers{{{WORK}}}": "1x5 0x14"},
             URGENT_PAGE,
         ),
         case(
-            "NotifyNoConsumer",
+            "NotifyProcessDown/worker",
             "is silent for a restart",
             {f"notify_queue_consumers{{{WORK}}}": "1x9 0x1 1x8"},
         ),
         case(
-            "NotifyNoConsumer",
+            "NotifyProcessDown/worker",
             "is silent for a pause",
             {f"notify_queue_consumers{{{WORK}}}": "0x20", f"notify_paused{{{SMS}}}": "1x20"},
         ),
         case(
-            "NotifyArchiverStopped",
+            "NotifyProcessDown/archiver",
             "fires",
             {f"notify_queue_consumers{{{DEAD}}}": "0x20"},
             _page(),
         ),
         case(
-            "NotifyArchiverStopped",
+            "NotifyProcessDown/archiver",
             "fires for an archiver that does not know the inbox",
             {
                 f"notify_queue_consumers{{{DEAD}}}": "1x20",
@@ -504,7 +545,7 @@ def _more() -> list[Case]:
             _page(),
         ),
         case(
-            "NotifyArchiverStopped",
+            "NotifyProcessDown/archiver",
             "fires for an archiver that does not know the replies",
             {
                 f"notify_queue_consumers{{{DEAD}}}": "1x20",
@@ -513,7 +554,7 @@ def _more() -> list[Case]:
             _page(),
         ),
         case(
-            "NotifyArchiverStopped",
+            "NotifyProcessDown/archiver",
             "fires if only receipts are not taken",
             {
                 f"notify_queue_consumers{{{DEAD}}}": "1x20",
@@ -525,8 +566,13 @@ def _more() -> list[Case]:
         case("NotifyLoopLag", "fires for constant lag", _lag("0x20", "0+20x20"), LAGGING),
         case("NotifyLoopLag", "is silent for one long stall", _lag("0x16 1x3", "0x16 5x3")),
         case("NotifyLoopLag", "is silent for a busy loop", _lag("0x20", "0+6x20")),
-        case("NotifyFloodCapped", "fires at once", {FLOOD: "_x15 1x5"}, _ticket(channel="sms")),
-        case("NotifySmsCapped", "fires for the first", {CAPPED: "_x15 1x5"}, _ticket(country="NG")),
+        case("NotifyCapped/flood", "fires at once", {FLOOD: "_x15 1x5"}, _ticket(channel="sms")),
+        case(
+            "NotifyCapped/country",
+            "fires for the first",
+            {CAPPED: "_x15 1x5"},
+            _ticket(country="NG"),
+        ),
         case(
             "NotifyTemplateUnreadable",
             "fires for the first failure",
@@ -534,30 +580,30 @@ def _more() -> list[Case]:
             _ticket(template="shipped"),
         ),
         case(
-            "NotifyArchiverStopped",
+            "NotifyProcessDown/archiver",
             "is silent for a restart",
             {f"notify_queue_consumers{{{DEAD}}}": "1x9 0x3 1x6"},
         ),
         case(
-            "NotifyArchiverStopped",
+            "NotifyProcessDown/archiver",
             "is silent while the archive is away",
             {f"notify_queue_consumers{{{DEAD}}}": "0x20", "notify_archive_up": "0x20"},
         ),
         case(
-            "NotifyReceiptsSilent",
+            "NotifyReceiptsMissed/silence",
             "fires",
             {TAKEN: "0+5x90", REPORTED: "0+5x9 45x80"},
             _ticket(channel="sms", provider="acme"),
             at="90m",
         ),
         case(
-            "NotifyReceiptsSilent",
+            "NotifyReceiptsMissed/silence",
             "is silent while they come",
             {TAKEN: "0+5x90", REPORTED: "0+5x90"},
             at="90m",
         ),
         case(
-            "NotifyReceiptsSilent",
+            "NotifyReceiptsMissed/silence",
             "is silent at night",
             {TAKEN: "0+5x9 45x80", REPORTED: "0+5x9 45x80"},
             at="90m",
@@ -565,8 +611,8 @@ def _more() -> list[Case]:
         *(
             case(alert, f"fires {when}", series, _ticket(channel="sms", provider="acme"), at="90m")
             for alert, bad in (
-                ("NotifyUndeliveredHigh", BOUNCED),
-                ("NotifyComplaintsHigh", COMPLAINED),
+                ("NotifyDeliveryRates/undelivered", BOUNCED),
+                ("NotifyDeliveryRates/complaints", COMPLAINED),
             )
             for when, series in {
                 "for half": {TAKEN: "0+4x90", REPORTED: "0+2x90", bad: "0+2x90"},
@@ -574,7 +620,7 @@ def _more() -> list[Case]:
             }.items()
         ),
         *(
-            case("NotifyUndeliveredHigh", f"is silent {when}", series, at="90m")
+            case("NotifyDeliveryRates/undelivered", f"is silent {when}", series, at="90m")
             for when, series in {
                 "without receipts": {TAKEN: "0+50x90"},
                 "if only the few bounces are reported": {TAKEN: "0+50x90", BOUNCED: "0+1x90"},
@@ -585,101 +631,118 @@ def _more() -> list[Case]:
             }.items()
         ),
         *(
-            case("NotifyComplaintsHigh", f"is silent {when}", series, at="90m")
+            case("NotifyDeliveryRates/complaints", f"is silent {when}", series, at="90m")
             for when, series in {
                 "for two": {TAKEN: "0+1x90", COMPLAINED: "_x70 2x20"},
                 "for 0.2%": {TAKEN: "0+500x90", COMPLAINED: "0+1x90"},
                 "for few messages": {TAKEN: "_x70 19x20", COMPLAINED: "_x70 3x20"},
             }.items()
         ),
-        case("NotifyReceiptsSilent", "is silent if none ever came", {TAKEN: "0+5x90"}, at="90m"),
         case(
-            "NotifyReceiptStatusUnknown",
+            "NotifyReceiptsMissed/silence",
+            "is silent if none ever came",
+            {TAKEN: "0+5x90"},
+            at="90m",
+        ),
+        case(
+            "NotifyReceiptsMissed/status",
             "fires for the first one",
             {UNLISTED: "_x80 1x9"},
             _ticket(channel="sms", provider="acme"),
             at="90m",
         ),
         case(
-            "NotifyReceiptStatusUnknown",
+            "NotifyReceiptsMissed/status",
             "fires for a later one",
             {UNLISTED: "1x80 2x9"},
             _ticket(channel="sms", provider="acme"),
             at="90m",
         ),
         case(
-            "NotifyReceiptStatusUnknown",
+            "NotifyReceiptsMissed/status",
             "is silent an hour after the last one",
             {UNLISTED: "3x90", REPORTED: "0+5x90"},
             at="90m",
         ),
         case(
-            "NotifyReplyUnreadable",
+            "NotifyReceiptsMissed/reply",
             "fires for the first one",
             {LOST_REPLIES: "_x80 1x9"},
             _ticket(provider="acme"),
             at="90m",
         ),
         case(
-            "NotifyReplyUnreadable",
+            "NotifyReceiptsMissed/reply",
             "fires for a later one",
             {LOST_REPLIES: "1x80 2x9"},
             _ticket(provider="acme"),
             at="90m",
         ),
-        case("NotifyReplyUnreadable", "is silent an hour later", {LOST_REPLIES: "3x90"}, at="90m"),
         case(
-            "NotifyCallbacksWait",
+            "NotifyReceiptsMissed/reply",
+            "is silent an hour later",
+            {LOST_REPLIES: "3x90"},
+            at="90m",
+        ),
+        case(
+            "NotifyArchiverLate/callbacks",
             "fires",
             {"notify_callbacks_oldest_waiting_seconds": "600+60x20"},
             _ticket(),
         ),
         case(
-            "NotifyCallbacksWait",
+            "NotifyArchiverLate/callbacks",
             "is silent for a restart of RabbitMQ",
             {"notify_callbacks_oldest_waiting_seconds": "0x15 0+60x5"},
         ),
         case(
-            "NotifyArchiverLate",
+            "NotifyArchiverLate/queues",
             "fires by age",
             {"notify_archive_oldest_waiting_seconds": "0+60x40"},
             _ticket(),
             at="40m",
         ),
         case(
-            "NotifyArchiverLate",
+            "NotifyArchiverLate/queues",
             "fires by number",
             {f'notify_queue_messages{{{DEAD},state="ready"}}': "9000x20"},
             _ticket(),
         ),
         case(
-            "NotifyArchiverLate",
+            "NotifyArchiverLate/queues",
             "is silent for a burst",
             {f'notify_queue_messages{{{DEAD},state="ready"}}': "0x9 9000x5 0x5"},
         ),
         case(
-            "NotifyDeadLetters",
+            "NotifyDeadLetters/many",
             "fires",
             {letters: "0+2x20", delivered: "0+20x20"},
             _ticket(channel="sms"),
         ),
         case(
-            "NotifyDeadLetters",
+            "NotifyDeadLetters/many",
             "fires where nothing is delivered",
             {letters: "0+2x20"},
             _ticket(channel="sms"),
         ),
         case(
-            "NotifyDeadLetters",
+            "NotifyDeadLetters/many",
             "is silent for one in a hundred",
             {letters: "0+2x20", delivered: "0+200x20"},
         ),
-        case("NotifyDeadLetters", "is silent for few", {letters: "0+1x20"}),
-        case("NotifyDeadLetters", "is silent for who wants nothing", {unwanted: "0+20x20"}),
-        case("NotifyRedisMemory", "fires as a ticket", {used: "80x20", most: "100x20"}, _ticket()),
-        case("NotifyRedisMemory", "fires as a page", {used: "95x20", most: "100x20"}, _page()),
+        case("NotifyDeadLetters/many", "is silent for few", {letters: "0+1x20"}),
+        case("NotifyDeadLetters/many", "is silent for who wants nothing", {unwanted: "0+20x20"}),
         case(
-            "NotifyRedisMemory",
+            "NotifyRedisMemory/usage",
+            "fires as a ticket",
+            {used: "80x20", most: "100x20"},
+            _ticket(),
+        ),
+        case(
+            "NotifyRedisMemory/usage", "fires as a page", {used: "95x20", most: "100x20"}, _page()
+        ),
+        case(
+            "NotifyRedisMemory/shard",
             "names a shard",
             {
                 used: "10x20",
@@ -690,28 +753,28 @@ def _more() -> list[Case]:
             _page(shard="10.0.1.2:6379"),
         ),
         case(
-            "NotifyLedgerLostKeys",
-            "names a shard, and fires only once",
-            {"notify_ledger_losses_total": "0x10 1x9", SHARD_LOSS: "_x11 660x9"},
-            _page(shard="10.0.1.2:6379"),
+            "NotifyRedisRestore/shard",
+            "is silent an hour after the loss",
+            {UNREVIEWED: "1x20", SHARD_LOSS: "-2500x20"},
         ),
+        case("NotifyRedisMemory/full", "is silent without a limit", {used: "60x20", most: "0x20"}),
+        case("NotifyRedisMemory/usage", "is silent with room", {used: "60x20", most: "100x20"}),
+        case("NotifyRedisMemory/usage", "is silent without a limit", {used: "60x20", most: "0x20"}),
+        case("NotifyProcessDown/beat", "fires", {f'{LEADING}a:9471"}}': "0x20"}, _page()),
         case(
-            "NotifyLedgerLostKeys",
-            "is silent an hour after a shard's loss",
-            {"notify_ledger_losses_total": "1x20", SHARD_LOSS: "-2500x20"},
-        ),
-        case("NotifyRedisMemory", "is silent with room", {used: "60x20", most: "100x20"}),
-        case("NotifyRedisMemory", "is silent without a limit", {used: "60x20", most: "0x20"}),
-        case("NotifyNoLeader", "fires", {f'{LEADING}a:9471"}}': "0x20"}, _page()),
-        case(
-            "NotifyNoLeader",
+            "NotifyProcessDown/beat",
             "is silent where another leads",
             {f'{LEADING}a:9471"}}': "0x20", f'{LEADING}b:9471"}}': "0x10 1x9"},
         ),
         case("NotifyNothingScraped", "fires", {'up{job="other"}': "1x20"}, _page(job="notify")),
         case("NotifyNothingScraped", "is silent", {f"up{{{TARGET}}}": "0x20"}),
-        case("NotifyNoLeader", "fires where no beat is scraped", {"up": "1x20"}, _page()),
-        case("NotifyExporterBlind", "fires where no exporter is scraped", {"up": "1x20"}, _page()),
+        case("NotifyProcessDown/beat", "fires where no beat is scraped", {"up": "1x20"}, _page()),
+        case(
+            "NotifyProcessDown/exporter",
+            "fires where no exporter is scraped",
+            {"up": "1x20"},
+            _page(),
+        ),
     ]
 
 
@@ -724,7 +787,10 @@ def _caught_up_before_the_first_scrape() -> list[Case]:
         f'notify_schedule_occurrences_total{{{beat},outcome="missed"}}': "_x10 1x80",
         f"process_start_time_seconds{{{beat}}}": "_x10 590x80",
     }
-    alerts = {"NotifyScheduleLate": _ticket(), "NotifyScheduleMisfired": _ticket(outcome="missed")}
+    alerts = {
+        "NotifyScheduleMisfired/late": _ticket(),
+        "NotifyScheduleMisfired/missed": _ticket(outcome="missed"),
+    }
     return [
         Case(alert=alert, what=what, series=counters, at=at, fires=fires)
         for alert, labels in alerts.items()

@@ -10,7 +10,7 @@ from typing import Any
 import requests
 
 from notify.local.servers.ports import choose
-from tests.support.monitoring.promtool import RULES, program
+from tests.support.monitoring.promtool import RULES, condition_of, program
 from tests.support.waiting import eventually
 
 
@@ -23,13 +23,13 @@ class Alertmanager:
         requests.post(self._alerts, json=alerts, timeout=30).raise_for_status()
 
     def pages(self, *matchers: str) -> tuple[set[str], set[str]]:
-        """The names of the alerts that are routed to the pager: those sent, and those muted."""
+        """The conditions that are routed to the pager: those sent, and those muted."""
         answer = requests.get(self._alerts, {"receiver": "page", "filter": matchers}, timeout=30)
         answer.raise_for_status()
         sent: set[str] = set()
         muted: set[str] = set()
         for alert in answer.json():
-            (muted if alert["status"]["inhibitedBy"] else sent).add(alert["labels"]["alertname"])
+            (muted if alert["status"]["inhibitedBy"] else sent).add(condition_of(alert["labels"]))
         return sent, muted
 
     def until(self, sent: set[str], muted: set[str], *matchers: str) -> None:

@@ -5,7 +5,7 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +43,27 @@ def alerts_of(text: str) -> dict[str, list[str]]:
     return found
 
 
+def condition_of(labels: Mapping[str, str]) -> str:
+    """The alert's name, followed by ``/problem`` if it has that label."""
+    return f"{labels['alertname']}/{labels.get('problem', '')}".rstrip("/")
+
+
+def labels_of(condition: str) -> dict[str, str]:
+    return dict(zip(("alertname", "problem"), condition.split("/"), strict=False))
+
+
+def rule_labels(text: str) -> list[dict[str, str]]:
+    """The name and the fixed labels of each rule."""
+    return [
+        {"alertname": name, **dict(re.findall(r"(\w+): (\w+)", labels))}
+        for name, labels in re.findall(r"(?s)- alert: (\S+).*?labels: \{(.*?)\}", text)
+    ]
+
+
+def conditions_of(text: str) -> set[str]:
+    return {condition_of(labels) for labels in rule_labels(text)}
+
+
 def as_tests(cases: Sequence[Case], directory: Path, *, annotated: bool = False) -> list[str]:
     """Files for ``promtool test rules``: JSON, which is YAML.
 
@@ -54,7 +75,7 @@ def as_tests(cases: Sequence[Case], directory: Path, *, annotated: bool = False)
         rules, path = directory / f"rules-{number}.yml", directory / f"tests-{number}.yml"
         # A rule about other alerts needs them all.
         rules.write_text(text if "ALERTS" in group else f"groups:\n{group}", encoding="utf-8")
-        own = [case for case in cases if case.alert in alerts_of(group)]
+        own = [case for case in cases if case.alert in conditions_of(group)]
         tests = [_annotated(case) if annotated else _as_test(case) for case in own]
         content = {"rule_files": [str(rules)], "evaluation_interval": "1m", "tests": tests}
         path.write_text(json.dumps(content))
@@ -69,17 +90,18 @@ def _series(case: Case) -> dict[str, Any]:
 
 def _as_test(case: Case) -> dict[str, Any]:
     expected = [{"labels": _firing(case.alert, labels), "value": 1} for labels in case.fires]
-    query = f'ALERTS{{alertname="{case.alert}",alertstate="firing"}}'
+    query = _firing(case.alert, {})
     test = {"expr": query, "eval_time": case.at, "exp_samples": expected}
     return _series(case) | {"promql_expr_test": [test]}
 
 
 def _annotated(case: Case) -> dict[str, Any]:
-    test = {"alertname": case.alert, "eval_time": case.at, "exp_alerts": []}
+    name = labels_of(case.alert)["alertname"]
+    test = {"alertname": name, "eval_time": case.at, "exp_alerts": []}
     return _series(case) | {"alert_rule_test": [test]}
 
 
 def _firing(alert: str, labels: Any) -> str:
-    every = {"alertname": alert, "alertstate": "firing", **labels}
+    every = {**labels_of(alert), "alertstate": "firing", **labels}
     pairs = ",".join(f'{name}="{value}"' for name, value in every.items())
     return f"ALERTS{{{pairs}}}"

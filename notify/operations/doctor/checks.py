@@ -189,6 +189,7 @@ ALL_CHECKS: Final = (
             "rabbitmq-topology",
             "redis-answers",
             "redis-eviction",
+            "archive-answers",
         ),
     ),
     # RabbitMQ.
@@ -216,8 +217,14 @@ ALL_CHECKS: Final = (
         "rabbitmq-alarms",
         "broker-alarm",
         "during an alarm, RabbitMQ blocks all publishers",
+        causes=("disk",),
     ),
-    Check("rabbitmq-room", "broker-alarm", "at its limit, RabbitMQ blocks all publishers"),
+    Check(
+        "rabbitmq-room",
+        "broker-alarm",
+        "at its limit, RabbitMQ blocks all publishers",
+        causes=("rabbitmq-alarms",),
+    ),
     Check(
         "rabbitmq-feature-flags",
         "upgrade-rabbitmq",
@@ -250,6 +257,8 @@ ALL_CHECKS: Final = (
             "archive-same",
             "archive-writes",
             "units",
+            "rabbitmq-topology",
+            "rabbitmq-alarms",
         ),
     ),
     Check(
@@ -288,6 +297,7 @@ ALL_CHECKS: Final = (
         "redis-persistence",
         "redis-persistence",
         "a Redis restart would lose the ledger and the schedules",
+        causes=("disk",),
     ),
     Check("redis-memory", "redis-memory", "at its limit, Redis rejects claims and nothing is sent"),
     Check(
@@ -305,12 +315,13 @@ ALL_CHECKS: Final = (
         "records-wait",
         "sent notifications cannot be found by recipient yet, and never if their records are"
         " dropped",
-        causes=("archive-writes", "archive-schema", "rabbitmq-consumers"),
+        causes=("archive-writes", "archive-schema", "rabbitmq-consumers", "archive-answers"),
     ),
     Check(
         "redis-keys-lost",
         "ledger-lost-keys",
         "ledger entries were lost, so some notifications may have been sent twice",
+        causes=("redis-eviction", "restore-hold"),
     ),
     Check("clock-redis", "clock-skew", "leases and schedules are timed by this clock"),
     Check(
@@ -328,7 +339,15 @@ ALL_CHECKS: Final = (
         "workers-paused",
         "worker-paused",
         "notifications wait in the queue; the worker resumes automatically when the cause is fixed",
-        causes=(*_REDIS_REFUSES, "providers"),
+        causes=(
+            *_REDIS_REFUSES,
+            "providers",
+            "rabbitmq-alarms",
+            "rabbitmq-topology",
+            "ledger-shards",
+            "restore-hold",
+            "consent-restored",
+        ),
     ),
     # The archive and the schedules.
     Check(
@@ -352,7 +371,7 @@ ALL_CHECKS: Final = (
         "archive-backlog",
         "archiver-late",
         "recent dead letters are not in the archive yet, and they use RabbitMQ's disk",
-        causes=("archive-writes", "archive-schema", "rabbitmq-consumers"),
+        causes=("archive-writes", "archive-schema", "rabbitmq-consumers", "archive-answers"),
     ),
     Check(
         "archive-compaction",
@@ -363,7 +382,14 @@ ALL_CHECKS: Final = (
         "consent-restored",
         "consent-lost",
         "notifications that are not urgent wait, or go to people who have opted out",
-        causes=("archive-answers", "archive-writes", "archive-schema", "archive-same", "units"),
+        causes=(
+            "archive-answers",
+            "archive-writes",
+            "archive-schema",
+            "archive-same",
+            "units",
+            "restore-hold",
+        ),
     ),
     Check(
         "restore-hold",
@@ -382,8 +408,14 @@ ALL_CHECKS: Final = (
         "queues-recreated",
         "restore-from-backup",
         "what waited in these queues is never sent, and is not reported as lost yet",
+        causes=("rabbitmq-topology",),
     ),
-    Check("possibly-lost", "queue-missing", "they stay queued, and are never sent"),
+    Check(
+        "possibly-lost",
+        "queue-missing",
+        "they stay queued, and are never sent",
+        causes=("rabbitmq-topology", "queues-recreated"),
+    ),
     Check(
         "consent-backlog",
         "records-wait",
@@ -420,12 +452,21 @@ ALL_CHECKS: Final = (
         "beat-leads",
         "beat-without-leader",
         "no schedule fires while no beat is the leader",
-        causes=(*_REDIS_REFUSES, "rabbitmq-answers", "rabbitmq-alarms", "units"),
+        causes=(
+            *_REDIS_REFUSES,
+            "rabbitmq-answers",
+            "rabbitmq-alarms",
+            "units",
+            "rabbitmq-topology",
+            "restore-hold",
+            "consent-restored",
+        ),
     ),
     Check(
         "schedules-lost",
         "schedules",
         "lost schedules do not fire until they are restored from the backup copy",
+        causes=("redis-eviction", "restore-hold"),
     ),
     Check("schedules-ahead", "clock-skew", "a schedule fires nothing before its position"),
     Check("schedules-quarantined", "schedule-quarantined", "quarantined schedules do not fire"),
@@ -434,7 +475,13 @@ ALL_CHECKS: Final = (
         "api-answers",
         "api-down",
         "applications cannot send through this host, and providers cannot post receipts to it",
-        causes=("config-valid", "rabbitmq-answers", "units"),
+        causes=(
+            "config-valid",
+            "rabbitmq-answers",
+            "units",
+            "rabbitmq-alarms",
+            "rabbitmq-topology",
+        ),
     ),
     Check("api-keys", "api-key-expires", "every request with an expired key is refused"),
     Check(

@@ -38,5 +38,5 @@ def _recreated(stores: Stores) -> Finding:
         return fine("queues-recreated", "no queue was recreated since the last recovery")
     first, *others = sorted(times)
     names = f"{first} and {len(others)} more were" if others else f"{first} was"
-    problem = f"{names} recreated at {utc(max(times.values()))} UTC; run: notify recover"
+    problem = f"{names} recreated at {utc(max(times.values()))} UTC; run: notify recover --yes"
     return critical("queues-recreated", problem)

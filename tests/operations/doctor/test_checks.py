@@ -347,6 +347,22 @@ def test_causes_come_before_their_effects() -> None:
         assert all(names.index(cause) < names.index(check.name) for cause in check.causes)
 
 
+@pytest.mark.parametrize(
+    "names",
+    [
+        "disk archive-writes rabbitmq-consumers",
+        "archive-answers units rabbitmq-consumers",
+        "restore-hold consent-restored workers-paused",
+        "restore-hold schedules-lost",
+        "rabbitmq-topology queues-recreated possibly-lost",
+        "redis-memory workers-paused",
+    ],
+)
+def test_a_chain_of_findings_begins_with_its_cause(names) -> None:
+    chain = [critical(name, "") for name in names.split()]
+    assert causes_first(reversed(chain)) == chain
+
+
 def test_units() -> None:
     states = host.read_units(SHOWN)
     wanted = [state.name for state in states]

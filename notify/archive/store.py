@@ -1,6 +1,9 @@
 """Adds, finds, counts and purges dead letters."""
 
+import secrets
+import shutil
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -10,7 +13,6 @@ from sqlalchemy import (
     Select,
     delete,
     exists,
-    false,
     func,
     insert,
     or_,
@@ -33,8 +35,10 @@ from notify.core.deadletter import DeadLetter
 from notify.core.key_masking import without_api_keys
 from notify.core.memories import DEFAULT_RETENTION
 from notify.core.times import instant, micros
+from notify.errors import StoreUnavailable
 
 _PAGE_SIZE: Final = 500
+_MIN_FREE_BYTES: Final = 2**20
 _SEQ_LIMIT: Final = 2**63  # larger than any row number
 
 # A letter is never purged while a replay of it has no result yet.
@@ -88,9 +92,18 @@ class DeadLetterStore(Database):
 
     def check(self) -> None:
         """Verifies that the archive has our schema and can be written. It changes nothing."""
+        name = f"probe {secrets.token_hex(4)}"
         with self.writing() as connection:
             migrations.check_version(connection)
-            connection.execute(update(META).where(false()).values(value=0))
+            # A transaction that touches no row would not reach the disk.
+            connection.execute(insert(META).values(name=name, value=0))
+            connection.execute(delete(META).where(META.c.name == name))
+        if self.dialect == "sqlite" and self.url.database:
+            # Small writes still fit into the space that SQLite's log already has.
+            with suppress(OSError):
+                disk = shutil.disk_usage(self.url.database)
+                if disk.free < _MIN_FREE_BYTES < disk.total:
+                    raise StoreUnavailable("the archive cannot be used: its disk is full")
 
     def version(self) -> int | None:
         """Returns the schema version, or None if the database has no tables."""

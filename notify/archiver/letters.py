@@ -44,14 +44,7 @@ class CountedArchive:
         metrics.oldest_seconds.set_function(self._oldest_age)
 
     def create(self) -> None:
-        try:
-            self._archive.create()
-        except StoreUnavailable:
-            self._metrics.up.set(0)
-            raise
-        # After a failed commit, existing tables do not prove that the archive is writable.
-        if self._oldest is None:
-            self._metrics.up.set(1)
+        self._archive.create()
 
     def add(self, letters: Sequence[DeadLetter]) -> int:
         metrics = self._metrics
@@ -60,18 +53,15 @@ class CountedArchive:
         metrics.heartbeats_dropped.inc(len(letters) - len(kept))
         if not kept:  # Letters that could not be stored may have been published again since.
             self._oldest = None
-            metrics.up.set(1)
             return 0
         self._oldest = min(letter.dead_at for letter in kept)
         started = time.monotonic()
         try:
             added = self._archive.add(kept)
         except StoreUnavailable:
-            metrics.up.set(0)
             metrics.failures.inc()
             raise
         self._oldest = None
-        metrics.up.set(1)
         metrics.commit_seconds.observe(time.monotonic() - started)
         metrics.batch_letters.observe(len(kept))
         now = self._now()

@@ -10,6 +10,7 @@ from typing import Final
 
 from notify.archive.changes import last_change
 from notify.archive.meta import delete_meta, identify, raise_meta, read_meta
+from notify.archiver.health import ArchiveHealth
 from notify.archiver.wrong_archive import describe_conflict
 from notify.core.archive_meta import IDENTITY, LAST_CHANGE, WAITED_FOR
 from notify.directory.restore.archive_identity import has_history
@@ -36,6 +37,7 @@ class ArchiverStanding:
     def __init__(
         self, stores: Stores, process: str, clock: Callable[[], float] = time.monotonic
     ) -> None:
+        self.health = ArchiveHealth(lambda: stores.dead_letters.check(), clock)
         self._stores = stores
         self._process = process
         self._clock = clock
@@ -88,10 +90,11 @@ class ArchiverStanding:
             self.require()
 
     def renew(self) -> None:
-        """Shows that the archiver lives, also while its archive is down."""
-        if self._working:
+        """Shows that the archiver lives, and its archive's health, also while that is down."""
+        if own := self._working:
+            note = replace(own, problem=self.health.problem, is_restored=self.health.is_restored)
             with suppress(Unavailable):
-                self._stores.archivers.renew(self._working)
+                self._stores.archivers.renew(note)
 
     def jobs(self, stop: threading.Event) -> dict[str, Job]:
         """If Redis passes to another archive, these end the process, which waits at its restart."""

@@ -61,6 +61,7 @@ def run_exporter(settings: Settings) -> int:
             reporter.status(sampler.status)
             try:
                 metrics.backed_up.set(last_backup.read())
+                metrics.archive_restored.set(stores.archivers.read().is_archive_restored)
                 heartbeats.collect()
                 if settings.metrics.heartbeats and time.monotonic() >= next_heartbeat:
                     next_heartbeat = time.monotonic() + settings.metrics.heartbeat_every

@@ -6,7 +6,7 @@ so nothing waits for one that was killed before its archive was replaced.
 """
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -65,6 +65,10 @@ class ArchiverNote:
     waits: bool = False
     renewal: str = ""
     is_earlier_release: bool = False
+    problem: str = ""
+    """Why the archiver cannot use its archive, if it cannot."""
+    is_restored: bool = False
+    """Whether its archive is behind Redis, and waits for ``notify recover``."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -76,6 +80,12 @@ class ArchiverRoll:
     notes: Sequence[ArchiverNote]
     has_silent: bool = False
     """Whether an archiver at that location has neither renewed its note nor stopped cleanly."""
+    silent: Collection[str] = ()
+    """The names of such archivers, at any location."""
+
+    @property
+    def is_archive_restored(self) -> bool:
+        return any(each.is_restored for each in self.notes)
 
     def rivals(self, identity: int, location: str) -> list[ArchiverNote]:
         """The working archivers that take precedence over this archive, or use a copy of it."""
@@ -117,6 +127,8 @@ class ArchiverNotes:
             ArchiverNote(
                 process=process,
                 identity=int(each["identity"]),
+                problem=each.get("problem", ""),
+                is_restored=each.get("restored", False),
                 **{name: each[name] for name in ("location", "address", "waits", "renewal")},
             )
             for process, each in stored.items()
@@ -140,6 +152,7 @@ class ArchiverNotes:
             location=location,
             notes=notes,
             has_silent=any(stored[each]["location"] == location for each in silent),
+            silent=silent,
         )
 
     def renew(self, note: ArchiverNote) -> None:
@@ -162,5 +175,7 @@ class ArchiverNotes:
             "location": note.location,
             "address": note.address,
             "waits": note.waits,
+            "problem": note.problem,
+            "restored": note.is_restored,
         }
         return bool(self._redis.run(_WRITE, self._keys, (note.process, json.dumps(fields), *claim)))

@@ -314,7 +314,10 @@ class ArchiverMetrics(ProcessMetrics):
             "notify_archive_failures",
             "Failed commits; their dead letters stay in RabbitMQ",
         )
-        self.up = self._gauge("notify_archive_up", "1 if the last access to the archive succeeded")
+        self.up = self._gauge(
+            "notify_archive_up",
+            "0 from any failed access to the archive until a test write succeeds",
+        )
         self.purged = self._counter(
             "notify_purged_letters", "Dead letters deleted by the retention limits"
         )
@@ -502,6 +505,10 @@ class ExporterMetrics(ProcessMetrics):
         self.hold_seconds = self._gauge(
             "notify_consent_wait_seconds",
             "How long notifications that are not urgent have waited for their restore, or 0",
+        )
+        self.archive_restored = self._gauge(
+            "notify_archive_restored",
+            "1 while an archiver finds its archive restored or empty, until notify recover has run",
         )
         self.records_waiting = self._gauge(
             "notify_records_waiting", "Records waiting in Redis for the archiver"

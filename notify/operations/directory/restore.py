@@ -8,7 +8,6 @@ from itertools import chain
 
 from notify.archive.changes import current_states, has_others, last_change
 from notify.archive.meta import meta_rows
-from notify.archive.records.counter import read_checkpoint
 from notify.archiver.changes import ChangeKeeper, copy_subjects
 from notify.archiver.wrong_archive import require_site_archive
 from notify.directory.restore.archive_identity import is_another_archive
@@ -25,14 +24,6 @@ def needs_restore(stores: Stores) -> bool:
         if is_another_archive(page.archive, archived):
             return True
         return has_others(connection, page.position, page.changes)
-
-
-def is_archive_restored(stores: Stores) -> bool:
-    """Whether Redis knows of records that the archive lacks, until ``notify recover`` has run."""
-    known, noted = stores.change_sync.records_checkpoint(), stores.change_sync.read(1).archive
-    with stores.database.reading() as connection:
-        is_older = read_checkpoint(connection) < known
-        return is_older or is_another_archive(noted, meta_rows(connection))
 
 
 def require_restored(stores: Stores) -> None:

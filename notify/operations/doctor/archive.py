@@ -1,7 +1,7 @@
 """Checks of the archive. ``gather`` asks the database; the checks are pure."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -14,7 +14,6 @@ from notify.config import Settings
 from notify.config.platform import sqlite_file
 from notify.errors import Unavailable
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
-from notify.redis_client.connection import SharedRedis
 from notify.stores import Stores
 from notify.stores.archive_uses import ArchiveUses
 from notify.stores.sharing import archive_identity
@@ -65,7 +64,7 @@ def gather(settings: Settings) -> ArchiveFacts:
     return ArchiveFacts(
         version=version,
         newest=SCHEMA,
-        write_problem=write_problem,
+        write_problem=write_problem or _archivers_problem(settings),
         embedded=path is not None,
         retention=settings.archive.keep is not None or settings.archive.keep_most is not None,
         waiting=None if dead is None else dead.ready + dead.unacknowledged,
@@ -75,6 +74,15 @@ def gather(settings: Settings) -> ArchiveFacts:
             if settings.redis.compact_after and channel.send.retention > settings.archive.keep_sent
         ),
     )
+
+
+def _archivers_problem(settings: Settings) -> str:
+    """An archiver can fail where this command does not: as another user, or on another host."""
+    with suppress(Unavailable), Stores(settings) as stores:
+        for each in stores.archivers.read().notes:
+            if each.problem:
+                return f"the {each.process} reports that {each.problem}"
+    return ""
 
 
 def check(facts: ArchiveFacts) -> Iterator[Finding]:
@@ -132,8 +140,10 @@ def check_conflicts(own: str, waiting: Sequence[str]) -> Iterator[Finding]:
 
 def gather_uses(settings: Settings) -> dict[str, str]:
     """The archive of each running process and of this command. Raises ``Unavailable``."""
-    with closing(SharedRedis(settings.redis.url, settings.redis.timeout)) as redis:
-        uses = ArchiveUses(redis, prefix=settings.redis.prefix).read()
+    with Stores(settings) as stores:
+        uses = ArchiveUses(stores.redis, prefix=settings.redis.prefix).read()
+        for killed in stores.archivers.read().silent:
+            uses.pop(killed, None)
     return uses and uses | {"this command": archive_identity(settings.archive.url)}
 
 

@@ -8,12 +8,13 @@ from typing import Final
 
 from notify.archive import SCHEMA
 from notify.archive.meta import read_meta
+from notify.archiver.health import is_archive_restored
 from notify.config import EmailSettings, Settings
 from notify.config.platform import sqlite_file
 from notify.core.times import utc
 from notify.directory.restore.watch import HOLD_REMEDY, RestoreState
 from notify.errors import StoreUnavailable
-from notify.operations.directory.restore import is_archive_restored, needs_restore
+from notify.operations.directory.restore import needs_restore
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 from notify.stores import Stores
 

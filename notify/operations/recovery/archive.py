@@ -11,11 +11,12 @@ from notify.archive import PrivacyStore
 from notify.archive.inbox import ItemKey
 from notify.archive.records.counter import advance_counter
 from notify.archiver.changes import note_checkpoint
+from notify.archiver.health import is_archive_restored
 from notify.archiver.withdrawals import delete_items, unrelated_ids
 from notify.core.changes import ErasureNote
 from notify.core.family import possible_broadcast
 from notify.core.times import instant, utc
-from notify.operations.directory.restore import copy_to_archive, is_archive_restored
+from notify.operations.directory.restore import copy_to_archive
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.stores import Stores
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from notify.archive.records.scanning import close_replayed_letters, latest_records
+from notify.archiver.health import is_archive_restored
 from notify.archiver.mover import move_waiting
 from notify.core.callbacks import callback_for, is_reported
 from notify.core.heartbeats import HEARTBEAT_ID
@@ -15,7 +16,6 @@ from notify.core.record import NotificationRecord, State
 from notify.core.status import DEAD_STATES, StatusEvidence, derive_state
 from notify.core.times import EPOCH
 from notify.ledger import Record
-from notify.operations.directory.restore import is_archive_restored
 from notify.operations.recovery import descriptions
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.stores import Stores

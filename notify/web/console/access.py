@@ -52,8 +52,9 @@ class Requires:
         request.state.user = user
         if not user.may(self.role):
             raise HTTPException(403, f"This needs the {self.role} role; you are {user.role}.")
-        with suppress(LedgerUnavailable):  # for the banner on every page
+        with suppress(LedgerUnavailable):  # for the banners on every page
             request.state.is_held = services.stores.ledger.restore.state().waiting
+            request.state.is_archive_restored = services.stores.archivers.read().is_archive_restored
         return user
 
 

@@ -106,19 +106,16 @@ def test_an_archive_that_is_away_is_seen_until_it_stores_again(
 ) -> None:
     counted, metrics = archive
     counted.create()
-    assert value(shown(metrics), "notify_archive_up") == 1
     shelf.away = True
     for _ in range(2):
         with pytest.raises(StoreUnavailable):
             counted.add([letter()])
         counted.create()  # its tables can be read all the same
     seen = shown(metrics)
-    assert value(seen, "notify_archive_up") == 0
     assert value(seen, "notify_archive_failures_total") == 2
     assert value(seen, "notify_archive_oldest_waiting_seconds") == 5
     shelf.away = False
     counted.add([letter()])
-    assert value(shown(metrics), "notify_archive_up") == 1
     assert value(shown(metrics), "notify_archive_oldest_waiting_seconds") == 0
 
 
@@ -128,7 +125,6 @@ def test_an_outage_ends_when_its_letters_were_published_again(shelf, archive) ->
     with pytest.raises(StoreUnavailable):
         counted.add([letter()])
     counted.add([])
-    assert value(shown(metrics), "notify_archive_up") == 1
     assert value(shown(metrics), "notify_archive_oldest_waiting_seconds") == 0
 
 

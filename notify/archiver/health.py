@@ -1,0 +1,89 @@
+"""What an archiver knows about its archive: whether it can be used, and whether it was restored.
+
+The exporter has no access to the archive, so the archiver's note in Redis passes both on.
+"""
+
+import math
+import threading
+import time
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from notify.archive.meta import read_meta
+from notify.archiver.poller import Poller
+from notify.core.archive_meta import CHECKPOINT
+from notify.directory.restore.archive_identity import is_another_archive
+from notify.directory.restore.sync import LogPage
+from notify.errors import StoreUnavailable
+from notify.stores import Stores
+from notify.telemetry.jobs import Job, repeating
+
+_STEP_EVERY: Final = 1.0
+_PROBE_EVERY: Final = 30.0
+# Longer than the pause after which a job repeats a failed access.
+_RELAPSE_WITHIN: Final = 45.0
+
+
+def is_archive_restored(stores: Stores) -> bool:
+    """Whether Redis knows of records that the archive lacks, until ``notify recover`` has run.
+
+    Redis is read first, so that a working archiver causes no alarm. Raises ``Unavailable``.
+    """
+    return _shows_restore(stores.change_sync.read(limit=1), read_meta(stores.database))
+
+
+def _shows_restore(redis: LogPage, archived: Mapping[str, int]) -> bool:
+    is_older = archived.get(CHECKPOINT, 0) < redis.records_checkpoint
+    return is_older or is_another_archive(redis.archive, archived)
+
+
+class ArchiveHealth:
+    """Any failed access sets ``problem``, and only a successful ``probe``, a write, clears it.
+
+    A nearly full disk can accept the probe and refuse larger writes. A problem that returns soon
+    after a probe therefore stays until the failures have ceased. Thread-safe.
+    """
+
+    def __init__(
+        self, probe: Callable[[], None], clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self.problem = ""
+        self.is_restored = False
+        self._probe = probe
+        self._clock = clock
+        self._lock = threading.Lock()
+        self._probed_at = self._cleared_at = self._relapsed_at = -math.inf
+
+    def note_failure(self, error: StoreUnavailable) -> None:
+        with self._lock:
+            self.problem, now = str(error), self._clock()
+            if now < max(self._cleared_at, self._relapsed_at) + _RELAPSE_WITHIN:
+                self._relapsed_at = now
+
+    def step(self) -> None:
+        """Probes the archive if it has a problem, and otherwise twice a minute."""
+        if not self.problem and self._clock() < self._probed_at + _PROBE_EVERY:
+            return
+        self._probed_at = self._clock()
+        try:
+            self._probe()
+        except StoreUnavailable as error:
+            with self._lock:  # The probe notices this problem, so it will also notice its end.
+                self.problem, self._cleared_at, self._relapsed_at = str(error), -math.inf, -math.inf
+            raise
+        with self._lock:
+            if self.problem and self._clock() >= self._relapsed_at + _RELAPSE_WITHIN:
+                self.problem, self._cleared_at = "", self._clock()
+
+    def jobs(self, stores: Stores, poller: Poller) -> dict[str, Job]:
+        def compare() -> None:
+            self.is_restored = is_archive_restored(stores)
+
+        return {
+            "archive's health": repeating(self.step, _STEP_EVERY, poller.stop),
+            "archive's restore": poller.job(
+                compare,
+                lambda poll: _shows_restore(poll.log, poll.archive.meta) != self.is_restored,
+                _STEP_EVERY,
+            ),
+        }

@@ -123,7 +123,7 @@ def _unless_lost(context: Context, rows: Iterable[PersonUpdate]) -> Iterator[Per
         if not checked and (row.choices or row.known_preferences):
             checked = True
             if context.stores.ledger.restore.state().lost_at:
-                raise LedgerUnavailable("Redis has lost opt-outs: see notify runbook consent-lost")
+                raise LedgerUnavailable("Redis has lost opt-outs: see notify runbook redis-restore")
         yield row
 
 

@@ -121,7 +121,7 @@ _ASK_FIRST: Final = (
 _PROVIDER_DOWN: Final = "provider-down"
 _NOT_DELIVERED: Final = "not-delivered"
 _UNKNOWN_OUTCOMES: Final = "unknown-outcomes"
-_UNEXPECTED: Final = "unexpected-letters"
+_UNEXPECTED: Final = "dead-letters"
 
 EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.CONNECTION_FAILED: Explanation(
@@ -288,7 +288,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.CAPPED: Explanation(
         "the cap on SMS to its country or prefix was reached, or its recipient's throttle",
         "if it is not part of an attack, raise the cap or wait until it has room, then replay it",
-        "sms-capped",
+        "capped",
     ),
     Reason.LOST: Explanation(
         "it was lost with a server's data before it was sent",
@@ -370,7 +370,7 @@ _CAUSES: Final[dict[tuple[str, str], Explanation]] = {
     (Reason.CAPPED, Cause.THROTTLE): Explanation(
         "its recipient had already had as many messages as the channel's throttle allows",
         "find out why there were so many. If this one is still wanted, replay it",
-        "flood-capped",
+        "capped",
     ),
     (Reason.INVALID, Cause.UNKNOWN_CATEGORY): UNKNOWN_CATEGORY,
     (Reason.INVALID, Cause.CONDITION_ERROR): Explanation(

@@ -29,7 +29,7 @@ groups:
           description: >-
             No heartbeat has passed through the {{ $labels.channel }} {{ $labels.priority }} queue,
             worker, claim and rate limit for five minutes. Notifications are not getting through either.
-          runbook_url: "{{ $externalURL }}/user/notify/heartbeat-silent.md"
+          runbook_url: "{{ $externalURL }}/user/notify/sending-late.md"
 
       # More than 5% and more than five, so that one slow response does not page. Latency is recorded
       # when a notification is sent, which after an outage is when all is well again. The alert
@@ -56,7 +56,7 @@ groups:
             In the last ten minutes, {{ $value | printf "%.0f" }} urgent {{ $labels.channel }}
             notifications took more than a minute from publishing until a provider accepted them.
             One-time codes may arrive too late to be used.
-          runbook_url: "{{ $externalURL }}/user/notify/urgent-late.md"
+          runbook_url: "{{ $externalURL }}/user/notify/sending-late.md"
 
       # Urgent messages are normally taken within a second; normal ones may wait behind a burst. A
       # failing SMS is not retried after four hours (retry.give_up_after).
@@ -69,7 +69,7 @@ groups:
           description: >-
             The message most recently taken from the {{ $labels.channel }} {{ $labels.priority }} queue
             had waited this long, and more messages are waiting.
-          runbook_url: "{{ $externalURL }}/user/notify/queue-old.md"
+          runbook_url: "{{ $externalURL }}/user/notify/sending-late.md"
       - alert: NotifySendingLate
         expr: >-
           max by (channel, priority) (notify_queue_oldest_age_seconds{role="work",priority="normal"}) > 3600
@@ -89,7 +89,7 @@ groups:
           description: >-
             For half an hour, messages have been published to the {{ $labels.channel }}
             {{ $labels.priority }} queue faster than its workers send them.
-          runbook_url: "{{ $externalURL }}/user/notify/queue-grows.md"
+          runbook_url: "{{ $externalURL }}/user/notify/sending-late.md"
 
       # Longer than a breaker stays open by default (at most two minutes).
       - alert: NotifyWorkerPaused
@@ -177,7 +177,7 @@ groups:
           description: >-
             A cap for a country or prefix is reached, by SMS pumping or by real traffic. Further SMS
             to those numbers become dead letters, including real users' login codes.
-          runbook_url: "{{ $externalURL }}/user/notify/sms-capped.md"
+          runbook_url: "{{ $externalURL }}/user/notify/capped.md"
 
       # A channel's series begins with its first capped message, too.
       - alert: NotifyCapped
@@ -191,7 +191,7 @@ groups:
           description: >-
             A recipient is sent more than the channel's throttle allows, perhaps by an application in
             a loop. The excess becomes dead letters, including messages that the recipient wants.
-          runbook_url: "{{ $externalURL }}/user/notify/flood-capped.md"
+          runbook_url: "{{ $externalURL }}/user/notify/capped.md"
 
       # A template's series begins with its first failure, in which increase() sees nothing.
       - alert: NotifyTemplateUnreadable
@@ -260,7 +260,7 @@ groups:
           description: >-
             Recently sent notifications cannot be found by recipient yet, and their receipts and
             callbacks are delayed. Sending continues.
-          runbook_url: "{{ $externalURL }}/user/notify/records-wait.md"
+          runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
 
       - alert: NotifyArchiverLate
         expr: sum(increase(notify_records_dropped_total[15m])) > 0
@@ -270,7 +270,7 @@ groups:
           description: >-
             More records were waiting for the archiver than archive.max_backlog allows. Those
             notifications were sent, but cannot be found by recipient and get no receipts or callbacks.
-          runbook_url: "{{ $externalURL }}/user/notify/records-wait.md"
+          runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
 
       # A callback is normally published within a second.
       - alert: NotifyArchiverLate
@@ -282,7 +282,7 @@ groups:
           description: >-
             An application is not told the results of its notifications. Its name is missing from
             callbacks.toml, that file has an error, or RabbitMQ does not accept the callbacks.
-          runbook_url: "{{ $externalURL }}/user/notify/callbacks-wait.md"
+          runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
 
       # A provider that reports only bounces can be silent for good reasons. The offset gives the
       # receipts for a sudden batch time to arrive.
@@ -298,7 +298,7 @@ groups:
           description: >-
             The provider accepts notifications but has sent no receipt for an hour. Either its receipts
             are not reaching Notify, or it is not delivering.
-          runbook_url: "{{ $externalURL }}/user/notify/receipts-silent.md"
+          runbook_url: "{{ $externalURL }}/user/notify/receipts-missed.md"
 
       # The series appears with the first such receipt, which increase() alone would miss.
       - alert: NotifyReceiptsMissed
@@ -313,7 +313,7 @@ groups:
           description: >-
             These receipts are stored but change nothing, so deliveries, failures or opt-outs may be
             missed. The archiver's log shows the status.
-          runbook_url: "{{ $externalURL }}/user/notify/receipt-status-unknown.md"
+          runbook_url: "{{ $externalURL }}/user/notify/receipts-missed.md"
 
       # The series appears with the first such reply, which increase() alone would miss.
       - alert: NotifyReceiptsMissed
@@ -328,7 +328,7 @@ groups:
           description: >-
             A STOP among them suppresses nobody, and no application gets them. The API's log shows
             the cause.
-          runbook_url: "{{ $externalURL }}/user/notify/reply-unreadable.md"
+          runbook_url: "{{ $externalURL }}/user/notify/receipts-missed.md"
 
       # At least 10, and more than a tenth of at least 20 messages. A long SMS can have a receipt for
       # each part, so they must also be a tenth of the receipts. "unless ... offset" counts a new
@@ -401,7 +401,7 @@ groups:
           description: >-
             During the last hour, dead letters were archived with the unexpected reason
             {{ $labels.reason }}. The runbook explains it.
-          runbook_url: "{{ $externalURL }}/user/notify/unexpected-letters.md"
+          runbook_url: "{{ $externalURL }}/user/notify/dead-letters.md"
 
   - name: notify-servers
     rules:
@@ -454,7 +454,7 @@ groups:
           description: >-
             Redis has evicted keys, so its maxmemory-policy is not noeviction. The ledger may have lost
             entries, and duplicates are possible.
-          runbook_url: "{{ $externalURL }}/user/notify/redis-evicts.md"
+          runbook_url: "{{ $externalURL }}/user/notify/redis-memory.md"
 
       # A running archiver ends most holds by itself, so a short one pages nobody.
       - alert: NotifyRedisRestore
@@ -523,7 +523,7 @@ groups:
           description: >-
             A worker is keeping messages whose outcome it can neither write to Redis nor publish to
             RabbitMQ. When it keeps as many as its concurrency, it sends nothing.
-          runbook_url: "{{ $externalURL }}/user/notify/outcomes-held.md"
+          runbook_url: "{{ $externalURL }}/user/notify/writes-fail.md"
 
       # The short window resolves the alert soon after the last failure. A heartbeat is published every
       # minute.
@@ -538,7 +538,7 @@ groups:
           description: >-
             RabbitMQ does not confirm the retries, dead letters, heartbeats and scheduled notifications
             that Notify's own processes publish. The outcome is {{ $labels.outcome }}.
-          runbook_url: "{{ $externalURL }}/user/notify/publishing-fails.md"
+          runbook_url: "{{ $externalURL }}/user/notify/writes-fail.md"
 
       # A message is normally held back for only milliseconds.
       - alert: NotifyDelayQueueStuck
@@ -592,7 +592,7 @@ groups:
           description: >-
             In the last hour, {{ $value | printf "%.0f" }} occurrences were published more than a minute
             after their planned time.
-          runbook_url: "{{ $externalURL }}/user/notify/schedule-late.md"
+          runbook_url: "{{ $externalURL }}/user/notify/schedules.md"
 
       - alert: NotifyScheduleMisfired
         expr: >-
@@ -606,7 +606,7 @@ groups:
           summary: "scheduled occurrences: {{ $labels.outcome }}"
           description: >-
             During the last hour, planned times passed without a notification.
-          runbook_url: "{{ $externalURL }}/user/notify/schedule-misfired.md"
+          runbook_url: "{{ $externalURL }}/user/notify/schedules.md"
 
       - alert: NotifyScheduleMisfired
         expr: max(notify_schedules{state="quarantined"}) > 0
@@ -615,7 +615,7 @@ groups:
           summary: "{{ $value }} schedules are quarantined"
           description: >-
             Unusable schedules have been stopped so that they do not block the others.
-          runbook_url: "{{ $externalURL }}/user/notify/schedule-quarantined.md"
+          runbook_url: "{{ $externalURL }}/user/notify/schedules.md"
 
       # Two nightly backups in a row have failed or did not run.
       - alert: NotifyBackupOld
@@ -695,7 +695,7 @@ groups:
           description: >-
             No worker consumes the {{ $labels.channel }} {{ $labels.priority }} queue. Its messages are
             safe, but they are not being sent.
-          runbook_url: "{{ $externalURL }}/user/notify/no-consumer.md"
+          runbook_url: "{{ $externalURL }}/user/notify/process-down.md"
 
       # A page, because nobody is suppressed for a bounce or a complaint meanwhile.
       - alert: NotifyProcessDown
@@ -711,7 +711,7 @@ groups:
             Without an archiver,
             bounces and complaints suppress nobody, workflows fall back as if nothing was delivered,
             inbox items and callbacks wait, and records are dropped beyond archive.max_backlog.
-          runbook_url: "{{ $externalURL }}/user/notify/archiver-stopped.md"
+          runbook_url: "{{ $externalURL }}/user/notify/process-down.md"
 
       - alert: NotifyProcessDown
         expr: sum(notify_beat_leading) == 0 or absent(notify_beat_leading)
@@ -721,7 +721,7 @@ groups:
           summary: "no beat is the leader"
           description: >-
             No schedule fires. Either no beat is running, or none can get the lock in Redis.
-          runbook_url: "{{ $externalURL }}/user/notify/beat-without-leader.md"
+          runbook_url: "{{ $externalURL }}/user/notify/process-down.md"
 
       # While any host's API is up, the problem "scrape" covers the others.
       - alert: NotifyProcessDown
@@ -733,7 +733,7 @@ groups:
           description: >-
             Applications cannot send over HTTP, providers cannot post receipts, and the console is
             unavailable. Notifications that were already accepted are still sent.
-          runbook_url: "{{ $externalURL }}/user/notify/api-down.md"
+          runbook_url: "{{ $externalURL }}/user/notify/process-down.md"
 
       - alert: NotifyProcessDown
         expr: time() - max(notify_exporter_last_look_timestamp_seconds) > 120 or absent(notify_exporter_last_look_timestamp_seconds)
@@ -744,7 +744,7 @@ groups:
           description: >-
             No exporter has polled for four minutes. The alerts for queues, heartbeats, RabbitMQ and
             Redis have no data, and no heartbeats are published.
-          runbook_url: "{{ $externalURL }}/user/notify/exporter-blind.md"
+          runbook_url: "{{ $externalURL }}/user/notify/process-down.md"
 
       # If no other process does its work, the rule for that work fires first and inhibits this one.
       - alert: NotifyProcessDown

@@ -6,11 +6,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from notify.operations.runbooks import runbook_paths
+
 ROOT = Path(__file__).parents[2]
 RUNBOOKS = ROOT / "ops" / "runbooks"
 REFERENCE = ROOT / "ops" / "reference"
 INDEX = RUNBOOKS / "README.md"
-ALL = sorted(RUNBOOKS.glob("*.md"))
+ALL = sorted(runbook_paths().values())
 MANUAL = ROOT / "ops" / "guides" / "README.md"
 GUIDES = [ROOT / "README.md", *sorted(MANUAL.parent.glob("*.md"))]
 # The index, the tutorial, which has its own test, and the pages that only explain.

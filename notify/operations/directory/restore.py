@@ -31,7 +31,7 @@ def require_restored(stores: Stores) -> None:
     require_site_archive(stores)
     if needs_restore(stores):
         raise LedgerUnavailable(
-            "Redis has lost people or suppressions: see notify runbook consent-lost"
+            "Redis has lost people or suppressions: see notify runbook redis-restore"
         )
 
 

@@ -152,7 +152,7 @@ ALL_CHECKS: Final = (
         "notifications sent to a provider on this machine reach nobody",
     ),
     Check("allowlist", "go-live", "notifications to all other recipients are skipped"),
-    Check("flood-limit", "flood-capped", "an application in a loop can flood a recipient"),
+    Check("flood-limit", "capped", "an application in a loop can flood a recipient"),
     Check("metrics-shown", "go-live", "no alert fires when something breaks"),
     Check("logs-level", "go-live", "at DEBUG, libraries may log the content that they send"),
     # This machine.
@@ -247,7 +247,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "rabbitmq-consumers",
-        "no-consumer",
+        "process-down",
         "messages in a queue without a consumer wait until they expire",
         causes=(
             *_REDIS_REFUSES,
@@ -290,7 +290,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "redis-eviction",
-        "redis-evicts",
+        "redis-memory",
         "an evicted key can cause a duplicate notification or a lost schedule",
     ),
     Check(
@@ -312,14 +312,14 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "redis-records",
-        "records-wait",
+        "archiver-late",
         "sent notifications cannot be found by recipient yet, and never if their records are"
         " dropped",
         causes=("archive-writes", "archive-schema", "rabbitmq-consumers", "archive-answers"),
     ),
     Check(
         "redis-keys-lost",
-        "ledger-lost-keys",
+        "redis-restore",
         "ledger entries were lost, so some notifications may have been sent twice",
         causes=("redis-eviction", "restore-hold"),
     ),
@@ -380,7 +380,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "consent-restored",
-        "consent-lost",
+        "redis-restore",
         "notifications that are not urgent wait, or go to people who have opted out",
         causes=(
             "archive-answers",
@@ -393,7 +393,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "restore-hold",
-        "consent-lost",
+        "redis-restore",
         "notifications wait, or those that were sent since the snapshot are sent again",
         causes=("archive-answers", "archive-writes", "archive-schema", "archive-same"),
     ),
@@ -403,7 +403,7 @@ ALL_CHECKS: Final = (
         "erased data is back, cursors skip changes, and a loss of Redis would lead to duplicates",
         causes=("archive-same",),
     ),
-    Check("workers-concurrency", "queue-grows", "notifications wait longer than they need to"),
+    Check("workers-concurrency", "sending-late", "notifications wait longer than they need to"),
     Check(
         "queues-recreated",
         "restore-from-backup",
@@ -418,7 +418,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "consent-backlog",
-        "records-wait",
+        "archiver-late",
         "these changes would be lost with Redis, and they use its memory",
         causes=("archive-answers", "archive-writes", "archive-schema", "archive-same", "units"),
     ),
@@ -450,7 +450,7 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "beat-leads",
-        "beat-without-leader",
+        "process-down",
         "no schedule fires while no beat is the leader",
         causes=(
             *_REDIS_REFUSES,
@@ -464,16 +464,16 @@ ALL_CHECKS: Final = (
     ),
     Check(
         "schedules-lost",
-        "schedules",
+        "redis-restore",
         "lost schedules do not fire until they are restored from the backup copy",
         causes=("redis-eviction", "restore-hold"),
     ),
     Check("schedules-ahead", "clock-skew", "a schedule fires nothing before its position"),
-    Check("schedules-quarantined", "schedule-quarantined", "quarantined schedules do not fire"),
+    Check("schedules-quarantined", "schedules", "quarantined schedules do not fire"),
     # The HTTP API and the console.
     Check(
         "api-answers",
-        "api-down",
+        "process-down",
         "applications cannot send through this host, and providers cannot post receipts to it",
         causes=(
             "config-valid",

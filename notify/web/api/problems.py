@@ -117,10 +117,10 @@ PROBLEM_TYPES: Final = {
         503,
         "The queue is full",
         f"The notification was not queued. Send more slowly. {_SAFE}",
-        "queue-grows",
+        "sending-late",
     ),
     "broker-unavailable": ProblemType(
-        503, "RabbitMQ is not accepting messages", f"Retry later. {_SAFE}", "publishing-fails"
+        503, "RabbitMQ is not accepting messages", f"Retry later. {_SAFE}", "writes-fail"
     ),
     "not-declared": ProblemType(
         503,
@@ -151,7 +151,7 @@ PROBLEM_TYPES: Final = {
         504,
         "RabbitMQ did not confirm the notification in time",
         f"It may or may not be queued. {_SAFE}",
-        "publishing-fails",
+        "writes-fail",
     ),
 }
 _OUTAGES: Final = {

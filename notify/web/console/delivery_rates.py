@@ -25,7 +25,7 @@ class _Threshold(NamedTuple):
     rise: float
 
 
-# The volumes and the high shares are those of NotifyUndeliveredHigh and NotifyComplaintsHigh.
+# The volumes and the high shares are those of the alert NotifyDeliveryRates.
 _MIN_SENT: Final = 20
 _THRESHOLDS: Final[dict[Measure, _Threshold]] = {
     "undelivered": _Threshold(least=10, high=0.1, rise=0.01),

@@ -59,6 +59,8 @@ def _add_navigation(_app: Any, page: str, source: list[str]) -> None:
         for caption, pages in sections.items():
             entries = (f"{label} </{name}>" for name, label in pages.items() if name != root_doc)
             source[0] += _tree(entries, caption)
+    elif source[0].startswith("# Moved\n"):  # A former runbook, kept for old links.
+        source[0] = f"---\norphan: true\nnosearch: true\n---\n{source[0]}"
     elif page == _VENDORS:
         source[0] += _tree(f"/{name}" for name in dict(_links(page, source[0], _FIRST_CELL)))
     elif page == _RUNBOOKS:

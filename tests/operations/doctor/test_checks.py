@@ -463,7 +463,9 @@ def test_nothing_at_all_is_fine() -> None:
 
 
 def test_the_checklist_before_going_live_and_the_checks_are_the_same() -> None:
-    text = (Path(__file__).parents[3] / "ops/runbooks/go-live.md").read_text(encoding="utf-8")
+    pages = "ops/guides/single-host.md", "ops/runbooks/go-live.md"
+    text = "".join((Path(__file__).parents[3] / page).read_text(encoding="utf-8") for page in pages)
     listed = re.findall(r"^- \[ \] .*: `([a-z-]+)`$", text, re.MULTILINE)
     assert sorted(listed) == sorted(check.name for check in ALL_CHECKS)
-    assert len(listed) == text.count("- [ ]")
+    # The doctor cannot check the backups and the first notifications.
+    assert len(listed) + 2 == text.count("- [ ]")

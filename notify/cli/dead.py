@@ -208,7 +208,7 @@ def reveals(context: Context, limit: int, as_json: bool) -> None:
 def export(context: Context, /, style: str, output: str, reveal: bool, **filters: Any) -> None:
     """Write dead letters to a JSON Lines or CSV file.
 
-    The file gets its name when it is complete, and only you can read it. With --reveal it holds
+    The file gets its name when it is complete, and only you can read it. With --reveal it has
     recipients and content.
     """
     selection = to_filter(context, filters, limit=None)

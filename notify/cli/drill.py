@@ -109,7 +109,7 @@ def drill(
 ) -> None:
     """Inject faults while notifications flow to a sandbox, and check that none is lost.
 
-    Each drill counts what the sandbox received and what the archive holds. It passes, with exit
+    Each drill counts what the sandbox received and what the archive has. It passes, with exit
     code 0, if nothing was lost, every duplicate or unknown outcome was in flight during a fault,
     and each notification has one record with its result. The report counts unknown outcomes by
     their reason. The defaults suit two idle cores; "timeout" usually means that the machine was too
@@ -117,7 +117,7 @@ def drill(
 
     A notification that did not arrive fails the drill even if Notify reported it, unless the drill
     knows an excuse, such as a refusal or a cancellation. Unknown outcomes that the sandbox never
-    saw are counted. Each fault excuses only as many of them as its workers can hold at once.
+    saw are counted. Each fault excuses only as many of them as its workers can take at once.
 
     redis-restart ends with a power loss: Redis is killed and loses its last writes. 20 further SMS
     are accepted while it is down, and each must arrive once.

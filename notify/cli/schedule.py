@@ -595,7 +595,7 @@ def _restoration(
 def export(command: click.Context, context: Context, file: str | None, force: bool) -> None:
     """Back up all schedules, for "schedule apply --copy".
 
-    notify-schedules.timer does this every 15 minutes, into the state directory. The copy holds
+    notify-schedules.timer does this every 15 minutes, into the state directory. The copy has
     recipients and content, so only its owner can read it.
     """
     with _open(context) as schedules:

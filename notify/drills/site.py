@@ -156,7 +156,7 @@ class DrillSite:
     servers: PrivateServers | None = None
 
     def slots(self, channel: str) -> dict[str, int]:
-        """How many of a channel's messages the urgent and the normal workers can hold at once."""
+        """How many of a channel's messages the urgent and the normal workers can take at once."""
         queues = self.settings.channels[channel].queues
         hosts = len(HOSTS) if isinstance(self.processes, DrillHosts) else 1
         return {

@@ -184,7 +184,7 @@ class WorkerMetrics(ProcessMetrics):
         self.sending = self._gauge("notify_sending", "Sends in flight", *_QUEUE)
         self.held = self._gauge(
             "notify_held",
-            "Messages held because their outcome cannot be written or published",
+            "Messages kept because their outcome cannot be written or published",
             *_QUEUE,
         )
         self.paused = self._gauge(
@@ -263,7 +263,7 @@ class WebMetrics(ProcessMetrics):
             "why",
         )
         self.inbox_streams = self._gauge(
-            "notify_inbox_streams", "Event streams that browsers hold open for their inboxes"
+            "notify_inbox_streams", "Event streams that browsers keep open for their inboxes"
         )
         self.key_expiry = self._gauge(
             "notify_api_key_expiry_timestamp_seconds",
@@ -308,7 +308,7 @@ class ArchiverMetrics(ProcessMetrics):
         )
         self.oldest_seconds = self._gauge(
             "notify_archive_oldest_waiting_seconds",
-            "Age of the oldest dead letter that the archiver holds and has not stored, or 0",
+            "Age of the oldest dead letter that the archiver has taken but not stored, or 0",
         )
         self.failures = self._counter(
             "notify_archive_failures",

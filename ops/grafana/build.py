@@ -66,7 +66,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 queries=[
                     (
                         'ALERTS{alertname=~"Notify.+",alertstate="firing",severity!="none"}',
-                        "{{alertname}}",
+                        "{{alertname}} {{problem}}",
                     )
                 ],
                 kind="table",

@@ -376,7 +376,7 @@ class RunEventSummary(_Answer):
     state: State | None = None
     """A message's state, once a worker has recorded it."""
     until: datetime | None = None
-    """The end of a hold, or of a message's wait."""
+    """The end of the run's or a message's wait."""
     reason: str | None = None
     """Why the message or digest was not sent, or did not arrive."""
     dead_letter: int | None = None
@@ -384,7 +384,7 @@ class RunEventSummary(_Answer):
     step: int | None = None
     """The index of the workflow's step, from 0, or -1 for `always`."""
     cause: str | None = Field(default=None, examples=["no_address", "not_delivered", "quiet_hours"])
-    """Why a channel was skipped, a step ended or the run was held. More causes may be added."""
+    """Why a channel was skipped, a step ended or the run waited. More causes may be added."""
 
 
 class WaitSummary(_Answer):
@@ -437,7 +437,7 @@ class NotificationStatus(FamilyStatus, NotificationSummary):
     """An email's `cc` and `bcc`, from its first outcome on. The notification's own state is that of
     its recipient."""
     timeline: list[RunEventSummary] = Field(default_factory=list)
-    """For a run: its messages, holds and skipped channels, oldest first. A digest begins with its
+    """For a run: its messages, waits and skipped channels, oldest first. A digest begins with its
     items, and an item continues with its digest."""
     waiting: WaitSummary | None = None
     """Set in the state `waiting`, and for a `routed` run whose digest or message still waits."""

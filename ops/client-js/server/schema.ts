@@ -2752,7 +2752,7 @@ export interface components {
             copies?: components["schemas"]["CopySummary"][];
             /**
              * Timeline
-             * @description For a run: its messages, holds and skipped channels, oldest first. A digest begins with its
+             * @description For a run: its messages, waits and skipped channels, oldest first. A digest begins with its
              *     items, and an item continues with its digest.
              */
             timeline?: components["schemas"]["RunEventSummary"][];
@@ -3359,7 +3359,7 @@ export interface components {
             state?: components["schemas"]["State"] | null;
             /**
              * Until
-             * @description The end of a hold, or of a message's wait.
+             * @description The end of the run's or a message's wait.
              */
             until?: string | null;
             /**
@@ -3379,7 +3379,7 @@ export interface components {
             step?: number | null;
             /**
              * Cause
-             * @description Why a channel was skipped, a step ended or the run was held. More causes may be added.
+             * @description Why a channel was skipped, a step ended or the run waited. More causes may be added.
              * @example no_address
              * @example not_delivered
              * @example quiet_hours

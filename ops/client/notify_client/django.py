@@ -44,7 +44,7 @@ class EmailBackend(BaseEmailBackend):
     """Submits emails to Notify, and sets ``notify_ids`` on each message that was accepted.
 
     The URL and the key are the settings ``NOTIFY_API_URL`` and ``NOTIFY_API_KEY``, or else the
-    environment variables of those names. A message's attribute ``notify`` may hold further fields,
+    environment variables of those names. A message's attribute ``notify`` may have further fields,
     such as ``{"id": "reset-7", "priority": "urgent"}``.
 
     ``fields`` are defaults for every message. ``timeout`` is the client's ``timeout`` and its

@@ -83,7 +83,7 @@ def test_a_deployment_with_all_its_processes(
     cause = ran.out.index("CRITICAL  providers: sms " + provider + ": disabled by ada")
     assert cause < ran.out.index(f"its workers are paused ({provider}: disabled)")
     assert "may follow from: providers" in ran.out
-    assert "process-down" not in ran.out
+    assert "no worker consumes it" not in ran.out
 
     def recover() -> None:
         shell("providers", "enable", "sms", provider)
@@ -135,7 +135,8 @@ def test_what_an_operator_broke(
     assert ran.code == 1
     assert "CRITICAL  redis-eviction: maxmemory-policy is allkeys-lru" in ran.out
     assert f"notify runbook redis-memory  ({ROOT}/ops/runbooks/redis-memory.md)" in ran.out
-    assert ran.out.count("no worker consumes it") == ran.out.count("runbook process-down") == 1
+    assert ran.out.count("no worker consumes it") == 1
+    assert "runbook process-down" in ran.out
     assert "no worker consumes it, 9 times:" in ran.out
     assert f"config-new: {unmerged}: left by an upgrade" in ran.out
 

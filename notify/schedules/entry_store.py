@@ -65,6 +65,7 @@ from notify.schedules.stops import (
     stop_argument,
     stop_subject,
 )
+from notify.stores.archive_probe import ArchiveProbe
 from notify.stores.archivers import ArchiverNotes
 from notify.stores.loss_check import notice_loss
 
@@ -388,7 +389,7 @@ class EntryStore:
         """Makes older schedules wait for the restore, if the archive shows that Redis needs one."""
         redis = ChangeSync(self._shared, prefix=self.settings.redis.prefix)
         archivers = ArchiverNotes(self._shared, prefix=self.settings.redis.prefix)
-        notice_loss(redis, self.ledger, self.settings.archive.url, archivers)
+        notice_loss(ArchiveProbe(self.settings.archive.url), redis, self.ledger, archivers)
 
     def note_uncovered(self, until: datetime) -> None:
         """Notes that neither Redis nor the archive may know what was fired before this time."""

@@ -1,0 +1,124 @@
+"""Reads how far the archive has come, without loading its libraries, which take much memory."""
+
+import json
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing, suppress
+from dataclasses import asdict, dataclass, field
+from importlib import import_module
+from pathlib import Path
+from typing import Any, Final
+
+from notify.config.platform import sqlite_file
+from notify.core.archive_meta import LAST_CHANGE
+from notify.directory.restore.sync import PAGE
+from notify.errors import NotifyError
+
+# Sending does not depend on the archive, so that delays a start by no more than this.
+_TIMEOUT: Final = 5.0
+_CHILD_TIMEOUT: Final = 30.0
+_CHILD: Final = f"from {__name__} import print_progress; print_progress()"
+_META: Final = "SELECT name, value FROM meta"
+# At most one page can be both in the archive and in Redis's log.
+_NEWEST: Final = (
+    f"SELECT seq, subject, entry FROM consent_changes ORDER BY seq DESC LIMIT {PAGE + 1}"
+)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ArchiveProgress:
+    """The rows of the archive's ``meta`` and its newest changes, or why they cannot be read."""
+
+    meta: Mapping[str, int] = field(default_factory=dict)
+    changes: Sequence[tuple[int, str, str]] = ()
+    problem: str = ""
+    is_missing: bool = False
+    """Whether the problem is that no archive has been created there."""
+
+
+_SILENT: Final = ArchiveProgress(problem=f"the archive did not answer within {_TIMEOUT:g} s")
+_MISSING: Final = ArchiveProgress(problem="there is no archive at archive.url", is_missing=True)
+
+
+class ArchiveProbe:
+    """Reads the archive once, in a thread, because a dead disk or server could hang the caller.
+
+    The constructor waits for a few seconds. A later answer still replaces ``result``.
+    """
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self.result = _SILENT
+        self._connecting = threading.Event()
+        reader = threading.Thread(target=self._read, name="archive probe", daemon=True)
+        reader.start()
+        # On a busy host, the child's imports alone take longer than the timeout.
+        self._connecting.wait(_CHILD_TIMEOUT)
+        reader.join(_TIMEOUT)
+
+    def _read(self) -> None:
+        try:
+            file = sqlite_file(self.url)
+            self.result = self._read_sqlite(file) if file else self._read_in_child()
+        except (OSError, ValueError, subprocess.SubprocessError) as error:
+            self.result = ArchiveProgress(problem=f"the archive cannot be read: {error}")
+        finally:
+            self._connecting.set()
+
+    def _read_sqlite(self, file: Path) -> ArchiveProgress:
+        self._connecting.set()
+        if not file.is_file():
+            return _MISSING
+        import sqlite3
+
+        # Without "immutable", reading a closed database would have to create its WAL files.
+        mode = "mode=ro" if Path(f"{file}-wal").exists() else "mode=ro&immutable=1"
+        uri = f"{file.absolute().as_uri()}?{mode}"
+        try:
+            with closing(sqlite3.connect(uri, uri=True, timeout=1)) as archive:
+                exists = "SELECT count(*) FROM sqlite_master WHERE name = 'meta'"
+                return _query(archive.execute, exists)
+        except sqlite3.Error as error:
+            return ArchiveProgress(problem=f"{file}: {error}")
+
+    def _read_in_child(self) -> ArchiveProgress:
+        command, pipe = (sys.executable, "-P", "-c", _CHILD), subprocess.PIPE
+        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as child:
+            try:
+                assert child.stdout is not None
+                child.stdout.readline()
+                self._connecting.set()
+                output, _ = child.communicate(self.url.encode(), _CHILD_TIMEOUT)
+            finally:
+                child.kill()
+        if child.returncode:
+            raise subprocess.CalledProcessError(child.returncode, "python")
+        return ArchiveProgress(**json.loads(output))
+
+
+def print_progress() -> None:
+    """The child's program. It reads the URL from standard input, because of the password."""
+    from notify.archive.database import Database
+
+    with suppress(ImportError):  # A missing library is reported by the query.
+        for name in ("sqlalchemy.dialects.postgresql", "psycopg"):
+            import_module(name)
+    sys.stdout.write("loaded\n")
+    sys.stdout.flush()
+    url = sys.stdin.buffer.read().decode()
+    try:
+        with closing(Database(url)) as archive, archive.reading() as connection:
+            found = _query(connection.exec_driver_sql, "SELECT count(to_regclass('meta'))")
+    except NotifyError as error:
+        found = ArchiveProgress(problem=str(error))
+    json.dump(asdict(found), sys.stdout)
+
+
+def _query(execute: Callable[[str], Any], exists: str) -> ArchiveProgress:
+    if not execute(exists).fetchall()[0][0]:
+        return _MISSING
+    meta = dict(execute(_META).fetchall())
+    changes = execute(_NEWEST).fetchall() if meta.get(LAST_CHANGE) else ()
+    return ArchiveProgress(meta=meta, changes=[tuple(row) for row in changes])

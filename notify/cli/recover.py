@@ -134,6 +134,10 @@ def _print_text(evidence: LossEvidence, repairs: Iterator[Repair], applied: bool
         echo(f"{len(times)} of RabbitMQ's queues have no message from before {last} UTC.")
     if evidence.has_redis_lost:
         echo("Redis has lost data, or was restored.")
+    elif evidence.has_unreviewed_loss:
+        ending = "has ended" if applied else "ends with --yes"
+        last = utc(max(evidence.intact_since.values()))
+        echo(f"Redis was restored before {last} UTC. The alert about that {ending}.")
     if evidence.wait.waiting:
         echo("The hold on sending has ended." if applied else "Sending is on hold.")
     for action, number in counts.items():

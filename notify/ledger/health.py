@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from notify.core.times import instant_from_ms
+from notify.directory.restore.watch import LossReport
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
 from notify.ledger.partitions import Partition, Partitions
@@ -69,6 +70,15 @@ class LedgerHealth:
     shards: tuple[ShardHealth, ...] = ()
     markers: Mapping[str, PartitionHealth] = field(default_factory=dict)
     """With a cluster, the health of each partition and of the main Redis, by key prefix."""
+    report: LossReport = field(default_factory=LossReport)
+
+    @property
+    def has_unreviewed_loss(self) -> bool:
+        """Whether keys were lost, and ``notify recover`` has not run since."""
+        reviewed = self.report.reviewed_until
+        if reviewed and self.intact_since and self.intact_since <= reviewed:
+            return False
+        return self.report.is_noticed or self.at_risk > 0
 
     @property
     def fill(self) -> float:
@@ -84,7 +94,7 @@ class ServerNeeds:
     known_policy: bool
 
 
-def read_health(partitions: Partitions, replicas: int | None) -> LedgerHealth:
+def read_health(partitions: Partitions, replicas: int | None, report: LossReport) -> LedgerHealth:
     """Reads the health of the ledger and of each shard.
 
     A shard that is down or has fewer than ``replicas`` is reported in the result. Raises
@@ -92,7 +102,8 @@ def read_health(partitions: Partitions, replicas: int | None) -> LedgerHealth:
     """
     home = partitions.home
     if not partitions.cluster:
-        return _server_health(partitions, home, [_partition_health(partitions, home)])
+        whole = _server_health(partitions, home, [_partition_health(partitions, home)])
+        return replace(whole, report=report)
     since = partitions.run(home, scripts.READ_HOME, [home.marker])
     markers, shards = {home.prefix: PartitionHealth(intact_since=_instant(since))}, []
     for name, own in partitions.by_shard().items():
@@ -106,9 +117,11 @@ def read_health(partitions: Partitions, replicas: int | None) -> LedgerHealth:
         markers |= found
         lacks = health.replicas < (replicas or 0)
         problem = _too_few(health.replicas, replicas or 0) if lacks else ""
+        # The report does not say which server has lost keys.
+        health = replace(health, report=replace(report, is_noticed=False))
         shards.append(replace(shard, health=health, problem=problem))
     whole = _server_health(partitions, home, [*markers.values()])
-    return replace(whole, shards=tuple(shards), markers=markers)
+    return replace(whole, shards=tuple(shards), markers=markers, report=report)
 
 
 def _partition_health(

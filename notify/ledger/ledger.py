@@ -88,7 +88,7 @@ class Ledger(
 
     def health(self) -> LedgerHealth:
         """Whether keys were lost, and how full the servers are. It reports a shard that is down."""
-        return read_health(self.partitions, self._replicas)
+        return read_health(self.partitions, self._replicas, self.restore.loss_report())
 
     def check(self) -> list[str]:
         """Returns the problems with the servers' settings: Redis must persist, and must not evict.

@@ -704,8 +704,9 @@ then
   return redis.call('SET', key, 'cluster|' .. now)
 end
 refuse_if_closed(key)
-redis.call('HINCRBY', key, $steps, 1)
-redis.call('HSET', key, $intact_since, now)
+-- The count jumps past what idle workers have seen, or each would report this loss as a new one.
+local steps = math.max(redis.call('HINCRBY', key, $steps, 1), tonumber(now))
+redis.call('HSET', key, $steps, string.format('%.0f', steps), $intact_since, now)
 """)
 
 # ARGV: steps seen

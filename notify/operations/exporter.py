@@ -110,6 +110,7 @@ class Sampler:
         self._down_since: dict[str, datetime] = {}
         # What each server and each partition said at the last sample that it answered.
         self._evicted: dict[str, int] = {}
+        self._must_report_loss = False
         self._markers: dict[str, PartitionHealth] = {}
 
     @property
@@ -147,6 +148,7 @@ class Sampler:
         metrics.intact_since.set(intact.timestamp() if intact else 0)
         metrics.records_waiting.set(health.backlog)
         metrics.at_risk.set(health.at_risk)
+        metrics.unreviewed_loss.set(health.has_unreviewed_loss)
         metrics.changes_lost.set(restore.lost_at is not None)
         metrics.restore_hold.set(restore.is_held)
         waited = time.time() - restore.lost_at.timestamp() if restore.lost_at else 0.0
@@ -169,6 +171,11 @@ class Sampler:
                 metrics.records_dropped.inc(max(0, now.dropped - before.dropped))
             self._markers[name] = now
         metrics.losses.inc(lost)
+        self._must_report_loss |= lost
+        if self._must_report_loss:
+            with suppress(LedgerUnavailable):  # The next sample tries again.
+                self._ledger.restore.report_loss()
+                self._must_report_loss = False
         servers = {"": health} | {each.name: each.health for each in health.shards if each.health}
         for name, server in servers.items():
             before_now = self._evicted.get(name, server.evicted)

@@ -13,6 +13,7 @@ from notify.broker.queues import count_queues
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
 from notify.core.times import utc
+from notify.directory.restore.watch import HOLD_REMEDY
 from notify.errors import BrokerUnavailable, LedgerUnavailable
 from notify.ledger import Ledger, LedgerHealth
 from notify.stores import Stores, provision
@@ -158,9 +159,9 @@ def ledger_alarms(health: LedgerHealth) -> list[str]:
             alarms.append(
                 f"Redis shard {shard.name}: {shard.health.fill:.0%} of its memory is used"
             )
-    if health.at_risk and health.intact_since:
+    if health.has_unreviewed_loss and health.intact_since:
         alarms.append(
-            f"Redis: keys were lost before {utc(health.intact_since)} UTC; "
-            f"at most {health.at_risk} later deliveries were repeats"
+            f"Redis: a restore has lost keys before {utc(health.intact_since)} UTC; "
+            f"at most {health.at_risk} later deliveries were repeats; run: {HOLD_REMEDY}"
         )
     return alarms

@@ -463,6 +463,10 @@ class ExporterMetrics(ProcessMetrics):
             "notify_ledger_deliveries_at_risk",
             "Upper bound on the sends that may be duplicates since the ledger lost entries",
         )
+        self.unreviewed_loss = self._gauge(
+            "notify_redis_loss_unreviewed",
+            "1 from a restore in which the ledger lost entries until notify recover --yes has run",
+        )
         self.shard_up = self._gauge(
             "notify_ledger_shard_up",
             "1 while a shard of the ledger's cluster responds and has the required replicas",
@@ -504,7 +508,7 @@ class ExporterMetrics(ProcessMetrics):
         )
         self.hold_seconds = self._gauge(
             "notify_consent_wait_seconds",
-            "How long notifications that are not urgent have waited for their restore, or 0",
+            "How long notifications that are not urgent have been on hold, or 0",
         )
         self.archive_restored = self._gauge(
             "notify_archive_restored",

@@ -16,9 +16,11 @@ The archive numbers the changes to the directory. The hash ``PREFIX:consent`` ha
     snapshot   the mark of a backup, see ``snapshots``; ``noticed`` is its value once it was seen
     held       when the hold began, in milliseconds
     restored   set during a hold if this Redis itself has lost data, and not only a shard
+    reported   set once a loss of the ledger's keys was noticed; see ``ledger.health``
+    reviewed   the time of the latest such loss that ``notify recover`` has seen, in microseconds
 
-A *hold* prolongs the wait until results and schedules are restored too. ``notify recover`` ends it,
-and so does the archiver unless there is a mark.
+Sending is on hold while ``lost`` is set. With ``held``, that lasts until results and schedules are
+restored too. ``notify recover`` ends every hold, and so does the archiver unless there is a mark.
 
 The position never falls, so a worker that has seen a higher one knows of a loss. A Redis that has
 never had an archiver gives workers no position to remember, so nothing waits for one.
@@ -30,7 +32,7 @@ from typing import Any, Final
 
 from notify.core.clock import site_now
 from notify.core.notification import Notification
-from notify.core.times import instant_from_ms
+from notify.core.times import instant, instant_from_ms, micros
 from notify.directory.changes import state_key
 from notify.redis_client.connection import Command, Script, SharedRedis
 
@@ -129,6 +131,14 @@ class RestoreState:
         return self.lost_at is not None and self.ended_by is None
 
 
+@dataclass(frozen=True, slots=True)
+class LossReport:
+    """Whether a process has ever seen the ledger lose keys, and which losses an operator knows."""
+
+    is_noticed: bool = False
+    reviewed_until: datetime | None = None
+
+
 class RestoreWatch:
     """One process's view of the hash. Thread-safe. Methods raise ``LedgerUnavailable``.
 
@@ -212,6 +222,21 @@ class RestoreWatch:
         Returns False if another hold has begun since.
         """
         return bool(self._redis.run(_END_HOLD, [self.key], [began.hold, int(began.is_marked)]))
+
+    def report_loss(self) -> None:
+        """Makes the doctor and the alert report the ledger's latest loss, until it is reviewed."""
+        self._redis.execute(Command("HSET", self.key, "reported", 1))
+
+    def review_losses(self, until: datetime) -> None:
+        """Ends the report of the losses up to this time."""
+        self._redis.execute(Command("HSET", self.key, "reviewed", micros(until)))
+
+    def loss_report(self) -> LossReport:
+        names = "reported", "reviewed"
+        read: Command[list[str | None]] = Command("HMGET", self.key, *names, read_only=True)
+        self._redis.execute(read)
+        reported, reviewed = read.reply
+        return LossReport(bool(reported), instant(reviewed) if reviewed else None)
 
     def end_wait(self, by: str) -> bool:
         """Lets notifications go out before the restore. Returns False if they were not waiting."""

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from notify.config import Settings
 from notify.config.types import is_loopback, read_sentinel_url, redis_hosts
+from notify.directory.restore.watch import HOLD_REMEDY
 from notify.errors import LedgerUnavailable
 from notify.ledger import LedgerHealth
 from notify.operations.doctor.checks import (
@@ -60,7 +61,8 @@ class RedisFacts:
     info: Mapping[str, Any]
     config: Mapping[str, str] | None
     wanted_replicas: int | None
-    at_risk: int
+    at_risk: int | None
+    """How many sends may have been repeats; None unless a loss of keys is still to be reviewed."""
     backlog: int
     """Records that wait for the archiver; beyond ``max_backlog`` they were ``dropped``."""
     max_backlog: int
@@ -107,7 +109,7 @@ def gather_server(settings: Settings, url: str, health: LedgerHealth) -> RedisFa
         info=info,
         config=config,
         wanted_replicas=settings.redis.replicas,
-        at_risk=health.at_risk,
+        at_risk=health.at_risk if health.has_unreviewed_loss else None,
         backlog=health.backlog,
         max_backlog=settings.archive.max_backlog,
         dropped=health.dropped,
@@ -150,12 +152,13 @@ def check(facts: RedisFacts) -> Iterator[Finding]:
     yield from unless_fine("redis-persistence", _check_persistence(facts), kept)
     yield from _check_memory(facts)
     yield from _check_replicas(facts)
-    if facts.at_risk:
+    if facts.at_risk is not None:
+        repeats = f"at most {facts.at_risk} later sends were repeats"
         yield warning(
-            "redis-keys-lost", f"keys were lost; at most {facts.at_risk} later sends were repeats"
+            "redis-keys-lost", f"a restore has lost keys, and {repeats}; run: {HOLD_REMEDY}"
         )
     else:
-        yield fine("redis-keys-lost", "no key was lost")
+        yield fine("redis-keys-lost", "no key was lost since the last recovery")
     waiting = f"{facts.backlog} records wait for the archiver, with room for {facts.max_backlog}"
     if facts.dropped:
         waiting += f"; {facts.dropped} have been dropped so far"
@@ -312,11 +315,10 @@ def check_schedules(facts: ScheduleFacts) -> Iterator[Finding]:
     else:
         yield note("beat-leads", "no beat leads; there is no schedule either")
     if facts.lost:
-        command = "notify schedule apply --copy --yes"
         more = " or more" if facts.lost == _MOST_LOST else ""
         yield critical(
             "schedules-lost",
-            f"Redis has lost {facts.lost}{more} schedules; to restore them: {command}",
+            f"Redis has lost {facts.lost}{more} schedules; run: {HOLD_REMEDY}",
         )
     else:
         yield fine("schedules-lost", "none")

@@ -54,6 +54,8 @@ class LossEvidence:
     """When the queues were created whose predecessors' loss is not noted yet."""
     has_waited: bool = False
     """Whether this archive's archiver waits until a recovery makes it the site's archive."""
+    has_unreviewed_loss: bool = False
+    """Whether the doctor reports lost keys, even if the archiver has restored what it could."""
 
     @property
     def home_intact_since(self) -> datetime:
@@ -104,7 +106,12 @@ def gather_of_redis(stores: Stores) -> LossEvidence:
         restored.add(partitions.home)
     known = {each: time for each, time in since.items() if time}
     evidence = LossEvidence(
-        stores=stores, now=ledger.now(), queues=QueueLosses(), intact_since=known, wait=wait
+        stores=stores,
+        now=ledger.now(),
+        queues=QueueLosses(),
+        intact_since=known,
+        wait=wait,
+        has_unreviewed_loss=health.has_unreviewed_loss,
     )
     return _with_restored(evidence, restored)
 
@@ -176,6 +183,7 @@ def keep(evidence: LossEvidence) -> LossEvidence:
         compare_with_archive(ledger, archived)
         ledger.mark()
         ledger.mark_loss(evidence.restored)
+        ledger.restore.report_loss()
         ledger.counters.catch_up(evidence.restored, archived)
     if evidence.has_waited:
         end_waiting(stores)

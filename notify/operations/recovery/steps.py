@@ -46,6 +46,8 @@ def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Ite
     yield from restore_erasure_notes(evidence, apply=apply, examined=examined)
     if apply and evidence.queues.times:
         stores.queue_losses.forget(evidence.queues)
+    if apply and (evidence.has_redis_lost or evidence.has_unreviewed_loss):
+        stores.ledger.restore.review_losses(stores.ledger.health().intact_since or evidence.now)
     for suspect in PossibleLosses(evidence, examined):
         yield Repair(RepairAction.POSSIBLY_LOST, suspect.id, suspect.queues[0])
 

@@ -207,7 +207,7 @@ def test_what_redis_has_lost_is_said_and_brought_back(
         schedules.redis.delete(key)
     assert files.count_lost(schedules) == 2
     doctor = shell("doctor --all")
-    assert "notify schedule apply --copy --yes" in doctor.out
+    assert "schedules; run: notify recover --yes" in doctor.out
     refused = shell("schedule export")
     assert (refused.code, "has 2 schedules that Redis has lost" in refused.err) == (2, True)
     assert len(read(shell, "schedule apply --copy")) == 2

@@ -65,7 +65,7 @@ REDIS = redis_server.RedisFacts(
     },
     config={"appendfsync": "everysec"},
     wanted_replicas=None,
-    at_risk=0,
+    at_risk=None,
     backlog=40,
     max_backlog=200_000,
     dropped=0,

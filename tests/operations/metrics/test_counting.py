@@ -249,7 +249,9 @@ class Redis:
 
     def __init__(self, health: LedgerHealth) -> None:
         self.health_now: LedgerHealth | None = health
-        self.restore = SimpleNamespace(check=lambda: False, state=RestoreState)
+        self.restore = SimpleNamespace(
+            check=lambda: False, state=RestoreState, report_loss=lambda: None
+        )
 
     def health(self) -> LedgerHealth:
         if self.health_now is None:
@@ -300,7 +302,7 @@ def sampled() -> tuple[Look, Redis, Broker]:
 
 
 @pytest.mark.parametrize(("ended_by", "waiting"), [(None, True), ("eve", False)])
-def test_the_wait_for_consent_is_shown(sampled, ended_by, waiting):
+def test_the_hold_is_shown(sampled, ended_by, waiting):
     look, redis, _ = sampled
     assert value(look(), "notify_consent_lost") == 0
     lost_at = datetime.now(UTC) - timedelta(seconds=90)

@@ -56,8 +56,6 @@ def restoring(part: str) -> list[str]:
 
 
 def test_the_archive_and_redis_come_back_from_backups(bare: Host) -> None:
-    """Not on the shared machine: the doctor may warn of the lost keys from then on."""
-
     def restore(*parts: str) -> str:
         return bare.follow([line for part in parts for line in restoring(part)])
 
@@ -99,7 +97,7 @@ def test_the_archive_and_redis_come_back_from_backups(bare: Host) -> None:
     bare.wait_delivered(bare.send("+491701234574"))
     bare.dead_letter("after-restore")
     assert bare.accepted()["sent-before-backup"] == 1
-    bare.wait_green(but="redis-keys-lost")
+    bare.wait_green()
 
 
 def test_a_repeat_sends_what_rabbitmq_has_lost(bare: Host) -> None:
@@ -129,7 +127,7 @@ def test_a_host_without_any_data_comes_back(bare: Host) -> None:
     assert bare.show("notify-backup.timer", "UnitFileState") == "enabled"
     bare.run("systemctl", "disable", "--now", "notify-backup.timer")
     bare.shell("systemctl start notify-schedules && rm /etc/default/notify-backup")
-    bare.wait_green(but="redis-keys-lost")
+    bare.wait_green()
 
 
 def test_an_upgrade_keeps_what_was_edited_and_disabled(bare: Host) -> None:

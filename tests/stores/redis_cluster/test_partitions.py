@@ -270,7 +270,8 @@ def test_a_shard_that_has_lost_its_data_is_noticed(site):
     assert value(shown(metrics), "notify_ledger_deliveries_at_risk") == 1
     assert [*named_losses(metrics)] == [name]
     found = [e.message for e in shards.check(stores.settings, False) if "lost" in e.check.name]
-    assert found == [f"shard {name}: keys were lost; at most 1 later sends were repeats"]
+    lost = "a restore has lost keys, and at most 1 later sends were repeats"
+    assert found == [f"shard {name}: {lost}; run: notify recover --yes"]
     stores.redis.client.delete(f"{site.prefix}:marker")
     sampler.sample()
     assert [*named_losses(metrics)] == [name, "home"]

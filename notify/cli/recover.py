@@ -23,6 +23,8 @@ from notify.stores import provision
 _SUMMARIES: Final = {
     RepairAction.RESTORE_FACT: "Changes to restore from the archive to Redis",
     RepairAction.RESTORE_RESULT: "Results to restore from the archive to the ledger",
+    RepairAction.RESTORE_SCHEDULE: "Schedules to restore from this host's copy",
+    RepairAction.CHECK_COPY: "Copies of the schedules that were not applied in full",
     RepairAction.DROP_FINISHED: "Schedules and digests to drop, because they have finished",
     RepairAction.DROP_STOPPED: "Schedules and digests to drop, because somebody stopped them",
     RepairAction.ADVANCE_SCHEDULE: "Schedules to advance past finished occurrences",
@@ -40,6 +42,10 @@ _SUMMARIES: Final = {
     RepairAction.POSSIBLY_LOST: "Notifications that are possibly lost, and are left as they are",
     RepairAction.WILL_SEND: "Schedules that are due, and will be sent at the start",
 }
+_UNUSABLE_COPY: Final = (
+    'Apply a copy that you trust with "notify schedule apply --copy FILE". Then replace this'
+    ' host\'s with "notify schedule export --force".'
+)
 _AFTER_A_LOSS: Final = (
     "Repeating a lost request with its id sends it. Repeating a run, a broadcast or an event"
     " sends its lost descendants, and no others."
@@ -80,7 +86,8 @@ def recover(
 ) -> None:
     """Reconcile RabbitMQ, Redis and the archive after one of them was lost or restored.
 
-    It ends the hold of a restored Redis, and may run beside Notify's processes; "notify runbook
+    After a restore of Redis, it brings back lost schedules from this host's copy, and ends the
+    hold and the alert. It may run beside Notify's processes; "notify runbook
     restore-from-backup" has the steps. It scans the stores, and prints one line for each repair.
     It is safe to interrupt and to repeat. On a healthy site it changes nothing, unless an option
     claims a loss.
@@ -144,6 +151,8 @@ def _print_text(evidence: LossEvidence, repairs: Iterator[Repair], applied: bool
         echo(f"{_SUMMARIES[action]}: {number}")
     if counts[RepairAction.END_LOST]:
         echo(_AFTER_A_LOSS)
+    if counts[RepairAction.CHECK_COPY]:
+        echo(_UNUSABLE_COPY)
     for line in steps.caveats(evidence):
         echo(line)
     if not (counts or times or evidence.has_redis_lost or evidence.has_waited):

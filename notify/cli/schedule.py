@@ -47,6 +47,7 @@ from notify.config.folders import private_file
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
 from notify.core.times import utc
+from notify.directory.restore.watch import HOLD_REMEDY
 from notify.errors import ConfigError, InvalidInput, InvalidSchedule, NotFound, UsageError
 from notify.schedules import files
 from notify.schedules.entry import Entry
@@ -609,9 +610,9 @@ def export(command: click.Context, context: Context, file: str | None, force: bo
             if not force and context.caller.is_file(Path(file)):
                 lost = files.count_lost_since(schedules, path, context.caller.open(Path(file)))
         if lost:
+            remedy = f"notify schedule apply --copy {file} --yes" if file else HOLD_REMEDY
             raise UsageError(
-                f"{path}: has {lost} schedules that Redis has lost: notify schedule apply --copy"
-                f"{f' {file}' if file else ''} --yes brings them back;"
+                f"{path}: has {lost} schedules that Redis has lost: {remedy} brings them back;"
                 " --force writes a copy without them"
             )
         count, unreadable = files.write_copy(schedules, path, output)

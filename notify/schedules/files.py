@@ -21,7 +21,7 @@ from notify.config import Settings, state_directory
 from notify.config.platform import in_container
 from notify.config.toml_files import misnamed_files, read_toml
 from notify.core.exact_json import readable_json
-from notify.core.times import EPOCH, micros
+from notify.core.times import EPOCH, micros, read_time
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
 from notify.redis_client.connection import translated
@@ -172,8 +172,7 @@ def write_copy(
                 count += 1
     except OSError as error:
         raise InvalidInput(f"{path}: cannot be written: {error.strerror}") from error
-    with translated(schedules.redis):
-        schedules.redis.hset(_stamps_key(schedules), _stamp_field(path), stamp)
+    note_copy(schedules, path, stamp)
     return count, unreadable
 
 
@@ -223,10 +222,31 @@ def restore(schedules: Schedules, planned: Restoration) -> list[str]:
         paths, own = [planned.path], copy_path(schedules.settings)
         with suppress(OSError), own.open("rb") as file:
             paths += [own] if _stamp_in(file.readline()) == planned.stamp else []
-        stamps = {_stamp_field(each): planned.stamp for each in paths}
-        with translated(schedules.redis):
-            schedules.redis.hset(_stamps_key(schedules), mapping=stamps)
+        for each in paths:
+            note_copy(schedules, each, planned.stamp)
     return [name for name, done in zip(planned.entries.names, written, strict=True) if not done]
+
+
+def unknown_copy(schedules: Schedules, file: BinaryIO) -> tuple[str, datetime] | None:
+    """Returns a copy's stamp and time, if Redis has lost its note of that copy."""
+    head = file.readline()
+    with translated(schedules.redis):
+        known = schedules.redis.hvals(_stamps_key(schedules))
+    if (stamp := _stamp_in(head)) is None or stamp in known:
+        return None
+    return stamp, read_time(read_json(head).get("at")) or EPOCH
+
+
+def lacking(schedules: Schedules, path: Path, file: BinaryIO, stamp: str) -> Iterator[list[Entry]]:
+    """Yields pages of a copy's entries that Redis lacks. Raises ``InvalidInput``."""
+    file.seek(0)
+    return _newer(schedules, path, _read_copy(path, file), with_edits=_is_ahead(schedules, stamp))
+
+
+def note_copy(schedules: Schedules, path: Path, stamp: str) -> None:
+    """Notes that Redis has lost nothing of this copy."""
+    with translated(schedules.redis):
+        schedules.redis.hset(_stamps_key(schedules), _stamp_field(path), stamp)
 
 
 def _is_ahead(schedules: Schedules, stamp: str) -> bool:

@@ -59,7 +59,6 @@ class Operator:
             self.restore_archive()
         if loss.of_redis:
             self.restore_redis(loss)
-            self.notify("schedule", "apply", "--copy", "--yes")
 
     def destroy(self, loss: Loss) -> None:
         """Leaves RabbitMQ and the archive empty, if they are lost, and restores a host's files."""

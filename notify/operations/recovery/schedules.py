@@ -1,7 +1,7 @@
 """Compares the schedules, which may come from a snapshot or a copy, with what happened since."""
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -37,17 +37,21 @@ _ROUNDING: Final = timedelta(milliseconds=1)
 _CLOCK_MARGIN: Final = timedelta(minutes=1)
 
 
-class _Verdict(NamedTuple):
+class ScheduleVerdict(NamedTuple):
+    """What a recovery makes of one schedule."""
+
     entry: Entry
     """As it should be stored, unless a cancellation ends it."""
     repair: Repair | None = None
     cancellation: Cancellation | None = None
 
 
-def reconcile_schedules(stores: Stores, *, apply: bool, examined: OnExamined) -> Iterator[Repair]:
+def reconcile_schedules(
+    stores: Stores, *, apply: bool, examined: OnExamined, without: Container[str] = ()
+) -> Iterator[Repair]:
     """Drops what has fired or was stopped, and moves recurring schedules past their firings."""
     with Schedules(stores.settings) as schedules:
-        for page in _verdicts(schedules, stores):
+        for page in _verdicts(schedules, stores, without):
             if apply:
                 _carry_out(page, schedules)
             yield from (each.repair for each in page if each.repair)
@@ -64,23 +68,27 @@ def note_uncovered(evidence: LossEvidence) -> None:
             schedules.note_uncovered(evidence.now)
 
 
-def due_schedules(stores: Stores) -> Iterator[Repair]:
+def due_schedules(stores: Stores, without: Container[str] = ()) -> Iterator[Repair]:
     """Lists what a beat would fire now, once the schedules are reconciled."""
     now = stores.ledger.now().astimezone(UTC)
     with Schedules(stores.settings) as schedules:
-        for page in _verdicts(schedules, stores, due_by=now + _CLOCK_MARGIN):
-            for entry, _, cancellation in page:
-                if entry.schedule is None or entry.state != "active" or cancellation:
-                    continue
-                position = entry.position
-                planned = Backlog(entry.schedule, position, now).plan()
-                if due := (*position.running, *planned.fire):
-                    more = f", and {len(due) - 1} more" if due[1:] else ""
-                    detail = f"planned for {utc(due[0])} UTC{more}"
-                    yield Repair(RepairAction.WILL_SEND, entry.name, detail)
+        for page in _verdicts(schedules, stores, without, due_by=now + _CLOCK_MARGIN):
+            yield from due_among(page, now)
 
 
-def _carry_out(page: Sequence[_Verdict], schedules: Schedules) -> None:
+def due_among(page: Sequence[ScheduleVerdict], now: datetime) -> Iterator[Repair]:
+    for entry, _, cancellation in page:
+        if entry.schedule is None or entry.state != "active" or cancellation:
+            continue
+        position = entry.position
+        planned = Backlog(entry.schedule, position, now).plan()
+        if due := (*position.running, *planned.fire):
+            more = f", and {len(due) - 1} more" if due[1:] else ""
+            detail = f"planned for {utc(due[0])} UTC{more}"
+            yield Repair(RepairAction.WILL_SEND, entry.name, detail)
+
+
+def _carry_out(page: Sequence[ScheduleVerdict], schedules: Schedules) -> None:
     stopped, others = [], []
     for entry, repair, cancellation in page:
         if repair and cancellation:
@@ -96,35 +104,44 @@ def _carry_out(page: Sequence[_Verdict], schedules: Schedules) -> None:
 
 
 def _verdicts(
-    schedules: Schedules, stores: Stores, due_by: datetime | None = None
-) -> Iterator[list[_Verdict]]:
+    schedules: Schedules, stores: Stores, without: Container[str], due_by: datetime | None = None
+) -> Iterator[list[ScheduleVerdict]]:
     is_behind = needs_restore(stores)
     for entries in schedules.scan(due_by=due_by):
-        stops = schedules.stops(entries)
-        if is_behind:
-            _add_archived(stops, entries, stores)
-        selectors = {each.name: own for each in entries if (own := entry_selectors(each))}
-        records = latest_states(stores.database, selectors)
-        cancellations = known_cancellations({s for own in selectors.values() for s in own}, stores)
-        if is_behind:
-            _remove_lifted(cancellations, stores)
-        page = []
-        for stored in entries if is_behind else schedules.rezoned(entries):
-            entry, reason = stored.after(stops)
-            stop = Repair(RepairAction.DROP_STOPPED, entry.name, reason) if reason else None
-            if entry.score is None:
-                verdict = _Verdict(entry)
-            elif entry.name in selectors:
-                cancellation = covering(entry, cancellations) if cancellations else None
-                verdict = _judge_send_at(entry, records.get(entry.name), cancellation, stores)
-            else:
-                verdict = _judge_recurring(entry, stores)
-            page.append(verdict._replace(repair=verdict.repair or stop))
+        others = [each for each in entries if each.name not in without]
+        page = judge_entries(others, schedules, stores, is_behind=is_behind)
         # A running beat may have fired some of them since they were read.
         current = {e.name: e.meta for e in schedules.read([v.entry.name for v in page if v.repair])}
         yield [
             each for each in page if not each.repair or current[each.entry.name] == each.entry.meta
         ]
+
+
+def judge_entries(
+    entries: Sequence[Entry], schedules: Schedules, stores: Stores, *, is_behind: bool
+) -> list[ScheduleVerdict]:
+    """Decides what becomes of each entry. ``is_behind``: Redis still lacks archived changes."""
+    stops = schedules.stops(entries)
+    if is_behind:
+        _add_archived(stops, entries, stores)
+    selectors = {each.name: own for each in entries if (own := entry_selectors(each))}
+    records = latest_states(stores.database, selectors)
+    cancellations = known_cancellations({s for own in selectors.values() for s in own}, stores)
+    if is_behind:
+        _remove_lifted(cancellations, stores)
+    page = []
+    for stored in entries if is_behind else schedules.rezoned(entries):
+        entry, reason = stored.after(stops)
+        stop = Repair(RepairAction.DROP_STOPPED, entry.name, reason) if reason else None
+        if entry.score is None:
+            verdict = ScheduleVerdict(entry)
+        elif entry.name in selectors:
+            cancellation = covering(entry, cancellations) if cancellations else None
+            verdict = _judge_send_at(entry, records.get(entry.name), cancellation, stores)
+        else:
+            verdict = _judge_recurring(entry, stores)
+        page.append(verdict._replace(repair=verdict.repair or stop))
+    return page
 
 
 def _add_archived(stops: Stops, entries: Sequence[Entry], stores: Stores) -> None:
@@ -152,35 +169,35 @@ def _remove_lifted(cancellations: dict[str, Cancellation], stores: Stores) -> No
 
 def _judge_send_at(
     entry: Entry, record: RecordState | None, cancellation: Cancellation | None, stores: Stores
-) -> _Verdict:
+) -> ScheduleVerdict:
     # An older record is of an earlier use of the id. A cancelled one outlasts a lifting.
     is_own = record is not None and record.created_at >= entry.position.watermark - _ROUNDING
     if record and is_own and record.state is not State.CANCELLED:
         repair = Repair(RepairAction.DROP_FINISHED, entry.name, f"it is {record.state}")
-        return _Verdict(replace(entry, score=None), repair)
+        return ScheduleVerdict(replace(entry, score=None), repair)
     if cancellation is None and entry.state == "cancelled" and entry.schedule:
         repair = Repair(RepairAction.RESTORE_FACT, entry.name, "its cancellation was lifted")
-        return _Verdict(entry.evolve(entry.schedule, entry.position), repair)
+        return ScheduleVerdict(entry.evolve(entry.schedule, entry.position), repair)
     if cancellation is None or entry.state == "cancelled":
-        return _Verdict(entry)
+        return ScheduleVerdict(entry)
     # The beat ends what was accepted during a cancellation's --for. That needs no repair.
     key = cancelled_key(stores.settings.redis.prefix)
     never_lost: Command[int] = Command("HEXISTS", key, cancellation.selector, read_only=True)
     stores.redis.execute(never_lost)
     repair = Repair(RepairAction.DROP_STOPPED, entry.name, "it was cancelled")
-    return _Verdict(entry, repair if is_own or not never_lost.reply else None, cancellation)
+    return ScheduleVerdict(entry, repair if is_own or not never_lost.reply else None, cancellation)
 
 
-def _judge_recurring(entry: Entry, stores: Stores) -> _Verdict:
+def _judge_recurring(entry: Entry, stores: Stores) -> ScheduleVerdict:
     schedule, position, following = entry.schedule, entry.position, entry.next_at
     if schedule is None or following is None:
-        return _Verdict(entry)
+        return ScheduleVerdict(entry)
     if schedule.application and following > site_now() + _CLOCK_MARGIN:
-        return _Verdict(entry)  # This saves a query for each of up to a million.
+        return ScheduleVerdict(entry)  # This saves a query for each of up to a million.
     found = _firings(schedule, following, position.watermark, stores)
     fired = [at for at in sorted(found) if at >= following and schedule.plans(at)]
     if not fired:
-        return _Verdict(entry)
+        return ScheduleVerdict(entry)
     running = *position.running, *(at for at in fired if found[at])
     # The history keeps its local time from being planned again in another zone.
     history = Occurrence(planned=fired[-1], id=_id_of(schedule, fired[-1])), *position.history
@@ -188,7 +205,9 @@ def _judge_recurring(entry: Entry, stores: Stores) -> _Verdict:
     moved = entry.evolve(schedule, position)
     moved = remove_if_spent(moved)
     action = RepairAction.DROP_FINISHED if moved.score is None else RepairAction.ADVANCE_SCHEDULE
-    return _Verdict(moved, Repair(action, entry.name, f"it has fired for {utc(fired[-1])} UTC"))
+    return ScheduleVerdict(
+        moved, Repair(action, entry.name, f"it has fired for {utc(fired[-1])} UTC")
+    )
 
 
 def _id_of(schedule: Schedule, planned: datetime) -> str:

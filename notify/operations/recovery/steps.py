@@ -1,5 +1,6 @@
 """The order of a recovery's steps, and what no recovery can know."""
 
+import os
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
@@ -20,8 +21,10 @@ from notify.operations.recovery.possibly_lost import PossibleLosses
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.operations.recovery.results import drop_digests, restore_results
 from notify.operations.recovery.revisions import revise_lost
+from notify.operations.recovery.schedule_copy import ScheduleCopy
 from notify.operations.recovery.schedules import due_schedules, note_uncovered, reconcile_schedules
 from notify.operations.recovery.stale_records import copy_results
+from notify.schedules.files import copy_path
 from notify.stores import Stores
 
 
@@ -33,12 +36,13 @@ def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Ite
         note_uncovered(evidence)
         evidence = keep(evidence)
     has_lost = bool(evidence.queues) or evidence.has_redis_lost
-    for repair in _repairs(evidence, apply, examined):
+    copy = ScheduleCopy(evidence, apply=apply, examined=examined)
+    for repair in _repairs(evidence, copy, apply, examined):
         has_lost = True
         yield repair
     if has_lost:
         yield from incomplete_batches(evidence)
-        yield from due_schedules(stores)
+        yield from due_schedules(stores, without=copy.names)
     if apply and has_lost:
         _end_hold(evidence)
         with suppress(LedgerUnavailable):  # The archiver tries again.
@@ -82,7 +86,9 @@ def _end_hold(evidence: LossEvidence) -> None:
     ChangeKeeper(stores.change_sync, stores.database, archiver=False).catch_up()
 
 
-def _repairs(evidence: LossEvidence, apply: bool, examined: OnExamined) -> Iterator[Repair]:
+def _repairs(
+    evidence: LossEvidence, copy: ScheduleCopy, apply: bool, examined: OnExamined
+) -> Iterator[Repair]:
     """Runs the steps of a recovery in order, and yields their repairs.
 
     What stops a send comes first, then the results. Only what neither explains is lost.
@@ -100,7 +106,8 @@ def _repairs(evidence: LossEvidence, apply: bool, examined: OnExamined) -> Itera
         move_waiting(stores.stream, stores.database)
     yield from reconcile_archive(stores, apply=apply, examined=examined)
     yield from restore_results(evidence, apply=apply, examined=examined)
-    yield from reconcile_schedules(stores, apply=apply, examined=examined)
+    yield from copy.restore()
+    yield from reconcile_schedules(stores, apply=apply, examined=examined, without=copy.names)
     for step in (drop_digests, end_stranded, resend_callbacks):
         yield from step(evidence, apply=apply, examined=examined)
 
@@ -133,6 +140,13 @@ def caveats(evidence: LossEvidence) -> Iterator[str]:
         yield (
             "SMS replies that had not reached the application are lost, and may not be listed."
             " Look them up at the provider."
+        )
+    path = copy_path(evidence.stores.settings)
+    if (evidence.has_redis_lost or evidence.has_unreviewed_loss) and not os.access(path, os.F_OK):
+        yield (
+            f"No copy of the schedules was found at {path}, so none was restored. If you use"
+            " schedules or send_at, repeat this command on a host with a beat, or put the backup's"
+            f" {path.name} there first."
         )
     if evidence.has_redis_lost:
         yield (

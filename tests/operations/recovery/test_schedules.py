@@ -1,5 +1,6 @@
 """A schedule that a backup brings back fires only if it has neither fired nor been stopped."""
 
+import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -9,6 +10,7 @@ from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.operations.cancel import CancelRequest, cancel
 from notify.operations.recovery.schedules import due_schedules
+from notify.schedules.files import copy_path, count_lost
 from notify.schedules.schedule import batch_name
 from tests.operations.recovery.backed_up_site import schedules, site
 from tests.support.archive.databases import on_sqlite
@@ -60,7 +62,7 @@ def stop_some_and_lose_redis(site, rig, emptied, copy):
     site.archive()
     assert site.recover() == {}
     site.restore_redis(snapshot)
-    if emptied:
+    if emptied and copy:
         site.cli(f"schedule apply --copy {copy} --yes")
 
 
@@ -195,3 +197,85 @@ def test_a_copy_brings_back_an_edit_and_never_undoes_a_later_one(site, rig):
         site.cli("schedule apply --copy --yes")
         assert rig.schedules.get("edited").schedule.body == body
         site.cli("schedule edit edited --body third")
+
+
+@pytest.mark.promise
+@on_sqlite
+def test_recover_brings_back_the_copy_without_what_was_stopped(site, rig):
+    stop_some_and_lose_redis(site, rig, emptied=True, copy="")
+    planned = json.loads(site.run("recover", "--json").out)["repairs"]
+    for action in ("restore_schedule", "will_send"):
+        assert sorted(e["subject"] for e in planned if e["action"] == action) == [
+            "copied",
+            "lifted",
+        ]
+    site.recover()
+    assert fire(rig) == ["copied", "lifted"]
+    assert not any(each.cc for each in rig.broker.taken)
+    site.cli("schedule export")
+    site.cli("cancel --label trial=7 --lift --yes")
+    assert "by-label" in fire(rig)
+
+
+@pytest.mark.promise
+@on_sqlite
+@pytest.mark.parametrize("emptied", [False, True])
+def test_recover_brings_back_the_copy_without_what_has_fired(site, rig, emptied):
+    rig.put("edited", since=timedelta(0), cron="0 9 29 2 *", body="first")
+    snapshot = {} if emptied else site.snapshot()
+    site.cli("schedule edit edited --body second")
+    send_at(rig, "fired")
+    rig.put("hourly")
+    site.cli("schedule export")
+    assert fire(rig) == ["fired", "hourly"]
+    site.records.add(
+        sent(e.id, created_at=e.created_at, changed_at=e.created_at) for e in rig.broker.taken
+    )
+    site.restore_redis(snapshot)
+
+    assert site.recover() == {"edited": "restore_schedule", "hourly": "restore_schedule"}
+
+    assert sorted(rig.schedules.names()) == ["edited", "hourly"]
+    assert rig.schedules.get("edited").schedule.body == "second"
+    assert (fire(rig), count_lost(rig.schedules)) == ([], 0)
+
+
+@on_sqlite
+def test_recover_leaves_the_copy_alone_on_a_healthy_site(site, rig):
+    send_at(rig, "fired")
+    site.cli("schedule export")
+    assert fire(rig) == ["fired"]
+    assert (site.recover(), rig.schedules.names()) == ({}, [])
+    assert "copy" not in site.cli("recover")
+
+
+@on_sqlite
+@pytest.mark.parametrize(
+    ("fault", "words"),
+    [
+        ("missing", "No copy of the schedules was found"),
+        ("a folder", "it cannot be read"),
+        ("cut off", "line 2"),
+        ("old", "erasures of that age are forgotten"),
+    ],
+)
+def test_recover_says_why_it_applied_no_copy_and_ends_the_hold(site, rig, fault, words):
+    rig.put("hourly")
+    site.shop.put("ada", sms=NUMBER)
+    site.archive()
+    site.cli("schedule export")
+    path = copy_path(site.settings)
+    head, line = path.read_text().splitlines()
+    path.unlink()
+    if fault == "a folder":
+        path.mkdir()
+    elif fault == "cut off":
+        path.write_text(f"{head}\n{line[:40]}")
+    elif fault == "old":
+        head = json.dumps(json.loads(head) | {"at": "2020-01-01T00:00:00+00:00"})
+        path.write_text(f"{head}\n{line}\n")
+    site.restore_redis({})
+    site.ledger.restore.hold()
+
+    assert words in site.cli("recover --yes")
+    assert (rig.schedules.names(), site.ledger.restore.state().waiting) == ([], False)

@@ -54,10 +54,13 @@ def restore_jobs(
         require_standing()
         if not compare_with_archive(stores.ledger, read_meta(stores.database)):
             return
-        if stores.ledger.restore.state().is_marked:
+        if (state := stores.ledger.restore.state()).is_marked:
             log.error("Redis is from a backup; run: notify recover --yes", extra=recurring())
             return
-        log.error("Redis is behind the archive; restoring results", extra=recurring())
+        if state.is_restored or stores.ledger.counters.behind(read_meta(stores.database)):
+            log.error("Redis is behind the archive; restoring results", extra=recurring())
+        else:
+            log.warning("the archive has changed; merging it with Redis", extra=recurring())
         restore(stores, on_alive)
         poller.poll_now()  # Sending waits until the job for changes has seen the hold end.
         log.warning("results and schedules are restored", extra=event())

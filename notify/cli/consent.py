@@ -14,8 +14,8 @@ from notify.operations.recovery.steps import restore_redis
 def consent() -> None:
     """Restore people and suppressions after Redis has lost them.
 
-    The archiver does so automatically, and notifications that are not urgent wait until then.
-    "notify doctor" shows whether they are waiting.
+    After a restore of Redis, use "notify recover", which does this and more. These commands are
+    for keys that were deleted by hand, and for a hold while the archive is down.
     """
 
 
@@ -26,7 +26,7 @@ def restore(context: Context) -> None:
     """Write all people and suppressions from the archive to Redis.
 
     This needs no archiver, and also repairs keys that were deleted by hand. Notifications that are
-    not urgent wait while it runs. It is safe to repeat.
+    not urgent are on hold while it runs. It is safe to repeat.
     """
     operations.restore(context.stores)
     if context.stores.ledger.restore.state().is_held:
@@ -37,11 +37,11 @@ def restore(context: Context) -> None:
 
 
 @consent.command("end-wait")
-@click.option("--yes", is_flag=True, help="End the wait, instead of only saying what that does.")
+@click.option("--yes", is_flag=True, help="End the hold, instead of only saying what that does.")
 @by_option
 @pass_context
 def end_wait(context: Context, yes: bool) -> None:
-    """Send waiting notifications although opt-outs are not restored.
+    """End a hold, although opt-outs are not restored.
 
     Until the restore, people who have opted out get notifications, and stored people are unknown.
     What was sent since a snapshot can be sent again. This is for a long outage of the archive;
@@ -50,12 +50,12 @@ def end_wait(context: Context, yes: bool) -> None:
     watch = context.stores.ledger.restore
     state = watch.state()
     if not state.waiting:
-        echo("nothing is waiting for a restore")
+        echo("sending is not on hold")
     elif state.is_marked and _archive_answers(context):
         raise UsageError(f"Redis is from a backup, and the archive answers; run: {HOLD_REMEDY}")
     elif yes:
         watch.end_wait(context.by)
-        echo("the wait is over; lost opt-outs are ignored until they are restored")
+        echo("the hold has ended; lost opt-outs are ignored until they are restored")
     elif state.is_held:
         echo(
             "with --yes, this would send notifications to people who have opted out, and some of"

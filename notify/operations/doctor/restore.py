@@ -82,9 +82,13 @@ def _with_refused_senders(stores: Stores) -> Iterator[str]:
 def _check_restores(facts: RestoreFacts) -> Iterator[Finding]:
     state, remedy = facts.state, f"run: {HOLD_REMEDY}"
     if state.is_held or facts.is_redis_behind:
-        cause = "was restored from a backup" if state.is_marked else "is behind the archive"
-        effect = "only new urgent notifications are sent" if state.waiting else "nothing waits"
-        yield critical("restore-hold", f"Redis {cause}, and {effect}; {remedy}")
+        cause = "is being merged with an archive that has changed"
+        if state.is_marked:
+            cause = "was restored from a backup"
+        elif state.is_restored or facts.is_redis_behind:
+            cause = "was restored to a state behind the archive"
+        effect = "all but new urgent notifications are" if state.waiting else "nothing is"
+        yield critical("restore-hold", f"Redis {cause}, and {effect} on hold; {remedy}")
     else:
         yield fine("restore-hold", "nothing shows that Redis is a restored copy")
     if facts.is_archive_behind:
@@ -95,18 +99,20 @@ def _check_restores(facts: RestoreFacts) -> Iterator[Finding]:
 
 
 def check(facts: RestoreFacts) -> Iterator[Finding]:
-    state, lost = facts.state, "Redis has lost people or suppressions"
+    state, lost = facts.state, "Redis lacks people or suppressions after a restore"
+    remedy = f"run: {HOLD_REMEDY}"
+    ignored = f"opt-outs are being ignored; {remedy}"
     if state.is_held and facts.lacking is False:
         yield fine("consent-restored", _COMPLETE)
     elif state.lost_at and state.waiting:
-        waiting = f"notifications that are not urgent have waited since {utc(state.lost_at)}"
-        yield critical("consent-restored", f"{lost}; {waiting} for the archiver to restore them")
+        waiting = f"what is not urgent has been on hold since {utc(state.lost_at)}"
+        yield critical("consent-restored", f"{lost}; {waiting}; {remedy}")
     elif state.lost_at:
-        ended = f"{state.ended_by} has ended the wait"
-        yield critical("consent-restored", f"{lost}, and {ended}: opt-outs are being ignored")
+        ended = f"{state.ended_by} has ended the hold"
+        yield critical("consent-restored", f"{lost}, and {ended}: {ignored}")
     elif facts.lacking:
         unnoticed = "no worker or archiver has noticed it"
-        yield critical("consent-restored", f"{lost}, and {unnoticed}: opt-outs are being ignored")
+        yield critical("consent-restored", f"{lost}, and {unnoticed}: {ignored}")
     elif facts.lacking is None:
         yield note("consent-restored", "no loss was noticed; not compared with the archive")
     else:

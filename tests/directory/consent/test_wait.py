@@ -52,7 +52,7 @@ def test_only_urgent_notifications_are_sent_until_the_archiver_has_restored(depl
     eventually(lambda: worker.text().count(POSTPONED) >= 2, "both are postponed")
     assert len(deployment.sandbox.received()) == 1
     assert finding(deployment).severity is Severity.CRITICAL
-    assert "have waited since" in finding(deployment).message
+    assert "has been on hold since" in finding(deployment).message
 
     deployment.archiver()
     assert deployment.until_sent(wanted.id).attempt == 1
@@ -72,7 +72,7 @@ def test_a_worker_that_starts_after_the_loss_waits_until_an_operator_ends_it(dep
     assert stores.ledger.restore.state().waiting
     assert deployment.cli("consent", "end-wait", "--yes", "--by", "eve").returncode == 0
     deployment.until_sent(notification.id)
-    assert "eve has ended the wait" in finding(deployment).message
+    assert "eve has ended the hold" in finding(deployment).message
 
     assert deployment.cli("consent", "restore").returncode == 0
     assert finding(deployment).severity is Severity.FINE

@@ -20,6 +20,7 @@ WITHOUT_POLICY: Final = (
 )
 
 # By default Redis calls fsync once a second, and a second later if the disk is slow.
+_UNCONFIRMED: Final = "cannot confirm that Redis has written to disk"
 _TIMEOUT: Final = 5.0
 _POLL_SECONDS: Final = 0.02
 _SECOND: Final = 1_000_000
@@ -84,11 +85,14 @@ def _wait_with_info(connection: Any, deadline: float) -> bool:
         return True
     if policy == "no" or not info.keys() >= _NEEDED_FIELDS:
         problem = "appendfsync is no" if policy == "no" else "INFO does not report fsync"
-        log.warning("cannot confirm that Redis has written to disk", extra=recurring(why=problem))
+        log.warning(_UNCONFIRMED, extra=recurring(why=problem))
         return True
 
     due, idle_reports = _fsync_due(info), 0
     while time.monotonic() < deadline:
+        if _fsync_due(info) < due:
+            log.warning(_UNCONFIRMED, extra=recurring(why="its clock was set back"))
+            due, idle_reports = _fsync_due(info), 0
         if info["server_time_usec"] >= due and not info["aof_pending_bio_fsync"]:
             idle_reports += 1
             if idle_reports == 2:

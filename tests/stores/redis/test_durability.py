@@ -62,6 +62,14 @@ def test_a_disk_that_hangs_or_is_full_is_an_error(fields, own, monkeypatch):
         wait(own)
 
 
+def test_a_clock_that_is_set_back_is_not_taken_for_a_slow_disk(own, monkeypatch, caplog):
+    clock = iter([600 * 10**6, *range(0, 10**7, 10**6)])
+    script_info(monkeypatch, lambda: {"aof_pending_bio_fsync": 0, "server_time_usec": next(clock)})
+    monkeypatch.setattr(durability, "_TIMEOUT", 60)
+    wait(own)
+    assert "cannot confirm that Redis has written to disk" in caplog.text
+
+
 def test_a_server_that_never_calls_fsync_is_reported(own, caplog):
     own.client.config_set("appendfsync", "no")
     wait(own)

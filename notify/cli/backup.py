@@ -10,7 +10,7 @@ from notify.cli.context import echo, warn
 from notify.cli.main import errors_as_exit_codes
 from notify.config import load_settings, settings_directory
 from notify.operations.backup.redis_snapshot import encoded_mark
-from notify.operations.backup.taking import BackupRequest, take_backup
+from notify.operations.backup.taking import BackupRequest, check_archive, take_backup
 
 _DIRECTORY = click.Path(path_type=Path, file_okay=False)
 
@@ -20,6 +20,13 @@ def _print_mark(context: click.Context, _option: click.Parameter, wanted: bool) 
         with errors_as_exit_codes():
             # These are bytes for a file, whose carriage returns ``echo`` would escape.
             sys.stdout.buffer.write(encoded_mark(load_settings()))
+        context.exit()
+
+
+def _check_archive(context: click.Context, _option: click.Parameter, wanted: bool) -> None:
+    if wanted:
+        with errors_as_exit_codes():
+            check_archive(load_settings(), new_archive=context.params["new_archive"])
         context.exit()
 
 
@@ -48,6 +55,7 @@ def _print_mark(context: click.Context, _option: click.Parameter, wanted: bool) 
 @click.option(
     "--new-archive",
     is_flag=True,
+    is_eager=True,
     help="Accept an archive that was emptied or replaced since the last backup.",
 )
 @click.option(
@@ -62,6 +70,13 @@ def _print_mark(context: click.Context, _option: click.Parameter, wanted: bool) 
     expose_value=False,
     callback=_print_mark,
     help="Only print the mark to append to a snapshot of Redis that you have taken yourself.",
+)
+@click.option(
+    "--check-archive",
+    is_flag=True,
+    expose_value=False,
+    callback=_check_archive,
+    help="Only fail if the archive was emptied or replaced since the last such check.",
 )
 def backup(**options: Any) -> None:
     """Back up Redis, the schedules, the archive and the configuration while Notify runs.

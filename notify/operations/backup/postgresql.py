@@ -2,11 +2,11 @@
 
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
-from urllib.parse import unquote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 from notify.archive import migrations
 from notify.archive.database import Database
@@ -48,7 +48,7 @@ def dump_postgresql(url: str, folder: Path, warn: Callable[[str], None]) -> None
 def run_on_postgresql(program: str, url: str, *arguments: str) -> None:
     """Runs one of PostgreSQL's tools on the database at an archive's URL."""
     parts = urlsplit(url)
-    password, query = parts.password, []
+    password, query, hosts = parts.password, [], []
     for pair in parts.query.split("&"):
         # For SQLAlchemy a plus sign is a space, and for libpq it is not.
         name, _, value = pair.replace("+", "%20").partition("=")
@@ -57,14 +57,28 @@ def run_on_postgresql(program: str, url: str, *arguments: str) -> None:
             raise ConfigError([f"archive.url: {problem}; move it to a service file of libpq"])
         if name == "password":
             password = value
+        elif name == "host":
+            hosts.append(value)
         elif name:
             query.append(f"{name}={value}")
+    query += _host_lists(hosts)
     host = parts.netloc.rpartition("@")[2]
     address = f"postgresql://{parts.username or ''}@{host}{parts.path}?{'&'.join(query)}"
     login = {"PGPASSWORD": unquote(password)} if password else {}
     run_tool(
         _fitting(program, url), "--no-password", f"--dbname={address}", *arguments, variables=login
     )
+
+
+def _host_lists(values: Sequence[str]) -> list[str]:
+    """Converts SQLAlchemy's ``host=a:1&host=b:2`` to libpq's ``host=a,b&port=1,2``."""
+    hosts, ports = [], []
+    for value in map(unquote, values):
+        with_port = re.fullmatch(r"([^:]*):(\d*)", value)
+        hosts.append(quote(with_port[1] if with_port else value, safe=""))
+        ports.append(with_port[2] if with_port else "")
+    lists = {"host": hosts, "port": ports}
+    return [f"{name}={','.join(each)}" for name, each in lists.items() if any(each)]
 
 
 def _fitting(name: str, url: str) -> str:

@@ -13,7 +13,7 @@ from itertools import permutations
 from pathlib import Path
 from typing import Final
 
-from notify.config import Settings, load_settings
+from notify.config import Settings, load_settings, state_directory
 from notify.config.folders import private_file
 from notify.config.platform import sqlite_file
 from notify.errors import LedgerUnavailable, NotifyError, UsageError
@@ -125,21 +125,42 @@ def _copy_archive(
     stores: Stores, request: BackupRequest, folder: Path, warn: Callable[[str], None]
 ) -> ArchiveSummary:
     url, directory = stores.settings.archive.url, request.directory
-    # Releases up to 0.5 left no summary, but Redis knows how far the archive had come.
-    checkpoint = stores.change_sync.records_checkpoint()
-    earlier = ArchiveSummary.load(directory) or ArchiveSummary(changes=checkpoint)
+    earlier = _last_summary(stores, directory)
     if file := sqlite_file(url):
         copy_sqlite(file, folder)
     else:
         dump_postgresql(url, folder, warn)
     summary = ArchiveSummary.of(url)
-    loss = summary.loss_since(earlier)
-    if loss and (directory / LATEST).exists() and not request.new_archive:
+    if (directory / LATEST).exists() and not request.new_archive:
+        _refuse_loss(summary, earlier)
+    return summary
+
+
+def check_archive(settings: Settings, *, new_archive: bool) -> None:
+    """For backups with other tools: raises ``NotifyError`` if the archive has lost its content
+    since the last call."""
+    directory = state_directory(settings)
+    with Stores(settings) as stores:
+        earlier = _last_summary(stores, directory)
+    summary = ArchiveSummary.of(settings.archive.url)
+    if not new_archive:
+        _refuse_loss(summary, earlier)
+    directory.mkdir(mode=0o750, parents=True, exist_ok=True)
+    summary.save(directory)
+
+
+def _last_summary(stores: Stores, directory: Path) -> ArchiveSummary:
+    # Releases up to 0.5 left no summary, but Redis knows how far the archive had come.
+    checkpoint = stores.change_sync.records_checkpoint()
+    return ArchiveSummary.load(directory) or ArchiveSummary(changes=checkpoint)
+
+
+def _refuse_loss(summary: ArchiveSummary, earlier: ArchiveSummary) -> None:
+    if loss := summary.loss_since(earlier):
         raise NotifyError(
             f"the archive {loss}, so the earlier backups stay and no new one was made. Restore it"
             " (notify runbook restore-from-backup), or add --new-archive if that was intended"
         )
-    return summary
 
 
 def _copy_files(

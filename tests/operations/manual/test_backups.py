@@ -23,6 +23,7 @@ from notify.directory.restore.snapshots import snapshot_mark
 from notify.local.processes import notify
 from notify.local.servers import PrivateServers
 from notify.operations.backup import postgresql
+from notify.operations.backup.postgresql import POSTGRESQL_DUMP, dump_postgresql
 from notify.stores import Stores
 from notify.stores.backups import BackupTime
 from tests.support.archive.dead_letters import dead
@@ -303,6 +304,8 @@ def test_an_archive_that_lost_its_content_displaces_no_backup(store, monkeypatch
     with store.writing() as connection:
         connection.exec_driver_sql("INSERT INTO meta VALUES ('identity', 7) ON CONFLICT DO NOTHING")
     back_up()
+    monkeypatch.setattr("notify.operations.backup.taking.state_directory", lambda _: Path("state"))
+    assert check_archive() == 0
     if loss == "after a backup by 0.5":
         Path("backups/.archive.json").unlink()
         with Stores(load_settings()) as stores:
@@ -323,6 +326,11 @@ def test_an_archive_that_lost_its_content_displaces_no_backup(store, monkeypatch
     assert contents("backups") == before
     back_up("--new-archive")
     back_up()
+    assert [check_archive(), check_archive("--new-archive"), check_archive()] == [1, 0, 0]
+
+
+def check_archive(*options):
+    return CliRunner().invoke(backup, ["--check-archive", *options]).exit_code
 
 
 @on_sqlite
@@ -341,3 +349,21 @@ def test_the_age_counts_from_the_last_success_or_the_first_attempt():
         assert last.read() > 1
         back_up("--without", "redis", "--no-alert")
         assert last.read() == 0
+
+
+@pytest.mark.parametrize("archive_url", ["postgresql"], indirect=True)
+@pytest.mark.parametrize(
+    "hosts",
+    [
+        "host={host}:{port}",
+        "host={closed}:1&host={host}:{port}",
+        "host={host}%3A{port}&host={closed}",
+        "host={closed},{host}&port=1,{port}",
+    ],
+)
+def test_postgresql_is_dumped_with_each_form_of_several_hosts(archive_url, tmp_path, hosts):
+    url = urlsplit(archive_url)
+    query = hosts.format(host=url.hostname, port=url.port, closed=tmp_path.parent)
+    login = url.netloc.rpartition("@")[0]
+    dump_postgresql(f"postgresql://{login}@{url.path}?{query}&{url.query}", tmp_path, pytest.fail)
+    assert (tmp_path / POSTGRESQL_DUMP).read_bytes().startswith(b"PGDMP")

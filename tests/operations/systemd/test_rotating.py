@@ -31,6 +31,7 @@ def until_logged(host, text):
 
 def test_passwords_are_applied_once_they_work_and_stopped_units_stay_so(host):
     assert host.show("secrets-for-notify.timer", "ActiveState") == "active"
+    host.run("systemd-analyze", "security", "--threshold=24", APPLYING)
     host.run("systemctl", "stop", "notify-beat")
     before, old = pids(host), host.machine.read(f"{SECRETS}/redis-password").strip()
 

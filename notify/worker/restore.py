@@ -11,7 +11,7 @@ from typing import Final
 
 from notify.errors import LedgerUnavailable
 from notify.stores import Stores
-from notify.stores.archive_probe import ArchiveProbe
+from notify.stores.archive_probe import ArchiveProbe, ArchiveProgress
 from notify.stores.loss_check import notice_loss
 from notify.telemetry.jobs import Jobs, repeating
 
@@ -22,7 +22,7 @@ _FIRST_LOOK_TIMEOUT: Final = 2.0
 def start_watching(stores: Stores, jobs: Jobs, stop: threading.Event) -> None:
     """Starts the job, and waits for its first look."""
     probe, looked = ArchiveProbe(stores.settings.archive.url), threading.Event()
-    compared = None
+    compared: ArchiveProgress | None = None
 
     def look() -> None:
         nonlocal compared

@@ -99,7 +99,7 @@ def _check_restores(facts: RestoreFacts) -> Iterator[Finding]:
 
 
 def check(facts: RestoreFacts) -> Iterator[Finding]:
-    state, lost = facts.state, "Redis lacks people or suppressions after a restore"
+    state, lost = facts.state, "Redis lacks people or suppressions that the archive has"
     remedy = f"run: {HOLD_REMEDY}"
     ignored = f"opt-outs are being ignored; {remedy}"
     if state.is_held and facts.lacking is False:

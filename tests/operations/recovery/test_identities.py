@@ -73,7 +73,7 @@ def test_an_archive_that_comes_back_late_gives_its_oldest_opt_outs(site, earlier
     site.archive()
 
     site.restore_archive(dump)
-    assert advised(site) == ["archive-restored"]
+    assert advised(site) == ["consent-restored", "archive-restored"]
     if archiver:
         site.archive()
         steps.restore_redis(site, lambda _: None)

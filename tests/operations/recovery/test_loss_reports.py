@@ -1,6 +1,5 @@
 """What is said about a restore, and when that ends."""
 
-import json
 import logging
 from contextlib import closing
 from datetime import UTC, datetime
@@ -39,11 +38,10 @@ def alarms(site):
         def read():
             sampler.sample()
             sampler.sample()
-            findings = json.loads(site.run("doctor", "--json").out)["findings"]
             queues = site.run("queues")
             return {
                 metrics.registry.get_sample_value("notify_redis_loss_unreviewed") == 1,
-                any("restore has lost keys" in each["message"] for each in findings),
+                "restore has lost keys" in site.run("doctor").out,
                 "restore has lost keys" in queues.out + queues.err,
             }
 

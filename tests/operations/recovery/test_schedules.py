@@ -204,12 +204,10 @@ def test_a_copy_brings_back_an_edit_and_never_undoes_a_later_one(site, rig):
 def test_recover_brings_back_the_copy_without_what_was_stopped(site, rig):
     stop_some_and_lose_redis(site, rig, emptied=True, copy="")
     planned = json.loads(site.run("recover", "--json").out)["repairs"]
-    for action in ("restore_schedule", "will_send"):
-        assert sorted(e["subject"] for e in planned if e["action"] == action) == [
-            "copied",
-            "lifted",
-        ]
-    site.recover()
+    due = sorted(each["subject"] for each in planned if each["action"] == "will_send")
+    assert due == ["copied", "lifted"]
+    restored = [name for name, action in site.recover().items() if action == "restore_schedule"]
+    assert restored == ["cancelled", *due] and rig.schedules.get("cancelled").state == "paused"
     assert fire(rig) == ["copied", "lifted"]
     assert not any(each.cc for each in rig.broker.taken)
     site.cli("schedule export")

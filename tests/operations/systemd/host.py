@@ -1,7 +1,6 @@
 """A host as an operator knows it: checkouts, units, notifications that arrive."""
 
 import json
-import re
 import shutil
 from collections import Counter
 from pathlib import Path
@@ -68,13 +67,11 @@ class Host:
     def version(self, link: str = "current") -> str:
         return self.run("readlink", f"/opt/notify/{link}").strip()
 
-    def wait_green(self, *, but: str = "") -> None:
-        """Waits until the doctor has no warning, except perhaps of the check ``but``."""
+    def wait_green(self) -> None:
+        """Waits until the doctor has no warning."""
 
         def green() -> bool:
-            ended = self.machine.call(["notify", "doctor"])
-            warnings = re.findall(r"^warning +([\w-]+):", ended.stdout, re.MULTILINE)
-            return ended.returncode == 0 or (ended.returncode, warnings) == (5, [but])
+            return self.machine.call(["notify", "doctor"]).returncode == 0
 
         try:
             eventually(green, "a green doctor")

@@ -55,7 +55,16 @@ class NotifyError(Exception):
 
 
 class UsageError(NotifyError):
-    """The input is wrong."""
+    """The input is wrong.
+
+    ``field`` names the field, parameter or option at fault, or is empty. The error's text begins
+    with that name, and ``problem`` is the rest.
+    """
+
+    def __init__(self, message: str | None = None, *, field: str = "") -> None:
+        super().__init__(f"{field}: {message}" if field else message)
+        self.field = field
+        self.problem: str = message or self.args[0]
 
 
 class InvalidNotification(UsageError):

@@ -107,7 +107,9 @@ class InboxStore(Database):
         if cursor is not None:
             position = _CURSOR.fullmatch(cursor) if isinstance(cursor, str) else None
             if position is None:
-                raise InvalidInput("cursor: must be the value of next from the previous page")
+                raise InvalidInput(
+                    "must be the value of next from the previous page", field="cursor"
+                )
             query = query.where(tuple_(_ITEMS.at, _ITEMS.id) < (int(position[1]), position[2]))
         with self.reading() as connection:
             rows = connection.execute(query).all() if limit else []

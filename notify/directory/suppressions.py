@@ -435,12 +435,12 @@ class SuppressionList:
         that cannot be shown.
         """
         if channel not in RECIPIENT_CHECKS:
-            raise InvalidInput(f"channel: must be one of {', '.join(RECIPIENT_CHECKS)}")
+            raise InvalidInput(f"must be one of {', '.join(RECIPIENT_CHECKS)}", field="channel")
         if problem := RECIPIENT_CHECKS[channel](recipient):
-            raise InvalidInput(f"recipient: {problem}")
+            raise InvalidInput(problem, field="recipient")
         for name, text, most in (("reason", reason, 32), ("source", source, 32), ("by", by, 64)):
             if not text.isprintable() or len(text) > most:
-                raise InvalidInput(f"{name}: must be printable, and at most {most} characters")
+                raise InvalidInput(f"must be printable, and at most {most} characters", field=name)
         check_scope(channel, scope)
         entry = recipient, reason, source, by, int(unreported), *_scope(scope, reason, source, by)
         added = self._command(scripts.ADD, channel, recipient, *entry)

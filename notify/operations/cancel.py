@@ -105,10 +105,10 @@ class CancelRequest:
 
     def __post_init__(self) -> None:
         if self.kind not in _VALUES:
-            raise UsageError(f"kind: must be one of {', '.join(_VALUES)}")
+            raise UsageError(f"must be one of {', '.join(_VALUES)}", field="kind")
         pattern, problem = _VALUES[self.kind]
         if not pattern.fullmatch(self.value) or re.search("[\ud800-\udfff]", self.value):
-            raise UsageError(f"{self.kind}: {problem}")
+            raise UsageError(problem, field=self.kind)
         if (self.ahead or self.keep_scheduled) and self.kind not in OPEN_ENDED:
             raise UsageError(
                 "--for, --keep-scheduled: need --label, --template, --application or --recipient"
@@ -437,7 +437,7 @@ def _pause_schedule(schedules: Schedules, report: CancelReport) -> None:
     if schedule is None:
         report.notes.append(f"There is no schedule {name} now: check the spelling.")
     elif schedule.origin == "once":
-        raise UsageError(f"schedule: {name} is a single notification: cancel it by its id")
+        raise UsageError(f"{name} is a single notification: cancel it by its id", field="schedule")
     elif report.done:
         try:
             schedules.pause(name)

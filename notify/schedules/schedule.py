@@ -502,7 +502,7 @@ def _column_problems(schedule: Schedule) -> Iterator[FieldProblem]:
     try:
         file_columns({}).with_options(column=schedule.column, skip_column=schedule.skip_column)
     except UsageError as error:
-        yield FieldProblem("column", str(error).partition(": ")[2])
+        yield FieldProblem("column", error.problem)
 
 
 def _first_notification(schedule: Schedule, now: datetime, templates: Templates) -> Notification:

@@ -82,7 +82,7 @@ class Schedules(EntryStore):
         schedule = read_schedule(self.settings, self.templates, name, values)
         self._check_audience(schedule)
         if not all(self.put([schedule])):
-            raise InvalidInput(f"name: there is a schedule {name!r}; remove it first")
+            raise InvalidInput(f"there is a schedule {name!r}; remove it first", field="name")
         return schedule
 
     def send_at(

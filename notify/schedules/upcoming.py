@@ -45,7 +45,7 @@ def list_upcoming(
     after: _Position = (QUARANTINED, "")
     if cursor is not None:
         if not (parts := _CURSOR.fullmatch(cursor)):
-            raise InvalidInput("cursor: must be what the previous page gave as next")
+            raise InvalidInput("must be what the previous page gave as next", field="cursor")
         after = max(after, (float(parts[1]), parts[2]))
     # Most pages fill from their first few names.
     for names in (min(2 * limit, _MAX_NAMES), _MAX_NAMES):

@@ -72,11 +72,13 @@ class Columns:
             if not (name := equals and self.name_of(left)):
                 name, heading = self.key, text
             if not trim(heading):
-                raise UsageError("--column: must be NAME=HEADING")
+                raise UsageError("must be NAME=HEADING", field="--column")
             if _compared(chosen.setdefault(name, heading)) != _compared(heading):
-                raise UsageError(f"--column: {shown_name(name)} is given twice")
+                raise UsageError(f"{shown_name(name)} is given twice", field="--column")
             if _compared(heading) in map(_compared, skipped):
-                raise UsageError(f"--skip-column: --column also names {shown_name(heading)}")
+                raise UsageError(
+                    f"--column also names {shown_name(heading)}", field="--skip-column"
+                )
         return replace(
             self,
             chosen=chosen,

@@ -43,7 +43,7 @@ _EXACT_FIELDS: Final = (
 # Written like this, it fits none of the indexes for lists, for a query that needs another one.
 _LATEST_UNINDEXED: Final = func.coalesce(NOTIFICATIONS.c.latest, false())
 _PAGE_CURSOR: Final = re.compile(r"(-?[0-9]{1,18})_([0-9]{1,18})")
-_BAD_CURSOR: Final = "cursor: must be what the previous page gave as next"
+_BAD_CURSOR: Final = "must be what the previous page gave as next"
 _CHANGE_CURSOR: Final = re.compile(r"[0-9]{0,18}")
 
 
@@ -141,14 +141,14 @@ def cursor_time(wanted: RecordFilter) -> datetime | None:
     try:
         return instant(position[0]) if position else None
     except OverflowError:
-        raise InvalidInput(_BAD_CURSOR) from None
+        raise InvalidInput(_BAD_CURSOR, field="cursor") from None
 
 
 def _cursor_position(wanted: RecordFilter) -> Position | None:
     if wanted.cursor is None:
         return None
     if not (last := _PAGE_CURSOR.fullmatch(wanted.cursor)):
-        raise InvalidInput(_BAD_CURSOR)
+        raise InvalidInput(_BAD_CURSOR, field="cursor")
     return int(last[1]), int(last[2])
 
 
@@ -200,7 +200,9 @@ def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
     last = connection.execute(select(META.c.value).where(CHANGES)).scalar_one()
     # A cursor from the future is that of another archive, or from before a backup was restored.
     if not _CHANGE_CURSOR.fullmatch(after) or int(after) > last:
-        raise InvalidInput("changed_after: must be 0, or what the previous page gave as next")
+        raise InvalidInput(
+            "must be 0, or what the previous page gave as next", field="changed_after"
+        )
     query = select(NOTIFICATIONS).where(
         columns.change.between(int(after) + 1, last),
         *_conditions(wanted),

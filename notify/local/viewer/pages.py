@@ -122,8 +122,7 @@ def show_inbox(
         try:
             inbox_url(services, person, tenant)
         except InvalidInput as error:
-            field, _, problem = str(error).partition(": ")
-            errors[field] = f"The id {problem}"
+            errors[error.field] = f"The id {error.problem}"
     values = {"person": person, "tenant": tenant, "errors": errors}
     return render(request, "sandbox_inbox.html", status=400 if errors else 200, **values)
 

@@ -24,7 +24,7 @@ class DirectoryEditor:
         dry_run: bool = False,
     ) -> None:
         if not isinstance(by, str) or not by.isprintable() or not 0 < len(by) <= _MAX_AUTHOR:
-            raise InvalidInput(f"by: must be 1 to {_MAX_AUTHOR} printable characters")
+            raise InvalidInput(f"must be 1 to {_MAX_AUTHOR} printable characters", field="by")
         self._settings = settings
         self._by = by
         self._stores = stores or Stores(settings, create_tables=False)

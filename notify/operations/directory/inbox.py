@@ -33,9 +33,11 @@ class PersonInbox:
 
     def page(self, *, cursor: str | None, limit: int, unread: bool, archived: bool) -> InboxPage:
         if type(limit) is not int or not 0 <= limit <= MAX_PAGE_SIZE:
-            raise InvalidInput(f"limit: must be a whole number from 0 to {MAX_PAGE_SIZE}")
+            raise InvalidInput(f"must be a whole number from 0 to {MAX_PAGE_SIZE}", field="limit")
         if unread and archived:
-            raise InvalidInput("unread: cannot be combined with archived; archived items are read")
+            raise InvalidInput(
+                "cannot be combined with archived; archived items are read", field="unread"
+            )
         return self._stores.inbox.page(
             self._key,
             "unread" if unread else "archived" if archived else "current",
@@ -182,19 +184,19 @@ def _tenant_id(tenant: str | int | None) -> str | None:
     try:
         return None if tenant is None else read_tenant_id(tenant)
     except InvalidNotification as error:
-        raise InvalidInput(str(error)) from None
+        raise InvalidInput(error.problem, field=error.field) from None
 
 
 def inbox_key(person: str | int) -> str:
     """Returns the hash of a person's id. Raises ``InvalidInput``."""
     id = person_id_text(person)
     if problem := person_id_problem(id) if isinstance(id, str) else "must be text or an integer":
-        raise InvalidInput(f"person: {problem}")
+        raise InvalidInput(problem, field="person")
     return person_key(id)
 
 
 def _possible_ids(ids: Iterable[str]) -> list[str]:
     wanted = [ids] if isinstance(ids, str) else list(ids)
     if not all(isinstance(each, str) for each in wanted):
-        raise InvalidInput("ids: must be a list of strings")
+        raise InvalidInput("must be a list of strings", field="ids")
     return [*filter(ID_PATTERN.fullmatch, wanted)]

@@ -118,11 +118,11 @@ def parse_person(
         recipient = read_recipient(channel, recipient, region)
     except InvalidNotification as error:
         if not other_forms(channel, recipient):  # a reply may come from a form that is out of use
-            raise InvalidInput(f"recipient: {error.problem}") from None
+            raise InvalidInput(error.problem, field="recipient") from None
     if channel != "push":  # the canonical form of a browser's address lacks its keys
         recipient = canonical(channel, recipient)
     if problem := RECIPIENT_CHECKS[channel](recipient):
-        raise InvalidInput(f"recipient: {problem}")
+        raise InvalidInput(problem, field="recipient")
     subject = subject_for(channel, recipient)
     return replace(subject, others=subject.other_forms)
 

@@ -242,7 +242,7 @@ def find(
         if page.records or page.next:
             return page
     if _NUMBER.fullmatch(text) and not recipients:
-        raise InvalidInput(f"recipient: {problem}")
+        raise InvalidInput(problem, field="recipient")
     return RecordPage()
 
 

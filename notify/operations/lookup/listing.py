@@ -77,9 +77,11 @@ def check_states(wanted: RecordFilter) -> None:
     """Raises ``InvalidInput`` for a state that this list cannot have."""
     for state in wanted.states:
         if state in UNLISTED_STATES:
-            raise InvalidInput(f"state: {state} notifications are not listed; look them up by id")
+            raise InvalidInput(
+                f"{state} notifications are not listed; look them up by id", field="state"
+            )
         if state == State.SCHEDULED and wanted.changed_after is not None:
-            raise InvalidInput("state: scheduled cannot be combined with changed_after")
+            raise InvalidInput("scheduled cannot be combined with changed_after", field="state")
 
 
 def _scheduled(

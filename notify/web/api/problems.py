@@ -13,12 +13,13 @@ from typing import Any, Final, NamedTuple
 from fastapi import APIRouter, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import HTMLResponse
+from fastapi.routing import APIRoute
 from pydantic import ValidationError
 from starlette.exceptions import HTTPException
 
 from notify import errors
 from notify.telemetry.logs import recurring
-from notify.web.api.fastapi_internals import methods_at
+from notify.web.api.fastapi_internals import body_model, methods_at
 from notify.web.api.field_errors import describe_invalid, field_error
 from notify.web.api.models import Problem
 
@@ -167,20 +168,31 @@ _OUTAGES: Final = {
 
 
 class ProblemError(errors.NotifyError):
-    """Ends a request with one of ``PROBLEM_TYPES``. ``retry_after`` is in seconds."""
+    """Ends a request with one of ``PROBLEM_TYPES``. ``retry_after`` is in seconds.
 
-    def __init__(self, kind: str, detail: str = "", *, retry_after: float = RETRY_AFTER) -> None:
+    ``parameter`` is the query parameter or header at fault, if there is one.
+    """
+
+    def __init__(
+        self, kind: str, detail: str = "", *, retry_after: float = RETRY_AFTER, parameter: str = ""
+    ) -> None:
         super().__init__(detail or PROBLEM_TYPES[kind].title)
         self.kind = kind
         self.retry_after = retry_after
+        self.parameter = parameter
 
 
-def problem_of(error: Exception) -> Problem:
-    """Translates any error. The text of an outage names servers and files, so it is only logged."""
+def problem_of(error: Exception, request: Request | None = None) -> Problem:
+    """Translates any error. The text of an outage names servers and files, so it is only logged.
+
+    Without a ``request``, the error is about an item of a batch, which has no parameters.
+    """
     kind, detail, fields = "internal", "", []
     match error:
         case ProblemError():
             kind, detail = error.kind, str(error)
+            if error.parameter:
+                fields = [field_error(["query", error.parameter], detail)]
         case errors.NotAllowed():
             kind, detail = "not-allowed", str(error)
         case errors.IdReused():
@@ -199,6 +211,9 @@ def problem_of(error: Exception) -> Problem:
             kind, fields = "invalid", [field_error(["body", *path], error.problem)]
         case errors.UsageError():
             kind, detail = "invalid", str(error)
+            if error.field:
+                place = "query" if request and _is_parameter(error.field, request) else "body"
+                fields = [field_error([place, error.field], error.problem)]
         case HTTPException(status_code=status):
             kind = next((name for name, t in PROBLEM_TYPES.items() if t.status == status), kind)
         case errors.NotifyError():
@@ -208,8 +223,9 @@ def problem_of(error: Exception) -> Problem:
             elif isinstance(error, errors.ManagementUnavailable):
                 detail = "RabbitMQ's management API is not available"
             log.warning("request not served", extra=recurring(type=kind, problem=str(error)))
-    for each in fields[:1]:
-        detail = f"{each.parameter or (each.pointer or '')[2:] or 'The body'}: {each.detail}"
+    if fields and not detail:
+        first = fields[0]
+        detail = f"{first.parameter or (first.pointer or '')[2:] or 'The body'}: {first.detail}"
     stop = "" if detail.endswith("?") else "."
     described = PROBLEM_TYPES[kind]
     return Problem(
@@ -221,6 +237,13 @@ def problem_of(error: Exception) -> Problem:
         id=getattr(error, "id", None),
         errors=fields or None,
     )
+
+
+def _is_parameter(name: str, request: Request) -> bool:
+    """Whether a name belongs to the request's URL, because its route's body has no such field."""
+    route = request.scope.get("route")
+    model = body_model(route) if isinstance(route, APIRoute) else None
+    return name not in getattr(model, "model_fields", ())
 
 
 def _allowed_methods(request: Request) -> list[str]:
@@ -235,7 +258,7 @@ def answer_with_problems(app: FastAPI) -> None:
     """Makes every error of the application a problem, FastAPI's own and unexpected ones too."""
 
     async def respond(request: Request, error: Exception) -> Response:
-        problem = problem_of(error)
+        problem = problem_of(error, request)
         headers = dict(error.headers or {}) if isinstance(error, HTTPException) else {}
         headers |= getattr(request.state, "problem_headers", {})
         if problem.status == 401:

@@ -65,7 +65,7 @@ def _id_from_header(request: Request) -> str | None:
     # The IETF's draft puts the value in quotes; most clients do not.
     text = header[1:-1] if header.startswith('"') and header.endswith('"') else header
     if not text:
-        raise ProblemError("malformed", "Idempotency-Key is empty")
+        raise ProblemError("malformed", "Idempotency-Key is empty", parameter="Idempotency-Key")
     return id_from_text(request.auth, text)
 
 
@@ -73,7 +73,11 @@ def given_id(id: str | None, request: Request) -> str | None:
     """Returns the id from the body or from ``Idempotency-Key``, which must agree."""
     header = _id_from_header(request)
     if header and id is not None and full_id(request.auth, id) != header:
-        raise ProblemError("malformed", "Idempotency-Key and id differ; one of them is enough")
+        raise ProblemError(
+            "malformed",
+            "Idempotency-Key and id differ; one of them is enough",
+            parameter="Idempotency-Key",
+        )
     return header or id
 
 

@@ -83,11 +83,12 @@ def list_notifications(
     """
     for name in request.query_params:
         if name not in ListQuery.model_fields and not name.startswith(_LABEL):
-            raise InvalidInput(f"Unknown parameter; use {', '.join(ListQuery.model_fields)}")
+            known = ", ".join(ListQuery.model_fields)
+            raise ProblemError("invalid", f"Unknown parameter; use {known}", parameter=name)
         if name in _SINGLE_VALUED and len(set(request.query_params.getlist(name))) > 1:
-            raise InvalidInput(f"{name}: must be given only once")
+            raise InvalidInput("must be given only once", field=name)
     if query.cursor is not None and query.changed_after is not None:
-        raise InvalidInput("cursor: cannot be combined with changed_after")
+        raise InvalidInput("cannot be combined with changed_after", field="cursor")
     return _page(
         services,
         key,
@@ -103,11 +104,11 @@ def _wanted_labels(query: ListQuery, request: Request) -> dict[str, str]:
         if name.startswith(_LABEL):
             pairs.append(f"{name.removeprefix(_LABEL)}={value}")
     if len(pairs) > MAX_LABELS or not all("=" in pair for pair in pairs):
-        raise InvalidInput(f"label: must be NAME=VALUE, at most {MAX_LABELS} times")
+        raise InvalidInput(f"must be NAME=VALUE, at most {MAX_LABELS} times", field="label")
     pairs += [f"{TENANT_LABEL}={query.tenant}"] if query.tenant else []
     labels = dict(pair.split("=", 1) for pair in pairs)
     if len(labels) < len(set(pairs)):
-        raise InvalidInput("label: must have only one value for each name")
+        raise InvalidInput("must have only one value for each name", field="label")
     return labels
 
 
@@ -182,9 +183,9 @@ def cancel_labelled(
     name, has_value, _ = label[0].partition("=")
     # An ignored filter would cancel more than was meant.
     if len(request.query_params.multi_items()) != 1 or not has_value or ":" in name:
-        raise InvalidInput("label: must be NAME=VALUE, and the only parameter")
+        raise InvalidInput("must be NAME=VALUE, and the only parameter", field="label")
     if not is_own_label(name):
-        raise InvalidInput(f"label: {name} is set by Notify; cancel by a label of your own")
+        raise InvalidInput(f"{name} is set by Notify; cancel by a label of your own", field="label")
     wanted = CancelRequest(kind=LABEL, value=f"{key.name}:{label[0]}", by=f"API key {key.name}")
     if not (key.test or key.isolated):
         cancel(services.stores, services.schedules, wanted, dry_run=False, search=False)

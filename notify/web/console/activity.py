@@ -73,20 +73,22 @@ class ActivityQuery(BaseModel):
         return self.model_dump(exclude={"after"}, exclude_defaults=True)
 
     def to_filter(self) -> RecordFilter:
-        """Raises ``InvalidInput``, whose message begins with the field."""
+        """Raises ``InvalidInput`` with a ``field``."""
         try:
             states = [State(name) for each in self.state for name in each.split(",")]
         except ValueError:
-            raise InvalidInput(f"state: must be one of {', '.join(_listed_states())}") from None
+            raise InvalidInput(
+                f"must be one of {', '.join(_listed_states())}", field="state"
+            ) from None
         if self.result and self.result not in [*Result]:
-            raise InvalidInput(f"result: must be one of {', '.join(Result)}")
+            raise InvalidInput(f"must be one of {', '.join(Result)}", field="result")
         if self.channel and self.channel not in CHANNELS:
-            raise InvalidInput(f"channel: must be one of {', '.join(CHANNELS)}")
+            raise InvalidInput(f"must be one of {', '.join(CHANNELS)}", field="channel")
         if not all("=" in each for each in self.label):
-            raise InvalidInput("label: must be NAME=VALUE")
+            raise InvalidInput("must be NAME=VALUE", field="label")
         labels = dict(each.split("=", 1) for each in self.label)
         if len(labels) < len(set(self.label)):
-            raise InvalidInput("label: must have only one value for each name")
+            raise InvalidInput("must have only one value for each name", field="label")
         labels |= {TENANT_LABEL: self.tenant} if self.tenant else {}
         since, until = self._bounds()
         asks_for_internal = self.internal or self.application or self.provider
@@ -117,7 +119,7 @@ class ActivityQuery(BaseModel):
         elif self.period in _PERIODS:
             starts.append(read_bound("period", self.period))
         elif self.period:
-            raise InvalidInput(f"period: must be one of {', '.join(_PERIODS)}")
+            raise InvalidInput(f"must be one of {', '.join(_PERIODS)}", field="period")
         return max(starts, default=None), min(ends, default=None)
 
 
@@ -136,7 +138,7 @@ def activity(
         read = list_notifications if query.runs else list_folded
         page = read(wanted, services.stores.records, services.schedules)
     except InvalidInput as error:
-        field = str(error).partition(":")[0]
+        field = error.field
         errors = {field: str(error)} if field != "cursor" else {"": "this page link is invalid"}
         return render(request, "activity.html", status=400, errors=errors, **values)
     values |= row_values(

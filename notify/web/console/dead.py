@@ -95,17 +95,17 @@ class LetterQuery(BaseModel):
         for name in self.filters.keys() & {"since", "until"}:
             values[name] = read_bound(name, getattr(self, name))
         if not all("=" in each for each in self.label):
-            raise InvalidInput("label: must be NAME=VALUE")
+            raise InvalidInput("must be NAME=VALUE", field="label")
         values["labels"] = tuple(tuple(each.split("=", 1)) for each in self.label)
         if self.text and not user.may("support"):
             # Whoever can search the content can read it, by guessing.
             raise HTTPException(403, "Searching the content needs the support role.")
         if self.text and not self.since:
-            raise InvalidInput("since: is needed to search for a text; try 24h")
+            raise InvalidInput("is needed to search for a text; try 24h", field="since")
         if self.recipient_of is not None:
             found = archive.get(self.recipient_of)
             if not found or not found[0].letter.recipient:
-                raise InvalidInput("recipient: its dead letter was deleted; type it again")
+                raise InvalidInput("its dead letter was deleted; type it again", field="recipient")
             values["recipient"] = found[0].letter.recipient
         return DeadLetterFilter(
             text=self.text or None, needs_attention=self.needs_attention or None, **values
@@ -190,7 +190,7 @@ def list_letters(
         count = 1 + (PAGE_SIZE if query.after else MAX_COUNTED)
         page = browse(archive, wanted, count=count, zone=ZONE.get())
     except InvalidInput as error:
-        errors = {str(error).partition(":")[0]: str(error)}
+        errors = {error.field: str(error)}
         return _list_page(request, query, status=400, errors=errors)
     except QueryTimeout as error:
         errors = {"since": f"{error}: narrow the time range, or use notify dead list"}

@@ -79,7 +79,7 @@ def results(
     try:
         found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)
     except InvalidInput as error:
-        errors["text"] = str(error).replace("recipient:", "This")
+        errors["text"] = f"This {error.problem}" if error.field == "recipient" else str(error)
     schedule = _schedule_named(text, services) if after is None else None
     scheduled = found.scheduled
     has_others = bool(found.directory or scheduled or (found.replies and found.replies.items))

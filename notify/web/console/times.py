@@ -34,7 +34,7 @@ def read_bound(field: str, text: str) -> datetime:
     try:
         time = min(max(past_instant(text), _EARLIEST), _LATEST)
     except ValueError as error:
-        raise InvalidInput(f"{field}: {error}") from None
+        raise InvalidInput(str(error), field=field) from None
     with suppress(ValueError):
         if datetime.fromisoformat(text).tzinfo is None:
             return time.replace(tzinfo=ZONE.get())

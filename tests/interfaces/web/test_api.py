@@ -676,3 +676,42 @@ def test_a_request_that_offers_http2_keeps_its_body(apps, header):
         ["curl", *options, "--json", json.dumps(TEXT), url, url], timeout=60
     )
     assert said.count(b'"duplicate":false') == 2
+
+
+@pytest.mark.parametrize(
+    ("method", "query", "parameter"),
+    [
+        ("GET", "label=a", "label"),
+        ("GET", "label=a=1&label.a=2", "label"),
+        ("GET", "channel=sms&channel=email", "channel"),
+        ("GET", "cursor=x", "cursor"),
+        ("GET", "cursor=x&state=scheduled", "cursor"),
+        ("GET", "cursor=x&changed_after=0", "cursor"),
+        ("GET", "changed_after=x", "changed_after"),
+        ("GET", "state=queued", "state"),
+        ("GET", "state=scheduled&changed_after=0", "state"),
+        ("GET", "colour=red", "colour"),
+        ("GET", f"{NUMBER[1:]}=1", "query"),
+        ("DELETE", "label=a", "label"),
+        ("DELETE", "label=a!=1", "label"),
+        ("DELETE", "label=notify.run=1", "label"),
+    ],
+)
+def test_an_invalid_parameter_is_named(
+    apps: Applications, method: str, query: str, parameter: str
+) -> None:
+    answer = apps["shop"].call(method, f"notifications?{query}")
+    assert problem(answer) == (422, "invalid")
+    (error,) = answer.json()["errors"]
+    assert (error["parameter"], error.get("pointer")) == (parameter, None)
+    assert error["detail"] in answer.json()["detail"]
+
+
+def test_a_cursor_in_the_body_and_a_header_are_named(apps: Applications) -> None:
+    search = {"channel": "sms", "recipient": NUMBER, "cursor": "x"}
+    answer = apps["shop"].call("POST", "notifications/search", search)
+    assert [each["pointer"] for each in answer.json()["errors"]] == ["#/cursor"]
+    for key in ('""', "other"):
+        headers = {"Idempotency-Key": key}
+        answer = apps["shop"].call("POST", "notifications", TEXT | {"id": "a"}, headers=headers)
+        assert [each["parameter"] for each in answer.json()["errors"]] == ["Idempotency-Key"]

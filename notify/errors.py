@@ -82,7 +82,7 @@ class InvalidInput(UsageError):
 
 
 class FieldProblem(ValueError):
-    """One problem of an ``InvalidSchedule``, with the ``fields`` that cause it, if any are known.
+    """A problem of a schedule or of settings, with the ``fields`` that cause it, if any are known.
 
     It is a ``ValueError`` so that a model's validator can raise it.
     """
@@ -186,10 +186,21 @@ class LedgerUnavailable(Unavailable):
     """Redis cannot be reached or refuses writes.
 
     ``not_durable`` is true if it answers, but its disk or its replicas do not have a change.
+    ``out_of_memory`` is true if it has refused a write because it has reached ``maxmemory``.
+    The error's text begins with ``server``, if that is given, and ``problem`` is the rest.
     """
 
-    def __init__(self, message: str | None = None, *, not_durable: bool = False) -> None:
-        super().__init__(message)
+    def __init__(
+        self,
+        message: str | None = None,
+        *,
+        server: str = "",
+        not_durable: bool = False,
+        out_of_memory: bool = False,
+    ) -> None:
+        super().__init__(f"{server}: {message}" if server else message)
+        self.problem: str = self.args[0] if message is None else message
+        self.out_of_memory = out_of_memory
         self.not_durable = not_durable
 
 
@@ -200,11 +211,21 @@ class ShardUnavailable(LedgerUnavailable):
     """
 
     def __init__(
-        self, shard: str, problem: str = "", *, not_durable: bool = False, seconds: float = 0.0
+        self,
+        shard: str,
+        problem: str = "",
+        *,
+        not_durable: bool = False,
+        out_of_memory: bool = False,
+        seconds: float = 0.0,
     ) -> None:
-        super().__init__(f"Redis shard {shard}: {problem}", not_durable=not_durable)
+        super().__init__(
+            problem,
+            server=f"Redis shard {shard}",
+            not_durable=not_durable,
+            out_of_memory=out_of_memory,
+        )
         self.shard = shard
-        self.problem = problem
         self.seconds = seconds
 
 

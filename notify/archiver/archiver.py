@@ -40,7 +40,6 @@ log = logging.getLogger(__name__)
 _Item = TypeVar("_Item", contravariant=True)
 
 CONNECTING: Final = "connecting to RabbitMQ"
-ARCHIVING: Final = "archiving from"
 _STOP_TIMEOUT: Final = 1.5
 _FIRST_PAUSE: Final = 0.5
 _LONGEST_PAUSE: Final = 10.0
@@ -106,7 +105,8 @@ RECEIPT_OPTIONS: Final = ArchiverOptions(batch_size=2000)
 class Archiver:
     """Keeps archiving a queue through outages of RabbitMQ and the archive, until ``stop`` is set.
 
-    ``on_status`` gets a line for systemd's status, and ``on_alive`` feeds its watchdog.
+    ``on_status`` gets a line for systemd's status, and whether the archiver is working.
+    ``on_alive`` feeds systemd's watchdog.
     """
 
     def __init__(
@@ -117,7 +117,7 @@ class Archiver:
         stop: threading.Event,
         queue: ArchiverQueue = LETTERS_QUEUE,
         options: ArchiverOptions | None = None,
-        on_status: Callable[[str], None] = lambda _: None,
+        on_status: Callable[[str, bool], None] = lambda text, working: None,
         on_alive: Callable[[], None] = lambda: None,
     ) -> None:
         self._broker = broker
@@ -143,24 +143,24 @@ class Archiver:
                     f"queue {self._queue.name} is missing" if missing else "RabbitMQ is unavailable"
                 )
                 log.error(message, extra=recurring(problem=str(error), pause=round(pause, 1)))
-                self._on_status(f"waiting {self._since_outage()}: {message}; trying again")
+                self._on_status(f"waiting {self._since_outage()}: {message}; trying again", False)
                 self._on_alive()
                 self._stop.wait(pause)
             except NotStored as error:
                 self._report_store_outage(error)
                 self._wait_for_store(error.items)
-        self._on_status("stopped")
+        self._on_status("stopped", False)
 
     def _consume(self) -> None:
         """Archives over one connection. Raises ``BrokerUnavailable`` or ``NotStored``."""
-        self._on_status(CONNECTING)
+        self._on_status(CONNECTING, False)
         prefetch = 2 * self._options.batch_size
         with closing(
             connect(self._broker, self._queue.name, prefetch, self._queue.read)
         ) as consumer:
             log.info(self._queue.consuming, extra=event(queue=self._queue.name))
             self._outage_began = None
-            self._on_status(f"{ARCHIVING} {self._queue.name}")
+            self._on_status(f"archiving from {self._queue.name}", True)
             writer = _BatchWriter(consumer, self._store, self._options, self._broker_backoff.reset)
             while not self._stop.is_set():
                 writer.step()
@@ -198,7 +198,7 @@ class Archiver:
         safe = f"{self._queue.items} stay in RabbitMQ"
         message = f"archive is unavailable; {safe}"
         log.error(message, extra=event(problem=str(error)))
-        self._on_status(f"waiting for the archive {self._since_outage()}; {safe}")
+        self._on_status(f"waiting for the archive {self._since_outage()}; {safe}", False)
 
     def _since_outage(self) -> str:
         self._outage_began = self._outage_began or datetime.now(UTC)

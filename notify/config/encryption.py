@@ -12,7 +12,7 @@ from pydantic import model_validator
 from notify.config.types import RandomSecret, Strict
 from notify.core.endpoints import Credentials
 from notify.core.stored_values import from_known_fields
-from notify.errors import ConfigError
+from notify.errors import ConfigError, FieldProblem
 
 if TYPE_CHECKING:
     from cryptography.fernet import MultiFernet
@@ -32,7 +32,7 @@ class EncryptionSettings(Strict):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if self.key_file is None and self.previous_key_files:
-            raise ValueError("key_file: is required with previous_key_files")
+            raise FieldProblem("key_file", "is required with previous_key_files")
         return self
 
     @cached_property

@@ -19,6 +19,7 @@ from notify.config.types import BaseUrl, LanguageKey, RandomSecret, Strict
 from notify.core.person import person_key
 from notify.core.recipient_syntax import unsubscribe_problem
 from notify.core.tenant import TENANT_ID, check_color, check_logo_url
+from notify.errors import FieldProblem
 
 LINKS_PATH: Final = "/p"
 """Where ``notify api`` serves the links."""
@@ -83,9 +84,9 @@ class LinkSettings(Strict):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if self.secret_file is None and (self.url or self.previous_secret_files):
-            raise ValueError("secret_file: is required to sign the links")
+            raise FieldProblem("secret_file", "is required to sign the links")
         if self.secret_file is not None and self.url is None:
-            raise ValueError("url: is required, such as https://notify.example.com/p")
+            raise FieldProblem("url", "is required, such as https://notify.example.com/p")
         return self
 
     def preferences_url(

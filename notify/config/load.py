@@ -50,7 +50,7 @@ from notify.core.channels import CHANNEL_SPECS, CHANNELS
 from notify.core.endpoints import ENDPOINTS_PROVIDER
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
 from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
-from notify.errors import ConfigError
+from notify.errors import ConfigError, FieldProblem
 
 ENVIRONMENT_KEYS = {name: each.path for name, each in key_variables().items()}
 """The path of the key that each variable sets."""
@@ -521,7 +521,8 @@ class _Loader:
                 if f"{path}: {key}" in self.unset:
                     continue
                 problem = explain_error(item, model, values, self.root, self.profiles)
-                if model is Settings and (line := self._blame_variable(key, problem)):
+                cause = item.get("ctx", {}).get("error")
+                if model is Settings and (line := self._blame_variable(key, problem, cause)):
                     self.problems[path].append(line)
                     continue
                 if name := self.secret_variables.get(f"{path}: {key}", ""):
@@ -529,7 +530,7 @@ class _Loader:
                 self._add_problem(path, f"{key}: {problem}" if key else problem)
             return None
 
-    def _blame_variable(self, key: str, problem: str) -> str:
+    def _blame_variable(self, key: str, problem: str, cause: object) -> str:
         """Words a problem with the variable that has caused it; empty if none is involved."""
         involved = []
         for path, name in reversed(self.set_by.items()):
@@ -537,9 +538,9 @@ class _Loader:
             if path and f"{key}.".startswith(f"{own}."):
                 within = key.removeprefix(own).strip(".")
                 return ": ".join(filter(None, (name, "" if within.isdigit() else within, problem)))
-            # A check of several keys names the one at fault first.
-            if (whole := f"{key}.{problem}".lstrip(".")).startswith(f"{own}: "):
-                return name + whole.removeprefix(own)
+            # A check of several keys names the one at fault.
+            if isinstance(cause, FieldProblem) and own == ".".join((key, *cause.fields)).strip("."):
+                return f"{name}: {cause.problem}"
             if own.startswith(f"{key}."):
                 involved.append(name)
         return f"{', '.join(sorted(involved))}: {key}: {problem}" if involved else ""

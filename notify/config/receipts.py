@@ -12,6 +12,7 @@ from typing import NamedTuple, Self
 from pydantic import SecretStr, model_validator
 
 from notify.config.types import BaseUrl, RandomSecret, Strict
+from notify.errors import FieldProblem
 
 
 class ReceiptScope(NamedTuple):
@@ -56,7 +57,7 @@ class ReceiptSettings(Strict):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if self.secret_file is None and (self.url or self.previous_secret_file):
-            raise ValueError("secret_file: is required, or anybody could send receipts")
+            raise FieldProblem("secret_file", "is required, or anybody could send receipts")
         return self
 
     def address(self, scope: ReceiptScope) -> ReceiptAddress | None:

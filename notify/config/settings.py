@@ -50,7 +50,7 @@ from notify.core.memories import DEFAULT_RETENTION, Retentions
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS, Reason
 from notify.core.runs import PERSON
-from notify.errors import ConfigError
+from notify.errors import ConfigError, FieldProblem
 
 WORKERS: Final = {"urgent": ("urgent",), "normal": ("normal", "bulk")}
 """The workers, and the priorities that each delivers."""
@@ -124,7 +124,7 @@ class BrokerSettings(OldBrokerSettings):
     def _check_password(self) -> Self:
         urls = [urlsplit(url) for url in self.urls]
         if self.password_file is None and any(url.username and not url.password for url in urls):
-            raise ValueError("urls: a user without a password: set password_file")
+            raise FieldProblem("urls", "a user without a password: set password_file")
         return self
 
     def starting_with(self, url: str) -> Self:
@@ -180,19 +180,19 @@ class RedisSettings(Strict):
     @model_validator(mode="after")
     def _check_durability(self) -> Self:
         if self.durability == "replicas" and not self.replicas:
-            raise ValueError('replicas: must be at least 1 with durability = "replicas"')
+            raise FieldProblem("replicas", 'must be at least 1 with durability = "replicas"')
         return self
 
     @model_validator(mode="after")
     def _check_sentinels(self) -> Self:
         if self.sentinel_password_file and read_sentinel_url(self.url) is None:
-            raise ValueError("sentinel_password_file: url names no sentinels")
+            raise FieldProblem("sentinel_password_file", "url names no sentinels")
         return self
 
     @model_validator(mode="after")
     def _check_cluster(self) -> Self:
         if self.cluster_password_file and not self.cluster_url:
-            raise ValueError("cluster_password_file: cluster_url is not set")
+            raise FieldProblem("cluster_password_file", "cluster_url is not set")
         return self
 
 
@@ -298,7 +298,7 @@ class SuppressionSettings(Strict):
     @model_validator(mode="after")
     def _check_words(self) -> Self:
         if both := sorted({*self.stop_words} & {*self.start_words}):
-            raise ValueError(f"start_words: {both[0]} is also in stop_words")
+            raise FieldProblem("start_words", f"{both[0]} is also in stop_words")
         return self
 
 
@@ -385,7 +385,9 @@ class Settings(OldSettings):
     @model_validator(mode="after")
     def _check_receipts(self) -> Self:
         if self.receipts.secret_file and not self.archive.keep_sent:
-            raise ValueError("archive.keep_sent: must not be 0, because receipts need the record")
+            raise FieldProblem(
+                "archive.keep_sent", "must not be 0, because receipts need the record"
+            )
         return self
 
     @property

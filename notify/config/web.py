@@ -83,13 +83,16 @@ class ConsoleSettings(Strict):
         """
         port = self.listen if self.listen and not self.listen.startswith("/") else None
         if self.login == "none" and port and not LOOPBACK.fullmatch(port):
-            problem = f'login: must be "users" or "proxy", since other machines can reach {port}'
+            key = "login"
+            problem = f'must be "users" or "proxy", since other machines can reach {port}'
         elif self.login == "proxy" and port and not self.trusted_proxies:
-            problem = "trusted_proxies: must have the proxy's address, except on a Unix socket"
+            key = "trusted_proxies"
+            problem = "must have the proxy's address, except on a Unix socket"
         elif self.login == "proxy" and not self.groups:
-            problem = "groups: must give a role to at least one of the proxy's groups"
+            key = "groups"
+            problem = "must give a role to at least one of the proxy's groups"
         else:
             return
         if os.environ.get("NOTIFY_CONSOLE_LISTEN"):
-            problem += f"; its variable is NOTIFY_CONSOLE_{problem.partition(':')[0].upper()}"
-        raise ConfigError([f"notify.toml: console.{problem}"])
+            problem += f"; its variable is NOTIFY_CONSOLE_{key.upper()}"
+        raise ConfigError([f"notify.toml: console.{key}: {problem}"])

@@ -74,6 +74,10 @@ Publish = Callable[[Sequence[Notification]], Sequence[NotifyError | None]]
 """Publishes notifications, and returns for each its error, or None if RabbitMQ has confirmed it."""
 
 
+class _Overdue(InvalidNotification):
+    """A request's ``send_at`` has passed."""
+
+
 @dataclass(kw_only=True, slots=True)
 class Submission:
     """An authorized request. ``accept`` sets ``use``, and ``error`` if it fails.
@@ -108,8 +112,7 @@ class Submission:
     @property
     def is_overdue(self) -> bool:
         """Whether the submission's only error is a ``send_at`` in the past."""
-        error = self.error
-        return isinstance(error, InvalidNotification) and str(error) == f"send_at: {_IN_THE_PAST}"
+        return isinstance(self.error, _Overdue)
 
     def state(self) -> State:
         """Returns the state for the response, or raises the submission's error with the id."""
@@ -183,7 +186,7 @@ def submit(
     if notification.expired(now):
         submission.error = InvalidNotification("expires_at", _IN_THE_PAST)
     elif request.send_at is not None and request.has_passed(now):
-        submission.error = InvalidNotification("send_at", _IN_THE_PAST)
+        submission.error = _Overdue("send_at", _IN_THE_PAST)
     elif request.send_at is not None and request.send_at > now:
         try:
             submission.schedule = scheduler.plan_once(request, notification, now)

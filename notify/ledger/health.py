@@ -175,7 +175,7 @@ def check_servers(partitions: Partitions, needs: ServerNeeds) -> list[str]:
         replication = partitions.replication(server)
         wanted, have = replication.awaited(), replication.connected()
         if have < wanted and not (needs.file or problems):
-            raise LedgerUnavailable(f"Redis: {_too_few(have, wanted)}", not_durable=True)
+            raise LedgerUnavailable(_too_few(have, wanted), server="Redis", not_durable=True)
         return [_too_few(have, wanted), *problems] if have < wanted else problems
 
     home = partitions.home

@@ -215,7 +215,7 @@ class LedgerMove:
             if problems and shard:
                 raise ShardUnavailable(shard, problems[0])
             if problems:
-                raise LedgerUnavailable(f"Redis: {problems[0]}")
+                raise LedgerUnavailable(problems[0], server="Redis")
 
     def _close(self, origin: str) -> None:
         """Closes the ledger on both sides, so that no script uses it during the copy.
@@ -343,7 +343,9 @@ class LedgerMove:
         before = [*map(look, side.all)]
         yield
         if [*map(look, side.all)] != before:
-            raise LedgerUnavailable("Redis: a server has changed during the move: repeat it")
+            raise LedgerUnavailable(
+                "a server has changed during the move: repeat it", server="Redis"
+            )
 
     def _wait_until_durable(self, side: Partitions) -> None:
         for first, *_ in side.by_shard().values():
@@ -362,7 +364,7 @@ class LedgerMove:
         taking = "SET", self._lock, self._holder, "NX", "EX", _LOCK_SECONDS
         while not self._ask(self._home, self._home.home, *taking):
             if time.monotonic() > give_up:
-                raise LedgerUnavailable("Redis: another command is moving the ledger")
+                raise LedgerUnavailable("another command is moving the ledger", server="Redis")
             time.sleep(0.5)
         try:
             yield
@@ -372,7 +374,9 @@ class LedgerMove:
 
     def _renew(self) -> None:
         if not self._redis.run(_RENEW, [self._lock], [self._holder, _LOCK_SECONDS]):
-            raise LedgerUnavailable("Redis: the move has stalled, and lost its lock: repeat it")
+            raise LedgerUnavailable(
+                "the move has stalled, and lost its lock: repeat it", server="Redis"
+            )
 
     def _ask(self, side: Partitions, partition: Partition, *arguments: Any) -> Any:
         command = partition.own(Command[Any](*arguments))

@@ -172,7 +172,7 @@ class Partitions:
                 lack = ShardUnavailable(shard, _lack(what, lacking), not_durable=True)
             commands = tuple(each for each in commands if not each.place)
         if commands and (lacking := self.replication(self._redis).execute(*commands)):
-            return LedgerUnavailable(f"Redis: {_lack(what, lacking)}", not_durable=True)
+            return LedgerUnavailable(_lack(what, lacking), server="Redis", not_durable=True)
         return lack
 
     def confirm(self, partition: Partition, *commands: Command[Any]) -> None:

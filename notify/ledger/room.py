@@ -4,7 +4,6 @@ from typing import Final
 
 from notify.errors import LedgerUnavailable
 from notify.ledger.partitions import Partitions
-from notify.redis_client.connection import is_out_of_memory
 
 # Room for some thousand entries. A share of a large limit could take hours to become free.
 _SPARE_BYTES: Final = 1 << 20
@@ -14,7 +13,7 @@ _SPARE_SHARE: Final = 0.05
 def is_due_to_full_redis(error: BaseException | None) -> bool:
     """Whether an error, or one of its causes, is a write that Redis had no memory for."""
     while error is not None:
-        if isinstance(error, LedgerUnavailable) and is_out_of_memory(error):
+        if isinstance(error, LedgerUnavailable) and error.out_of_memory:
             return True
         error = error.__cause__
     return False

@@ -46,7 +46,12 @@ class Suspensions:
         if cause := self.causes.get(partition):
             self.check_any()
             error, since = cause
-            raise ShardUnavailable(error.shard, error.problem, seconds=time.monotonic() - since)
+            raise ShardUnavailable(
+                error.shard,
+                error.problem,
+                out_of_memory=error.out_of_memory,
+                seconds=time.monotonic() - since,
+            )
 
     def check_any(self) -> None:
         """Raises ``LedgerUnavailable`` if all partitions are suspended."""

@@ -140,7 +140,7 @@ def run_up(
             announce(f"warning: {problem}")
         real = real_channels(running, environ)
         announce(write_instructions(directory, environ, application, real))
-        reported = ""
+        reported: tuple[str, ...] = ()
         for step, _ in enumerate(following):
             for problem in () if step % _STEPS_PER_COMPARISON else changed.warnings():
                 follow_channels(source, config)
@@ -148,9 +148,9 @@ def run_up(
             try:
                 sync_api_keys(source, config)
             except ConfigError as error:
-                if str(error) != reported:
-                    reported = str(error)
-                    announce(f"cannot copy the API keys of {source}: {reported}")
+                if error.problems != reported:
+                    reported = error.problems
+                    announce(f"cannot copy the API keys of {source}: {error}")
 
 
 def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:

@@ -56,7 +56,6 @@ from notify.operations.cancel_item import stop_item
 from notify.operations.cancel_targets import RECIPIENT_HASH
 from notify.operations.old_workers import old_worker_notes
 from notify.operations.queues import read_queues
-from notify.redis_client.connection import is_out_of_memory
 from notify.schedules.applications import pause_all
 from notify.schedules.ending import accepted_as, end_cancelled, restore_cancelled
 from notify.schedules.entry import Entry
@@ -299,7 +298,7 @@ def _unless_full(notes: list[str]) -> Iterator[None]:
     try:
         yield
     except LedgerUnavailable as error:
-        if not is_out_of_memory(error):
+        if not error.out_of_memory:
             raise
         if _FULL not in notes:
             notes.append(_FULL)
@@ -442,7 +441,7 @@ def _pause_schedule(schedules: Schedules, report: CancelReport) -> None:
         try:
             schedules.pause(name)
         except LedgerUnavailable as error:
-            if not is_out_of_memory(error):
+            if not error.out_of_memory:
                 raise
             schedules.ledger.cancel(report.cancellation)
             raise LedgerUnavailable(

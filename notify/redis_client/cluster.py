@@ -133,14 +133,16 @@ class Cluster:
         try:
             return work(self._server(shard))
         except LedgerUnavailable as error:
-            cause, problem = error.__cause__, str(error).removeprefix("Redis: ")
+            cause, problem = error.__cause__, error.problem
             if isinstance(cause, MovedError):
                 self._map.follow(cause)
                 raise _Redirected(shard, problem) from cause
             if isinstance(cause, _SILENT):
                 self._outages[shard] = _Outage(key, problem, error.lasting)
                 self._watch()
-            failure = ShardUnavailable(shard, problem, not_durable=error.not_durable)
+            failure = ShardUnavailable(
+                shard, problem, not_durable=error.not_durable, out_of_memory=error.out_of_memory
+            )
             raise failure.lasting_if(error.lasting) from cause
         finally:
             if self._closed.is_set():

@@ -58,8 +58,8 @@ def wait_for_fsync(redis: SharedRedis, *, marker: str) -> None:
         except ResponseError:  # Redis is older than 7.2, or an ACL denies the command.
             synced = _wait_with_info(connection, deadline)
     if not synced:
-        problem = "Redis: what was written did not reach its disk in time"
-        raise LedgerUnavailable(problem, not_durable=True)
+        problem = "what was written did not reach its disk in time"
+        raise LedgerUnavailable(problem, server="Redis", not_durable=True)
 
 
 def _wait_with_waitaof(connection: Any, timeout_ms: int, deadline: float) -> bool:
@@ -79,8 +79,8 @@ def _wait_with_info(connection: Any, deadline: float) -> bool:
     """
     info, policy = connection.info(), _fsync_policy(connection)
     if not int(info.get("aof_enabled", 1)):
-        problem = "Redis: appendonly is off, so writes do not reach its disk"
-        raise LedgerUnavailable(problem, not_durable=True)
+        problem = "appendonly is off, so writes do not reach its disk"
+        raise LedgerUnavailable(problem, server="Redis", not_durable=True)
     if policy == "always":
         return True
     if policy == "no" or not info.keys() >= _NEEDED_FIELDS:

@@ -50,7 +50,9 @@ class InboxChanges:
                 message, now = subscription.get_message(timeout=_POLL_SECONDS), time.monotonic()
                 connection: Any = subscription.connection
                 if connection.is_superseded:
-                    raise LedgerUnavailable("Redis: its address leads to another server now")
+                    raise LedgerUnavailable(
+                        "its address leads to another server now", server="Redis"
+                    )
                 if message is not None:
                     heard, asked = now, None
                     if message["type"] == "subscribe":
@@ -58,7 +60,7 @@ class InboxChanges:
                     elif message["type"] == "message":
                         yield message["data"].split()
                 elif asked is not None and now - asked > self._redis.timeout:
-                    raise LedgerUnavailable("Redis: TimeoutError")
+                    raise LedgerUnavailable("TimeoutError", server="Redis")
                 elif asked is None and now - heard > _PING_AFTER:
                     subscription.ping()
                     asked = now

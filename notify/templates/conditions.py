@@ -13,7 +13,7 @@ from notify.core.tenant import Tenant
 from notify.errors import InvalidNotification
 from notify.templates.comparisons import COMPARISON_TESTS, compare
 from notify.templates.condition_mistakes import find_mistakes
-from notify.templates.environment import TemplateEnvironment
+from notify.templates.environment import RenderingError, TemplateEnvironment
 from notify.templates.formats import FormatOptions
 from notify.templates.jinja2_internals import NodeTransformer
 from notify.templates.positions import filtered
@@ -64,8 +64,8 @@ class WorkflowConditions:
         values = {"person": person_values(person), "tenant": tenant_values(tenant), **values}
         try:
             return bool(self._environment.render(self._files[condition], values, FormatOptions()))
-        except ValueError as error:
-            problem = f"{str(error).partition(': ')[2]}, in the condition {condition}"
+        except RenderingError as error:
+            problem = f"{error.problem}, in the condition {condition}"
             raise ConditionError("template", problem) from None
 
     def results(

@@ -54,7 +54,15 @@ class ParsedFile:
     """The names that may select a field: ``name`` in ``item.name``, or a quoted "name"."""
 
 
-class OutputTooLong(ValueError):
+class RenderingError(ValueError):
+    """A file cannot be rendered. ``place`` is its name, with the line if that is known."""
+
+    def __init__(self, place: str, problem: str) -> None:
+        super().__init__(f"{place}: {problem}")
+        self.problem = problem
+
+
+class OutputTooLong(RenderingError):
     """A file has rendered to more characters than any channel takes."""
 
 
@@ -122,7 +130,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         return meta.find_undeclared_variables(tree)
 
     def render(self, name: str, values: Mapping[str, Any], options: FormatOptions) -> str:
-        """Renders a file. Raises ``ValueError`` with line and reason, but never with a value."""
+        """Renders a file. Raises ``RenderingError``, which never quotes a value."""
         parts, size = [], 0
         token = OPTIONS.set(options)
         try:
@@ -131,7 +139,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
                 size += len(part)
                 if size > _MAX_CHARACTERS:
                     problem = f"the result has more than {_MAX_CHARACTERS} characters"
-                    raise OutputTooLong(f"{name}: {problem}")
+                    raise OutputTooLong(name, problem)
             return verify_links("".join(parts))
         except OutputTooLong:
             raise
@@ -140,7 +148,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             lines = [f"{at.filename}:{at.lineno}" for at in frames if at.filename in self._files]
             message = error.message if isinstance(error, jinja2.TemplateError) else None
             reason = message or self.value_problem
-            raise ValueError(f"{lines[-1] if lines else name}: {reason}") from None
+            raise RenderingError(lines[-1] if lines else name, reason) from None
         finally:
             OPTIONS.reset(token)
 

@@ -16,20 +16,20 @@ class KeyFile:
 
     def __init__(self, directory: Path) -> None:
         self._path = API_KEYS.path(directory)
-        self._previous: bytes | str | None = None
+        self._previous: bytes | int | None = None
         # The first check counts as a change: the file may be newer than the process's settings.
-        self._applied: bytes | str | None = None
+        self._applied: bytes | int | None = None
 
     def changed(self) -> bool:
         """Returns True once for each new content, when two calls in a row have seen it.
 
         The second look skips a file that an editor or ``scp`` is still writing.
         """
-        content: bytes | str
+        content: bytes | int
         try:
             content = self._path.read_bytes()
         except OSError as error:
-            content = str(error)
+            content = error.errno or 0
         settled, self._previous = content == self._previous, content
         if not settled or content == self._applied:
             return False

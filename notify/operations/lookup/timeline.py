@@ -18,6 +18,7 @@ from notify.core.record import State
 from notify.core.runs import EVENT, ROUTER, HistoryKind, left_its_digest
 from notify.core.status import DEAD_STATES
 from notify.core.times import read_time, utc
+from notify.ledger import Cancellation
 from notify.operations.lookup.replies import ReplyList
 from notify.operations.lookup.story import RunEvent, Story
 from notify.operations.lookup.waits import WaitReason
@@ -272,8 +273,7 @@ def _ending_without_letter(story: Story) -> Iterator[Event]:
 
 def _given_up(at: datetime | None, reason: str, cause: str, details: tuple[str, ...]) -> Event:
     if reason == Reason.CANCELLED:
-        # ``cause`` is a ``Cancellation`` as text.
-        by = cause.partition(" was cancelled by ")[2]
+        by = Cancellation.author_in(cause)
         return Event(
             at=at, title=f"cancelled by {by}" if by else "cancelled", details=details, tone="warn"
         )

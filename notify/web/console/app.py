@@ -158,7 +158,7 @@ def _error_page(request: Request, error: Exception) -> Response:
     if isinstance(error, HTTPException):
         status, text, headers = error.status_code, error.detail, error.headers
         title = {403: "Not allowed", 404: "Not found"}.get(status, "Invalid request")
-        text = "There is no such page." if text == "Not Found" else text
+        text = "There is no such page." if error.detail == "Not Found" else text
     elif isinstance(error, RequestValidationError):
         status, title = 400, "Invalid request"
         text = "; ".join(f"“{each['loc'][-1]}”: {each['msg']}" for each in error.errors())

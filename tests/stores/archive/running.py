@@ -26,7 +26,7 @@ class Running:
             settings,
             store,
             stop=self.stop,
-            on_status=self.statuses.append,
+            on_status=lambda text, _: self.statuses.append(text),
             options=ArchiverOptions(**options),
         )
         self._failure: BaseException | None = None

@@ -5,6 +5,7 @@ until it is in ``ROWS``. A retry waits for an hour, unless ``notify retry`` ends
 operation races with the worker.
 """
 
+import json
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 
@@ -135,6 +136,69 @@ def test_cancel_by_id(families):
     assert (family.arrivals(), other.arrivals()) == (0, 1)
     family.letter(family.leaf)
     assert not family.status(family.id)["needs_attention"]
+
+
+# By the leaf's state: the API's status, whether the API stores a cancellation, and the state under
+# which the command counts the id. The command always stores one.
+OF_LEAF = {
+    "waiting": (204, True, "waiting"),
+    "sent": (409, False, "sent"),
+    "failed": (409, False, "dead"),
+}
+OF_PARENT = {
+    "waiting": (204, True, "routed"),
+    "sent": (409, True, "routed"),
+    "failed": (204, True, "routed"),  # a replay now skips the leaf
+}
+CANCELLING = {
+    **dict.fromkeys((Kind.PLAIN, Kind.MESSAGE, Kind.DELIVERY), OF_LEAF),
+    **dict.fromkeys((Kind.RUN, Kind.DIGEST, Kind.EVENT), OF_PARENT),
+    Kind.BROADCAST: OF_PARENT | {"sent": (204, True, "routed")},
+}
+OF_DIGEST_ITEM = {
+    "waiting": (204, True, "cancelled"),
+    "sent": (409, True, "routed"),
+    "failed": (204, True, "cancelled"),
+}
+
+
+def cancel_both_ways(site, over_http, by_command):
+    """Cancels two ids that are in the same state, and returns a row of the tables above."""
+    status = site.shop.call("DELETE", f"notifications/{over_http}").status_code
+    report = json.loads(site.deployment.cli("cancel", by_command, "--yes", "--json").stdout)
+    assert site.ledger.cancellation(f"id {by_command}")
+    return status, bool(site.ledger.cancellation(f"id {over_http}")), *report["counts"]
+
+
+def assert_cancelling(table, families, id_of):
+    made, found = families(*table, *table), {}
+    for state in table:
+        pair = [each for each in made if each.state == state]
+        found[state] = cancel_both_ways(pair[0].site, *map(id_of, pair))
+        first, second = (each.status(each.leaf)["state"] for each in pair)
+        assert first == second
+    assert found == table
+
+
+@for_each_kind(callback="no API key reaches it", heartbeat="there is nothing to stop")
+def test_what_the_command_and_the_api_answer_to_a_cancellation(kind, families):
+    assert_cancelling(CANCELLING[kind], families, lambda family: family.id)
+
+
+@pytest.mark.parametrize("kind", [Kind.DIGEST])
+def test_what_the_command_and_the_api_answer_for_a_digests_item(families):
+    assert_cancelling(OF_DIGEST_ITEM, families, lambda family: family.request)
+
+
+def test_what_the_command_and_the_api_answer_before_a_worker_has_the_id(site):
+    """Python's ``Client`` may have queued an id that Redis does not know."""
+    assert cancel_both_ways(site, "shop:unseen1", "shop:unseen2") == (404, False)
+    pair = [ROWS[Kind.PLAIN](site, "sent") for _ in range(2)]
+    for each in pair:
+        each.fields["send_at"] = (datetime.now(UTC) + timedelta(days=1)).isoformat()
+        each.send()
+    assert cancel_both_ways(site, *(each.id for each in pair)) == (204, True, "scheduled")
+    assert {each.status(each.id)["state"] for each in pair} == {"cancelled"}
 
 
 @for_each_kind(heartbeat="it has no labels")

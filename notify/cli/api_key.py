@@ -190,7 +190,7 @@ def revoke(context: Context, id: str, cancel: bool) -> None:
 def _cancel_application(context: Context, name: str) -> None:
     # The other commands need no server, and should not load their libraries.
     from notify.cli.cancel import report_lines
-    from notify.operations.cancel import application_request, cancel
+    from notify.operations.cancelling.by_selector import application_request, cancel
     from notify.schedules.store import Schedules
 
     context.use_site_clock()

@@ -30,9 +30,9 @@ from notify.core.notification import PRIORITIES
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.operations.broadcasts import broadcast_status
-from notify.operations.cancel_family import cancel_broadcast
+from notify.operations.cancelling.family import cancel_broadcast
+from notify.operations.cancelling.withdraw import withdraw_broadcast
 from notify.operations.lookup.status_report import attention_line
-from notify.operations.withdraw import withdraw_broadcast
 from notify.schedules.store import Schedules
 
 

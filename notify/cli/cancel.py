@@ -35,11 +35,12 @@ from notify.ledger.cancellations import (
     SCHEDULE,
     Cancellation,
 )
-from notify.operations import cancel as cancelling
-from notify.operations.cancel import CancelReport, CancelRequest
-from notify.operations.cancel_targets import RECIPIENT_HASH, check_target, hash_of_recipient
+from notify.operations.cancelling import by_selector
+from notify.operations.cancelling.by_selector import CancelRequest
+from notify.operations.cancelling.counting import CancelReport
+from notify.operations.cancelling.targets import RECIPIENT_HASH, check_target, hash_of_recipient
+from notify.operations.cancelling.withdraw import withdraw_items
 from notify.operations.lookup.short_ids import look_up_prefixed
-from notify.operations.withdraw import withdraw_items
 from notify.schedules.store import Schedules
 
 _REACHED: Final = {
@@ -177,12 +178,12 @@ def cancel(
     )
     if lift:
         with Schedules(context.settings) as schedules:
-            lifted = cancelling.lift(context.stores, schedules, request, dry_run=not yes)
+            lifted = by_selector.lift(context.stores, schedules, request, dry_run=not yes)
         facts = {"lifted": asdict(lifted), "done": yes}
         lines = [*_lifted_lines(lifted, typed, yes, None if revoked else lifted.revocation)]
     else:
         with Schedules(context.settings) as schedules:
-            report = cancelling.cancel(context.stores, schedules, request, dry_run=not yes)
+            report = by_selector.cancel(context.stores, schedules, request, dry_run=not yes)
             withdrawn = False
             if withdraw:
                 withdrawal = withdraw_items(context.stores, schedules, value, dry_run=not yes)

@@ -46,7 +46,7 @@ from notify.drills.site import DrillSite, start_site
 from notify.drills.status_evidence import compare_statuses
 from notify.errors import PublishError, Unavailable
 from notify.local.processes import count_consumers
-from notify.operations.cancel import cancel_id
+from notify.operations.cancelling.by_id import cancel_id
 from notify.stores import Stores
 
 _TOPICS: Final = ("drill:a", "drill:b")

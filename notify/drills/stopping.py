@@ -12,7 +12,7 @@ from notify.drills.account import Arrival
 from notify.drills.threads import DrillThread
 from notify.drills.traffic import TrafficItem
 from notify.errors import ShardUnavailable, Unavailable
-from notify.operations.cancel import cancel_id
+from notify.operations.cancelling.by_id import cancel_id
 from notify.stores import Stores
 
 _AUTHOR: Final = "drill"

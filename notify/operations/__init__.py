@@ -3,7 +3,7 @@
 - ``lookup``: the status and history of notifications and dead letters
 - ``directory``: people, tenants, topics, endpoints, inboxes, consent and erasure
 - ``queues``: depth and age of each queue, and why a worker has paused
-- ``cancel``, ``retry``: stopping what has not left yet, and ending the wait for a retry
+- ``cancelling``, ``retry``: stopping what has not left yet, and ending the wait for a retry
 - ``backup``, ``recovery``: taking backups, and reconciling the stores after a loss or a restore
 - ``doctor``: checks of the configuration, the servers and this machine
 - ``exporter``, ``heartbeat``: the process that measures what belongs to no worker

@@ -13,11 +13,11 @@ from typing import Final
 from notify.core.outcomes import Reason
 from notify.errors import ShardUnavailable
 from notify.ledger import Cancellation
-from notify.ledger.cancellations import ID, AcceptedAs, selectors
+from notify.ledger.cancellations import ID, SCHEDULE, AcceptedAs, selectors
 from notify.schedules.entry import Entry
 from notify.schedules.letters import unqueued
 from notify.schedules.recipient_index import recipient_key
-from notify.schedules.schedule import firing_labels
+from notify.schedules.schedule import Schedule, firing_labels
 from notify.schedules.store import Schedules
 
 _WAIT_FOR_SHARD: Final = 10.0
@@ -111,3 +111,10 @@ def covering(entry: Entry, in_force: Mapping[str, Cancellation]) -> Cancellation
         if each.covers_accepted(accepted_as(entry)):
             return each
     return None
+
+
+def schedule_selectors(schedule: Schedule) -> list[str]:
+    """Returns what a schedule's notifications can be cancelled by, as far as it is known now."""
+    labels = schedule.labels | {SCHEDULE: schedule.name}
+    id = f"{schedule.application}:{schedule.name}" if schedule.application else schedule.name
+    return selectors(id, schedule.template, labels, recipient_key(schedule))

@@ -49,7 +49,8 @@ from notify.core import (
 )
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
-from notify.operations import cancel, resending
+from notify.operations import resending
+from notify.operations.cancelling import by_selector
 from notify.operations.directory.editor import DirectoryEditor
 from notify.providers.explanations import explain
 from notify.providers.http import answers
@@ -357,7 +358,7 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
             ("`Retry-After` that is honored", answers.MAX_WAIT / 3600, "hours"),
         ],
         "Operations": [
-            ("`notify cancel --for`", cancel._MAX_AHEAD / 3600, "hours"),
+            ("`notify cancel --for`", by_selector._MAX_AHEAD / 3600, "hours"),
             ("Replay from the console", replay._MAX_LETTERS, "dead letters"),
         ],
     }

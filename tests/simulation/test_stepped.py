@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from notify.loop import on_loop
-from notify.operations.cancel import cancel_id
+from notify.operations.cancelling.by_id import cancel_id
 from notify.templates import Template
 from notify.testing.sandbox import Answer
 from tests.simulation.comparison import Comparison

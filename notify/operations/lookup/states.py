@@ -20,10 +20,9 @@ from notify.ledger.admissions import Admission
 from notify.ledger.cancellations import APPLICATION, AcceptedAs, selectors, tag
 from notify.ledger.digests import Membership
 from notify.ledger.throttled import ThrottleDelay
-from notify.operations.cancel import schedule_selectors
 from notify.operations.lookup.story import Details
 from notify.recipients import mask
-from notify.schedules.ending import accepted_as
+from notify.schedules.ending import accepted_as, schedule_selectors
 from notify.schedules.entry import Entry
 from notify.schedules.store import Schedules
 

@@ -29,7 +29,6 @@ from notify.ledger import Cancellation, Record
 from notify.ledger.admissions import Admission
 from notify.ledger.cancellations import AcceptedAs, tag
 from notify.ledger.digests import Digest
-from notify.operations.cancel import schedule_selectors
 from notify.operations.lookup.dead_letters import (
     explain_attempts,
     letter_history,
@@ -46,7 +45,7 @@ from notify.operations.lookup.states import (
 )
 from notify.operations.lookup.story import Reader, Story
 from notify.operations.lookup.waits import WaitReason, wait_of
-from notify.schedules.ending import accepted_as
+from notify.schedules.ending import accepted_as, schedule_selectors
 from notify.schedules.entry import Entry
 from notify.schedules.failures import without_directories
 from notify.schedules.recipient_index import recipient_key

@@ -23,7 +23,7 @@ from notify.config.alertmanager import AlertReceiver, AlertRecipient
 from notify.config.api_keys import ApiKey
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable, NotFound, NotifyError
 from notify.intake.accepting import Submission
-from notify.operations.cancel import cancel_one
+from notify.operations.cancelling.by_id import cancel_one
 from notify.telemetry.logs import recurring
 from notify.web.api.accepting import accept_all, batch_answer, submit_new
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey

@@ -15,8 +15,8 @@ from notify.intake.broadcasts import addressed_to
 from notify.intake.permissions import id_from_text
 from notify.ledger.admissions import IdUse
 from notify.operations.broadcasts import broadcast_status, missed_runs
-from notify.operations.cancel_family import cancel_broadcast
-from notify.operations.withdraw import withdraw_broadcast
+from notify.operations.cancelling.family import cancel_broadcast
+from notify.operations.cancelling.withdraw import withdraw_broadcast
 from notify.schedules.once import read_timing
 from notify.web.api.accepting import accept_all, single_answer, submit_request
 from notify.web.api.access import KeyedRoute, ReadKey, key_with, require_scope

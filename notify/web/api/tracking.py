@@ -16,15 +16,15 @@ from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
 from notify.ledger.cancellations import LABEL
-from notify.operations.cancel import CancelRequest, cancel
-from notify.operations.cancel_family import cancel_family
+from notify.operations.cancelling.by_selector import CancelRequest, cancel
+from notify.operations.cancelling.family import cancel_family
+from notify.operations.cancelling.withdraw import Withdrawal, withdraw_items
 from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.status_report import outcome_facts
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.waits import WaitReason
-from notify.operations.withdraw import Withdrawal, withdraw_items
 from notify.providers.explanations import explain
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (

@@ -13,8 +13,9 @@ from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.record import NotificationRecord, State
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.ledger.cancellations import APPLICATION
-from notify.operations.cancel import SCHEDULED, CancelReport, application_request, cancel
-from notify.operations.cancel_targets import check_target
+from notify.operations.cancelling.by_selector import application_request, cancel
+from notify.operations.cancelling.counting import SCHEDULED, CancelReport
+from notify.operations.cancelling.targets import check_target
 from notify.operations.old_workers import old_worker_notes
 from notify.web.console.access import Operator, User, Viewer
 from notify.web.console.activity import FAILURES

@@ -30,7 +30,7 @@ from notify.errors import (
     UsageError,
 )
 from notify.operations.broadcasts import BroadcastStatus, describe_fan_out, fans_out
-from notify.operations.cancel_family import cancel_family
+from notify.operations.cancelling.family import cancel_family
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import how_long_kept
 from notify.operations.lookup.replies import replies_to

@@ -6,7 +6,7 @@ from fastapi import APIRouter, Query, Request, Response
 
 from notify.core.runs import PERSON
 from notify.ledger.cancellations import ID, SCHEDULE
-from notify.operations.cancel import CancelRequest, cancel
+from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.schedules.planning import preview_from
 from notify.schedules.recipient_index import recipient_key
 from notify.web.console.access import Operator, Viewer

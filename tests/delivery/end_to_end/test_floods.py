@@ -6,7 +6,7 @@ import pytest
 
 from notify.core.labels import DIGEST_LABEL, RUN_LABEL
 from notify.core.message import Envelope
-from notify.operations.cancel import cancel_id
+from notify.operations.cancelling.by_id import cancel_id
 from notify.testing.sandbox import Answer
 from tests.support.deployment import sms
 from tests.support.waiting import eventually

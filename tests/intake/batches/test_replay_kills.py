@@ -11,7 +11,7 @@ from notify.batches.batch import RUNNING
 from notify.batches.engine import Options
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
-from notify.operations.cancel import CancelRequest, cancel
+from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.testing.sandbox import Answer

@@ -8,7 +8,7 @@ import pytest
 from notify.archiver.mover import move_waiting
 from notify.batches import Batch
 from notify.batches.store import BatchStore
-from notify.operations.cancel import CancelRequest, cancel
+from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.operations.recovery.schedules import due_schedules
 from notify.schedules.files import copy_path, count_lost
 from notify.schedules.schedule import batch_name

@@ -15,7 +15,7 @@ from notify.batches.replay_rules import ReplayRequest, read_letter
 from notify.core.inbox import InboxItem, NewItem
 from notify.core.person import person_key
 from notify.core.placeholders import AUDIENCE_RECIPIENT
-from notify.operations.withdraw import Withdrawal, withdraw_items
+from notify.operations.cancelling.withdraw import Withdrawal, withdraw_items
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.testing.sandbox import Answer
 from tests.support.directory.tenants_site import SMS_ONLY, cli

@@ -14,7 +14,8 @@ from notify.core.family import message_ids, messages_without
 from notify.core.labels import RUN_LABEL
 from notify.core.record import State
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
-from notify.ledger import Record
+from notify.ledger import Ledger, Record
+from notify.ledger.digests import Membership
 from notify.stores import Stores
 from notify.stores.cancellations import covering_each, items_in
 
@@ -27,6 +28,13 @@ def digest_of(id: str, stores: Stores) -> str | None:
     """Returns the digest that a run has joined. Raises ``Unavailable``."""
     joined = stores.digests.membership(id)
     return joined.digest.id if joined else digests_of(stores.database, [id]).get(id)
+
+
+def leaves_its_digest(id: str, joined: Membership, ledger: Ledger, *, dry_run: bool) -> bool:
+    """Takes an item out of its digest, unless that has closed. Returns whether it is out."""
+    if dry_run:
+        return joined.withdrawn or joined.digest.closed_at is None
+    return ledger.withdraw(id, joined.digest)
 
 
 def stop_item(id: str, digest: str, stores: Stores, *, dry_run: bool) -> str | None:

@@ -1,34 +1,20 @@
-"""``notify cancel``: stops notifications that have not left yet, and counts those that have.
-
-Counting reads Redis, the archive and the lengths of the queues, but never a message: RabbitMQ shows
-one only by delivering it, which would hold it up and count against its delivery limit. So of the
-notifications that no worker has had yet, only a batch's can be counted.
-"""
+"""``notify cancel``: stops notifications that have not left yet, and counts those that have."""
 
 import re
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
+from dataclasses import dataclass, replace
+from datetime import UTC, timedelta
 from typing import Final
 
-from notify.archive import RecordFilter
 from notify.batches import outcomes
 from notify.batches.batch import CANCELLED, PAUSED, PUBLISHED, RUNNING
 from notify.batches.cancelling import cancel_batch
 from notify.batches.store import BatchStore
 from notify.broker.topology import ARCHIVER_QUEUES
-from notify.config import Settings
 from notify.core.clock import site_now
-from notify.core.kinds import PARENT_KINDS, kind_from_labels
-from notify.core.labels import PERSON_LABEL
-from notify.core.memories import MEMORIES, Memory
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
-from notify.core.runs import joined_a_digest
-from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.core.times import duration
 from notify.errors import (
     LedgerUnavailable,
@@ -38,7 +24,7 @@ from notify.errors import (
     Unavailable,
     UsageError,
 )
-from notify.ledger import Cancellation, Ledger, Record
+from notify.ledger import Cancellation, Ledger
 from notify.ledger.cancellations import (
     APPLICATION,
     BATCH,
@@ -49,24 +35,32 @@ from notify.ledger.cancellations import (
     REPLAY,
     SCHEDULE,
     TEMPLATE,
-    selectors,
 )
 from notify.ledger.digests import Membership
-from notify.operations.cancel_item import stop_item
-from notify.operations.cancel_targets import RECIPIENT_HASH
+from notify.operations.cancelling.by_id import seconds_kept
+from notify.operations.cancelling.counting import (
+    SCHEDULED,
+    UNPUBLISHED,
+    CancelReport,
+    count_records,
+)
+from notify.operations.cancelling.digest_item import leaves_its_digest, stop_item
+from notify.operations.cancelling.full_redis import unless_full
+from notify.operations.cancelling.targets import RECIPIENT_HASH
 from notify.operations.old_workers import old_worker_notes
 from notify.operations.queues import read_queues
 from notify.schedules.applications import pause_all
-from notify.schedules.ending import accepted_as, end_cancelled, restore_cancelled
+from notify.schedules.ending import (
+    accepted_as,
+    end_cancelled,
+    restore_cancelled,
+    schedule_selectors,
+)
 from notify.schedules.entry import Entry
-from notify.schedules.recipient_index import application_key, recipient_key
-from notify.schedules.schedule import Schedule
+from notify.schedules.recipient_index import application_key
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.stores.cancellations import known_cancellations
-
-SCHEDULED: Final = "scheduled"
-UNPUBLISHED: Final = "unpublished"
 
 _NAME: Final = re.compile(r".{1,256}"), "must be a name"
 _VALUES: Final = {
@@ -76,12 +70,9 @@ _VALUES: Final = {
     APPLICATION: (re.compile(r"#?[\w-]{1,32}"), "must be the name of an API key"),
     RECIPIENT: (RECIPIENT_HASH, "must be the hash of a recipient"),
 }
-# In seconds: how far a cancellation may reach ahead, and how long the ledger is searched.
+# How many seconds a cancellation may reach ahead.
 _MAX_AHEAD: Final = 12 * 3600
-_SEARCH_TIMEOUT: Final = 10.0
 _NOTABLE_SKEW: Final = 5.0
-_CANCELLABLE: Final = (State.SENDING, State.WAITING)
-_FULL: Final = "Redis is full, so cancelled ones stay scheduled until they are due, and end then."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -120,25 +111,6 @@ class CancelRequest:
             raise UsageError(f"--for: must be at most {_MAX_AHEAD // 3600}h")
 
 
-@dataclass(kw_only=True, slots=True)
-class CancelReport:
-    """What a cancellation reaches, and for what it comes too late."""
-
-    cancellation: Cancellation
-    done: bool
-    earlier: Cancellation | None = None
-    """The cancellation with the same selector that was in force already."""
-    counts: Counter[str] = field(default_factory=Counter)
-    """Notifications by state: the two above, and those of ``batches.outcomes``."""
-    queued_at_most: int | None = 0
-    """How many more may be queued that no worker has had; None if RabbitMQ does not answer."""
-    sent_last_hour: int | None = None
-    last_sent: datetime | None = None
-    """These two are not known of a batch."""
-    notes: list[str] = field(default_factory=list)
-    """Sentences about what goes on publishing, and what could not be counted."""
-
-
 def application_request(name: str, ledger: Ledger, *, by: str) -> CancelRequest:
     """Returns a request to cancel by application that keeps what is left of a running ``--for``."""
     running = ledger.cancellation(f"{APPLICATION} {name}")
@@ -164,7 +136,7 @@ def cancel(
     repaired first. Without ``search`` the work depends only on how much is cancelled.
     """
     before = site_now() + timedelta(seconds=request.ahead)
-    kept = _seconds_kept(stores.settings)
+    kept = seconds_kept(stores.settings)
     cancellation = Cancellation(
         kind=request.kind,
         value=request.value,
@@ -190,7 +162,7 @@ def cancel(
     scheduled: list[Entry] = []
     if search and request.kind in (LABEL, TEMPLATE, RECIPIENT, APPLICATION):
         # What an earlier release has just stored may be due after the cancellation has expired.
-        with _unless_full(report.notes):
+        with unless_full(report.notes):
             schedules.by_recipient.add_missing()
     if request.kind == SCHEDULE:
         _pause_schedule(schedules, report)
@@ -213,14 +185,14 @@ def cancel(
         _count_item(stores, joined, report)
     elif search or request.kind == ID:
         try:
-            _count_records(stores, report)
+            count_records(stores, report)
         except ShardUnavailable as error:
             doubt = "It may have been sent" if request.kind == ID else "The numbers may be higher"
             report.notes.append(f"{doubt}, because a shard could not be asked: {error}")
         except StoreUnavailable as error:
             report.notes.append(f"The numbers may be higher without the archive: {error}")
     if report.done:
-        with _unless_full(report.notes):
+        with unless_full(report.notes):
             end_cancelled(schedules, scheduled, report.cancellation)
     if request.revoked:
         _pause_application(schedules, report)
@@ -241,103 +213,10 @@ def cancel(
     return report
 
 
-def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_run: bool) -> bool:
-    """Cancels one notification, and returns whether that keeps it from its recipient for certain.
-
-    For a parent, it returns whether that stops a later step or a child, or takes it out of an open
-    digest. It needs only Redis, and stores nothing for an id that has ended, unless it is a parent
-    or was lost.
-    Raises ``NotFound`` if Redis does not know the id, and ``LedgerUnavailable``.
-    """
-    scheduled, admission, record = schedules.scheduled(id), ledger.admission(id), ledger.record(id)
-    if not (
-        scheduled
-        or admission
-        or record
-        or ledger.throttled.get(id)
-        or ledger.digests.collecting(id)
-    ):
-        raise NotFound(f"nothing is known of {id}")
-    # One that a label has cancelled is still stored, and must not come back if that is lifted.
-    stored = [e for e in schedules.read([id]) if e.schedule and e.schedule.origin == "once"]
-    if not dry_run and (
-        stored
-        or record is None
-        or record.state in _CANCELLABLE
-        or record.is_lost
-        or _is_parent(record)
-        or _has_children(record, ledger)
-    ):
-        due = scheduled["at"] if scheduled else None
-        cancellation = cancel_id(id, ledger, schedules.settings, by=by, due=due)
-        with _unless_full([]):
-            end_cancelled(schedules, stored, cancellation)
-        # A worker may have claimed it meanwhile. Every later claim meets the cancellation.
-        record = ledger.record(id)
-    if record is not None and (joined := ledger.digests.membership(id)):
-        return _leaves_its_digest(id, joined, ledger, dry_run=dry_run)
-    if record is not None and _has_children(record, ledger):
-        messages = ledger.run_messages(id)
-        own, taken = ledger.children(id, record.content_hash, messages)
-        return any(is_stopped(own.get(each)) for each in messages if each not in taken)
-    if record is not None and _is_parent(record):
-        # Even if it is being evaluated or has failed, because the cancellation covers its children.
-        return not joined_a_digest(record.attempts)
-    if record is None or record.is_lost:
-        return is_stopped(record)
-    was_given_up = derive_state(StatusEvidence(ledger=record.progress)) is State.FAILED
-    return is_stopped(record) and not was_given_up
-
-
-@contextmanager
-def _unless_full(notes: list[str]) -> Iterator[None]:
-    """Skips work on stored ``send_at``s at ``maxmemory``, which the beat does when they are due.
-
-    Redis still takes the cancellation itself, because its script begins with a deletion.
-    """
-    try:
-        yield
-    except LedgerUnavailable as error:
-        if not error.out_of_memory:
-            raise
-        if _FULL not in notes:
-            notes.append(_FULL)
-
-
-def _has_children(record: Record, ledger: Ledger) -> bool:
-    """Whether a notification that has ended has children.
-
-    A skipped event has the deliveries that disabled endpoints missed.
-    """
-    if record.state == State.SKIPPED:
-        return bool(ledger.run_messages(record.id))
-    return record.state == State.ROUTED
-
-
-def _is_parent(record: Record) -> bool:
-    """Whether the record is of a kind that has children.
-
-    False once it is routed or skipped, because the ledger then forgets its channel.
-    """
-    channel, labels = record.queue.partition(".")[0], record.details.get("labels") or {}
-    return kind_from_labels(record.id, channel, labels) in PARENT_KINDS
-
-
-def cancel_id(
-    id: str, ledger: Ledger, settings: Settings, *, by: str, due: datetime | None = None
-) -> Cancellation:
-    """Only stores the cancellation of an id, which outlasts the time at which that is ``due``."""
-    now = ledger.now().astimezone(UTC)
-    until = int(max(now, due or now).timestamp() + _seconds_kept(settings))
-    cancellation = Cancellation(kind=ID, value=id, before=now, by=by, kept_until=until)
-    ledger.cancel(cancellation)
-    return cancellation
-
-
 def _count_item(stores: Stores, joined: Membership, report: CancelReport) -> None:
     id, digest, dry_run = report.cancellation.value, joined.digest.id, not report.done
     verb, too_late = "would be" if dry_run else "is", None
-    if _leaves_its_digest(id, joined, stores.ledger, dry_run=dry_run):
+    if leaves_its_digest(id, joined, stores.ledger, dry_run=dry_run):
         report.notes.append(f"It {verb} taken out of its digest.")
     elif too_late := stop_item(id, digest, stores, dry_run=dry_run):
         report.notes.append(
@@ -347,27 +226,6 @@ def _count_item(stores: Stores, joined: Membership, report: CancelReport) -> Non
     else:
         report.notes.append(f"It {verb} left out of its digest's further messages.")
     report.counts[outcomes.OUTCOMES[State.ROUTED if too_late else State.CANCELLED]] += 1
-
-
-def _leaves_its_digest(id: str, joined: Membership, ledger: Ledger, *, dry_run: bool) -> bool:
-    """Takes an item out of its digest, unless that has closed. Returns whether it is out."""
-    if dry_run:
-        return joined.withdrawn or joined.digest.closed_at is None
-    return ledger.withdraw(id, joined.digest)
-
-
-def is_stopped(record: Record | None) -> bool:
-    """Whether a cancellation that covers a notification keeps it from its recipient for certain."""
-    if record is None:
-        return True
-    evidence = StatusEvidence(ledger=record.progress, cancelled=True)
-    return derive_state(evidence) in (State.CANCELLED, State.FAILED) and not may_have_arrived(
-        evidence
-    )
-
-
-def _seconds_kept(settings: Settings) -> float:
-    return MEMORIES[Memory.CANCELLATIONS].lasts(settings.retentions())
 
 
 def lift(
@@ -403,13 +261,6 @@ def lift(
         restore_cancelled(schedules, found.selector, leaving=leaving)
     ledger.lift(found, request.by, leaving=leaving)
     return found
-
-
-def schedule_selectors(schedule: Schedule) -> list[str]:
-    """Returns what a schedule's notifications can be cancelled by, as far as it is known now."""
-    labels = schedule.labels | {SCHEDULE: schedule.name}
-    id = f"{schedule.application}:{schedule.name}" if schedule.application else schedule.name
-    return selectors(id, schedule.template, labels, recipient_key(schedule))
 
 
 def _cancel_batch(stores: Stores, report: CancelReport) -> None:
@@ -456,7 +307,7 @@ def _pause_schedule(schedules: Schedules, report: CancelReport) -> None:
 def _pause_application(schedules: Schedules, report: CancelReport) -> None:
     name = report.cancellation.value
     if count := schedules.by_recipient.count(application_key(name)):
-        with _unless_full(report.notes):
+        with unless_full(report.notes):
             if report.done:
                 pause_all(schedules, name)
             report.notes.append(
@@ -512,57 +363,6 @@ def _find_scheduled(schedules: Schedules, report: CancelReport, *, revoked: bool
             " change them."
         )
     return found
-
-
-def _matching(stores: Stores, cancellation: Cancellation) -> Iterator[Iterable[Record | None]]:
-    """Yields pages of the ledger's records. Only the archive knows their recipients."""
-    ledger, value = stores.ledger, cancellation.value
-    if cancellation.kind == ID:
-        yield [ledger.record(value)]
-    elif cancellation.kind != RECIPIENT:
-        yield from ledger.search(cancellation.selector)
-    else:
-        for wanted in (
-            RecordFilter(recipient_key=value),
-            RecordFilter(labels={PERSON_LABEL: value}),
-        ):
-            while True:
-                page = stores.records.find(wanted)
-                own = (e for e in page.records if wanted.labels or e.recipient_key == value)
-                yield ledger.records({each.id for each in own}).values()
-                if not page.next:
-                    break
-                wanted = replace(wanted, cursor=page.next)
-
-
-def _count_records(stores: Stores, report: CancelReport) -> None:
-    """Counts the matching notifications that a worker has had, as far as the ledger goes back."""
-    ledger, by_id = stores.ledger, report.cancellation.kind == ID
-    deadline, hour_ago = time.monotonic() + _SEARCH_TIMEOUT, site_now() - timedelta(hours=1)
-    seen: set[str] = set()
-    report.sent_last_hour = 0
-    with suppress(ShardUnavailable):  # The search reports that, after it has read the others.
-        if not by_id and ledger.compaction.last_expiry():
-            report.notes.append("Those whose entries have been compacted are not counted as sent.")
-    for page in _matching(stores, report.cancellation):
-        records = {each.id: each for each in page if each and each.id not in seen}
-        seen.update(records)
-        # A search omits the attempts, which tell a failure from an unknown outcome.
-        records |= ledger.records(
-            [id for id, each in records.items() if each.state in ("dead", "unknown")]
-        )
-        for record in records.values():
-            state, at = derive_state(StatusEvidence(ledger=record.progress)), record.changed_at
-            if state is State.SENT:
-                report.sent_last_hour += at > hour_ago
-                report.last_sent = max(at, report.last_sent or at)
-            report.counts[outcomes.OUTCOMES[state]] += 1
-        if time.monotonic() > deadline:
-            report.notes.append(
-                f"Counting stopped after {_SEARCH_TIMEOUT:g} s, so the true numbers may be higher."
-                " That does not limit the cancellation."
-            )
-            return
 
 
 def _check_running_batches(stores: Stores, report: CancelReport) -> None:

@@ -16,7 +16,7 @@ from notify.core.family import message_id, message_ids
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.errors import NotFound
-from notify.operations.cancel_family import cancel_broadcast
+from notify.operations.cancelling.family import cancel_broadcast
 from notify.operations.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores

@@ -14,8 +14,8 @@ from notify.core.record import State
 from notify.core.status import CLOSED_STATES, PENDING_STATES, dead_state
 from notify.errors import NotFound
 from notify.operations.broadcasts import fans_out
-from notify.operations.cancel import cancel_id, cancel_one, is_stopped
-from notify.operations.cancel_item import digest_of, stop_item
+from notify.operations.cancelling.by_id import cancel_id, cancel_one, is_stopped
+from notify.operations.cancelling.digest_item import digest_of, stop_item
 from notify.operations.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores

@@ -27,6 +27,7 @@ from notify.core.labels import (
     InternalLabels,
     is_own_label,
 )
+from notify.core.memories import MEMORIES, Memory, Retentions
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.runs import PERSON
@@ -123,6 +124,15 @@ class Cancellation:
         There is at most one cancellation for each selector.
         """
         return f"{self.kind} {self.value}"
+
+    def with_expiry(self, retentions: Retentions, *due: datetime | None) -> Self:
+        """Returns a copy whose ``kept_until`` outlasts the notifications that it covers.
+
+        ``due`` has the times of those that are scheduled for later.
+        """
+        last = max([self.before, *filter(None, due)])
+        kept = MEMORIES[Memory.CANCELLATIONS].lasts(retentions)
+        return replace(self, kept_until=int(last.timestamp() + kept))
 
     def covers(self, envelope: Envelope) -> bool:
         """Returns whether a queued message that has the selector is old enough to be cancelled."""

@@ -16,7 +16,6 @@ from notify.config import Settings
 from notify.config.zonenames import zone as named_zone
 from notify.core.clock import site_now
 from notify.core.local_time import instant_in
-from notify.core.memories import MEMORIES, Memory
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.core.person import person_key
@@ -314,11 +313,8 @@ class Schedules(EntryStore):
         """Cancels a topic's runs that were published up to a day before their local times."""
         if entry.schedule and entry.schedule.spans_zones and entry.state != "ended":
             now = self.ledger.now().astimezone(UTC)
-            kept = MEMORIES[Memory.CANCELLATIONS].lasts(self.settings.retentions())
-            until = int(now.timestamp() + kept)
-            self.ledger.cancel(
-                Cancellation(kind=SCHEDULE, value=entry.name, before=now, kept_until=until)
-            )
+            cancellation = Cancellation(kind=SCHEDULE, value=entry.name, before=now)
+            self.ledger.cancel(cancellation.with_expiry(self.settings.retentions()))
 
     def _keep_workflow(self, name: str, version: str | None) -> None:
         """Stores the files that a run was checked against, which may change before it is due."""

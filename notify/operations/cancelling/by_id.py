@@ -5,7 +5,6 @@ from typing import Final
 
 from notify.config import Settings
 from notify.core.kinds import PARENT_KINDS, kind_from_labels
-from notify.core.memories import MEMORIES, Memory
 from notify.core.record import State
 from notify.core.runs import joined_a_digest
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
@@ -77,8 +76,8 @@ def cancel_id(
 ) -> Cancellation:
     """Only stores the cancellation of an id, which outlasts the time at which that is ``due``."""
     now = ledger.now().astimezone(UTC)
-    until = int(max(now, due or now).timestamp() + seconds_kept(settings))
-    cancellation = Cancellation(kind=ID, value=id, before=now, by=by, kept_until=until)
+    cancellation = Cancellation(kind=ID, value=id, before=now, by=by)
+    cancellation = cancellation.with_expiry(settings.retentions(), due)
     ledger.cancel(cancellation)
     return cancellation
 
@@ -110,7 +109,3 @@ def _is_parent(record: Record) -> bool:
     """
     channel, labels = record.queue.partition(".")[0], record.details.get("labels") or {}
     return kind_from_labels(record.id, channel, labels) in PARENT_KINDS
-
-
-def seconds_kept(settings: Settings) -> float:
-    return MEMORIES[Memory.CANCELLATIONS].lasts(settings.retentions())

@@ -37,7 +37,6 @@ from notify.ledger.cancellations import (
     TEMPLATE,
 )
 from notify.ledger.digests import Membership
-from notify.operations.cancelling.by_id import seconds_kept
 from notify.operations.cancelling.counting import (
     SCHEDULED,
     UNPUBLISHED,
@@ -136,15 +135,14 @@ def cancel(
     repaired first. Without ``search`` the work depends only on how much is cancelled.
     """
     before = site_now() + timedelta(seconds=request.ahead)
-    kept = seconds_kept(stores.settings)
+    retentions = stores.settings.retentions()
     cancellation = Cancellation(
         kind=request.kind,
         value=request.value,
         before=before,
         by=request.by,
         keep_scheduled=request.keep_scheduled,
-        kept_until=int(before.timestamp() + kept),
-    )
+    ).with_expiry(retentions)
     report = CancelReport(cancellation=cancellation, done=not dry_run)
     skew = time.time() + request.ahead - before.timestamp()
     if abs(skew) > _NOTABLE_SKEW:
@@ -168,8 +166,8 @@ def cancel(
         _pause_schedule(schedules, report)
     elif scheduled := _find_scheduled(schedules, report, revoked=request.revoked):
         # If this is interrupted before it has ended them, the beat does so at their times.
-        last = max(before, *(e.schedule.at for e in scheduled if e.schedule and e.schedule.at))
-        cancellation = replace(cancellation, kept_until=int(last.timestamp() + kept))
+        due = (each.schedule.at for each in scheduled if each.schedule)
+        cancellation = cancellation.with_expiry(retentions, *due)
     # Reading many schedules may have taken some seconds.
     now = stores.ledger.now().astimezone(UTC)
     report.cancellation = replace(

@@ -112,23 +112,17 @@ def _masked_detail(row: Any) -> str:
 
 def mask_stored_names(archive: Database, stop: Callable[[], bool]) -> None:
     """Removes people's names from an earlier release's entries, in short transactions."""
-    actions, after = ACTIONS.c, 0
+    actions = ACTIONS.c
     named = select(ACTIONS).where(
         actions.action == _WITH_NAME,
         actions.detail.contains("--name "),
         ~(actions.detail + " --").contains("--name *** --"),
     )
-    while True:
-        with archive.reading() as connection:
-            page = named.where(actions.seq > after).order_by(actions.seq).limit(_PAGE)
-            rows = connection.execute(page).all()
-        if not rows:
-            return
+    for rows in archive.pages(named, actions.seq, _PAGE):
         with archive.writing() as connection:
             for row in rows:
                 own = update(ACTIONS).where(actions.seq == row.seq)
                 connection.execute(own.values(detail=_masked_detail(row)))
-        after = rows[-1].seq
         if stop():
             return
 

@@ -130,21 +130,13 @@ def published_callbacks(
     database: Database, outbox: Outbox
 ) -> Iterator[dict[str, tuple[int, str, datetime]]]:
     """Yields pages of the published rows: each one's number, name and time, by its webhook's id."""
-    columns, after = outbox.c, 0
-    query = (
-        select(*columns["seq", "name", "webhook", "published_at"]).order_by(columns.seq).limit(500)
-    )
-    while True:
-        with database.reading() as connection:
-            rows = connection.execute(query.where(columns.seq > after)).all()
-        if not rows:
-            return
+    query = select(*outbox.c["seq", "name", "webhook", "published_at"])
+    for rows in database.pages(query, outbox.c.seq, 500):
         yield {
             json.loads(text)["id"]: (seq, name, instant(int(at)))
             for seq, name, text, at in rows
             if at
         }
-        after = rows[-1].seq
 
 
 def requeue_callbacks(database: Database, outbox: Outbox, seqs: Collection[int]) -> None:

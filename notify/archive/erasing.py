@@ -180,7 +180,9 @@ class PrivacyStore(Database):
         )
         addressed = select(columns.seq).where(columns.recipient_key.in_(keys))
         theirs = columns.seq.in_(union(addressed, *labelled))
-        rows = (from_row(row._asdict()) for row in self._pages(select(DEAD_LETTERS).where(theirs)))
+        rows = (
+            from_row(row._asdict()) for row in self._letter_rows(select(DEAD_LETTERS).where(theirs))
+        )
         return (row for row in rows if row.letter.kind is not Kind.BROADCAST)
 
     def records(self, keys: Sequence[str], people: Sequence[str] = ()) -> list[NotificationRecord]:
@@ -210,7 +212,7 @@ class PrivacyStore(Database):
         columns = DEAD_LETTERS.c
         query = select(columns.seq, columns.notification)
         query = query.where(columns.dead_at <= micros(until)) if until else query
-        rows = self._pages(query.where(or_(*map(columns.notification.contains, COPY_MARKS))))
+        rows = self._letter_rows(query.where(or_(*map(columns.notification.contains, COPY_MARKS))))
         return [row.seq for row in rows if letter_without_copy(row.notification, keys)]
 
     def erase_copies(self, keys: Sequence[str], until: datetime | None = None) -> int:
@@ -260,7 +262,7 @@ class PrivacyStore(Database):
         """Yields the other letters that name the person. This reads the whole archive."""
         columns = DEAD_LETTERS.c
         texts = [columns[name] for name in _TEXTS]
-        for row in self._pages(
+        for row in self._letter_rows(
             select(columns.seq, columns.channel, columns.recipient_key, columns.raw, *texts)
         ):
             if row.recipient_key in keys:
@@ -274,17 +276,10 @@ class PrivacyStore(Database):
             if names("\n".join(found)):
                 yield Mention(seq=row.seq, id=row.id, theirs=_is_theirs(row, keys, names))
 
-    def _pages(self, query: Select[Any]) -> Iterator[Row[Any]]:
+    def _letter_rows(self, query: Select[Any]) -> Iterator[Row[Any]]:
         """Yields the rows of a query on letters, oldest first, one page in each transaction."""
-        after, seq = 0, DEAD_LETTERS.c.seq
-        while True:
-            with self.reading() as connection:
-                page = query.where(seq > after).order_by(seq).limit(_PAGE_SIZE)
-                rows = connection.execute(page).all()
+        for rows in self.pages(query, DEAD_LETTERS.c.seq, _PAGE_SIZE):
             yield from rows
-            if len(rows) < _PAGE_SIZE:
-                return
-            after = rows[-1].seq
 
     def texts(self, keys: Sequence[str], names: NameTest) -> dict[str, int]:
         """Counts the rows that name the person in each other table, except their own records."""

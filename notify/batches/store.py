@@ -233,15 +233,8 @@ class BatchStore(Database):
         query = select(columns.number, columns.id, columns.error).where(columns.batch == name)
         if failed:
             query = query.where(columns.error.is_not(None))
-        after = 0
-        while True:
-            with self.reading() as connection:
-                page = query.where(columns.number > after).order_by(columns.number).limit(_PAGE)
-                rows = [StoredRow(**row._asdict()) for row in connection.execute(page)]
-            yield from rows
-            if len(rows) < _PAGE:
-                return
-            after = rows[-1].number
+        for rows in self.pages(query, columns.number, _PAGE):
+            yield from (StoredRow(**row._asdict()) for row in rows)
 
     def errors(self, name: str) -> dict[str, int]:
         """How many rows were not published for each reason, the most first."""

@@ -19,10 +19,10 @@ from notify.archive.callbacks import (
 from notify.archive.database import Database
 from notify.archive.records.result_callbacks import delete_orphans
 from notify.broker import Outgoing, Publisher
-from notify.broker.topology import direct_to_queue
+from notify.broker.topology import encode_for_queue
 from notify.config.callbacks import CallbackSettings
 from notify.core.clock import site_now
-from notify.core.message import Envelope, encode
+from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
 from notify.telemetry.logs import recurring
@@ -78,7 +78,7 @@ class CallbackRelay:
                 unwanted.append(row.seq)
             else:
                 envelope = Envelope(notification=webhook, moved=row.moved)
-                exchange, message = direct_to_queue(encode(envelope, now=now))
+                exchange, message = encode_for_queue(envelope, now=now)
                 outgoing.append(Outgoing(key=row.seq, exchange=exchange, message=message))
         if any(row.moved for row in rows):
             self._before_moving()

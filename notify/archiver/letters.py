@@ -7,10 +7,10 @@ from datetime import UTC, datetime
 
 from notify.archiver.archiver import Archive
 from notify.broker import Publisher
-from notify.broker.topology import RETURN_EXCHANGE, direct_to_queue
+from notify.broker.topology import RETURN_EXCHANGE, encode_for_queue
 from notify.core.deadletter import DeadLetter, identity
 from notify.core.kinds import Kind
-from notify.core.message import ALONE, Envelope, decode, encode
+from notify.core.message import ALONE, Envelope, decode
 from notify.core.outcomes import Reason
 from notify.core.traces import trace_id
 from notify.errors import (
@@ -134,7 +134,7 @@ class Redriver:
         """Publishes to the envelope's work queue, and returns whether RabbitMQ confirmed that."""
         id, channel = envelope.notification.id, envelope.notification.channel
         try:
-            self._publisher.publish(*direct_to_queue(encode(envelope, now=datetime.now(UTC))))
+            self._publisher.publish(*encode_for_queue(envelope, now=datetime.now(UTC)))
         except (PublishError, Unavailable) as error:
             log.warning("not driven again", extra=event(id=id, problem=str(error)))
             return False

@@ -13,10 +13,10 @@ from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
 from notify.archiver.mover import move_waiting
 from notify.archiver.replies import answered_sms
 from notify.broker import Outgoing
-from notify.broker.topology import REPLIES, direct_to_queue
+from notify.broker.topology import REPLIES, encode_for_queue
 from notify.core.callbacks import reply_callback_for
 from notify.core.clock import site_now
-from notify.core.message import Envelope, encode
+from notify.core.message import Envelope
 from notify.core.replies import ReplyText, decode_reply_text
 from notify.errors import (
     InvalidNotification,
@@ -107,5 +107,5 @@ class ReplyRelay:
         webhook = reply_callback_for(reply, answered_sms(reply, self._stores.records))
         # Its age includes the wait for the archiver, so that it cannot outlast an erasure's mark.
         envelope = Envelope(notification=webhook, first_queued=reply.received_at)
-        exchange, message = direct_to_queue(encode(envelope, now=site_now()))
+        exchange, message = encode_for_queue(envelope, now=site_now())
         return Outgoing(key=None, exchange=exchange, message=message)

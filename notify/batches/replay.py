@@ -41,12 +41,12 @@ from notify.batches.replay_rules import (
 )
 from notify.batches.store import FAILED, SENT, BatchStore, ReplayLetter
 from notify.broker import Outgoing, Publisher
-from notify.broker.topology import direct_to_queue
+from notify.broker.topology import encode_for_queue
 from notify.config import Settings
 from notify.core.clock import site_now
 from notify.core.deadletter import DeadLetter
 from notify.core.memories import is_later_use
-from notify.core.message import Envelope, encode
+from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.directory.suppressions import SuppressionList
 from notify.errors import NotifyError, UsageError
@@ -459,7 +459,7 @@ class Replays:
         for (number, replaying), record in zip(opening.items(), records, strict=True):
             generation = replaying.envelope.generation
             if record.ok:
-                exchange, message = direct_to_queue(encode(replaying.envelope, now=site_now()))
+                exchange, message = encode_for_queue(replaying.envelope, now=site_now())
                 outgoing.append(Outgoing(key=number, exchange=exchange, message=message))
             elif taken[number].before and record.generation >= generation:
                 # An earlier run published it, and a worker has received it.

@@ -7,12 +7,13 @@ cannot exist without them. Settings that operators tune are policies.
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Any, Final
 
 from notify.core.channels import CHANNEL_NAME
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.message import EXCHANGE as EXCHANGE
-from notify.core.message import Message
+from notify.core.message import Envelope, Message, encode
 from notify.core.notification import PRIORITIES
 
 RETURN_EXCHANGE: Final = "notify.return"
@@ -173,6 +174,11 @@ def direct_to_queue(message: Message) -> tuple[str, Message]:
     """
     channel, priority = message.routing_key.split(".")
     return "", replace(message, routing_key=work_queue(channel, priority))
+
+
+def encode_for_queue(envelope: Envelope, *, now: datetime) -> tuple[str, Message]:
+    """Encodes an envelope, and routes the message as ``direct_to_queue`` does."""
+    return direct_to_queue(encode(envelope, now=now))
 
 
 def delay_queue(priority: str, seconds: int) -> str:

@@ -6,9 +6,9 @@ from dataclasses import replace
 from functools import partial
 
 from notify.broker import Outgoing
-from notify.broker.topology import direct_to_queue
+from notify.broker.topology import encode_for_queue
 from notify.config import ChannelSettings
-from notify.core.message import Envelope, encode
+from notify.core.message import Envelope
 from notify.core.outcomes import PermanentFailure, Routed, Skipped, Waiting, delay_within
 from notify.core.record import State
 from notify.delivery.claiming import HOLD_DELAY, BasePipeline, Postponed
@@ -68,7 +68,7 @@ class EvaluatingPipeline(BasePipeline):
                     moved=(moved or repeat.moved) and child.priority == "normal",
                 )
                 envelope = envelope.backdated(record.progress.first_queued or record.changed_at)
-                exchange, message = direct_to_queue(encode(envelope, now=now))
+                exchange, message = encode_for_queue(envelope, now=now)
                 yield Outgoing(key=child.id, exchange=exchange, message=message)
 
         if copies:

@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from notify.broker import Publisher
-from notify.broker.topology import DEAD, delay_queue, direct_to_queue, work_queue
+from notify.broker.topology import DEAD, delay_queue, direct_to_queue, encode_for_queue, work_queue
 from notify.core import deadletter
 from notify.core.conditions import without_fallback
 from notify.core.kinds import PARENT_KINDS
@@ -106,7 +106,7 @@ class Outbox:
     def try_queue_again(self, envelope: Envelope) -> bool:
         """Publishes the envelope to its work queue once. Returns whether it was confirmed."""
         try:
-            self._publisher.publish(*direct_to_queue(encode(envelope, now=self._now())))
+            self._publisher.publish(*encode_for_queue(envelope, now=self._now()))
         except (Unavailable, PublishError) as error:
             log.error("not queued again yet", extra=recurring(error=str(error)))
             return False

@@ -13,11 +13,11 @@ from typing import Any, Final
 
 from notify.broker import Publisher
 from notify.broker.publisher import publish_outcome
-from notify.broker.topology import direct_to_queue
+from notify.broker.topology import encode_for_queue
 from notify.config import Settings
 from notify.core.channels import CHANNEL_SPECS, NULL_RECIPIENTS
 from notify.core.heartbeats import HEARTBEAT_ID, HEARTBEAT_RETENTION
-from notify.core.message import Envelope, encode
+from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.errors import NotifyError, ShardUnavailable
 from notify.ledger import Ledger
@@ -61,7 +61,7 @@ class HeartbeatMonitor:
             envelope = heartbeat(*queue, now, self._every)
             try:
                 self._publisher.publish(
-                    *direct_to_queue(encode(envelope, now=now)), timeout=_CONFIRM_TIMEOUT
+                    *encode_for_queue(envelope, now=now), timeout=_CONFIRM_TIMEOUT
                 )
             except NotifyError as error:
                 fields = recurring(queue=".".join(queue), why=str(error))

@@ -9,10 +9,10 @@ from datetime import datetime
 from typing import NamedTuple
 
 from notify.broker import Outgoing, Publisher
-from notify.broker.topology import direct_to_queue
+from notify.broker.topology import encode_for_queue
 from notify.core.broadcasts import FanOutProgress
 from notify.core.history import HistoryEvent
-from notify.core.message import Envelope, Message, encode
+from notify.core.message import Envelope, Message
 from notify.core.notification import Notification
 from notify.core.runs import EVENT, ROUTER, HistoryKind
 from notify.ledger import HistoryEntry, Record
@@ -58,7 +58,7 @@ def member_message(parent: Envelope, member: Notification, now: datetime) -> tup
     envelope = Envelope(
         notification=member, first_queued=parent.first_queued, held=parent.held, moved=parent.moved
     )
-    return direct_to_queue(encode(envelope, now=now))
+    return encode_for_queue(envelope, now=now)
 
 
 def summary_event(

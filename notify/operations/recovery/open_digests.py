@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
-from notify.broker.topology import direct_to_queue
+from notify.broker.topology import encode_for_queue
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.message import Envelope, encode
+from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.ledger import Record
 from notify.ledger.digests import Digest
@@ -49,7 +49,7 @@ def publish_digest(envelope: Envelope, stores: Stores) -> None:
     The note has the time from before publishing, so that a worker's claim is always later.
     """
     now = stores.ledger.now()
-    stores.publisher.publish(*direct_to_queue(encode(envelope, now=now)))
+    stores.publisher.publish(*encode_for_queue(envelope, now=now))
     stores.digests.mark_published(envelope.notification.id, resumed_at=now)
 
 

@@ -17,7 +17,7 @@ from notify.directory.restore.archive_identity import has_history
 from notify.errors import StoreUnavailable, Unavailable
 from notify.stores import Stores
 from notify.stores.archivers import LIVE_FOR, RENEW_EVERY, ArchiverNote, ArchiverRoll
-from notify.stores.sharing import archive_address, archive_identity
+from notify.stores.sharing import archive_address, archive_location
 from notify.telemetry.jobs import Job, repeating
 from notify.telemetry.logs import event, recurring
 
@@ -183,4 +183,4 @@ class ArchiverStanding:
         )
 
     def _location(self) -> str:
-        return archive_identity(self._stores.settings.archive.url, self._stores.database)
+        return archive_location(self._stores.settings.archive.url, self._stores.database)

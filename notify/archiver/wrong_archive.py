@@ -9,7 +9,7 @@ from notify.core.archive_meta import WAITED_FOR
 from notify.errors import StoreUnavailable
 from notify.stores import Stores
 from notify.stores.archivers import ArchiverNote, identity_of
-from notify.stores.sharing import archive_identity
+from notify.stores.sharing import archive_location
 
 ADVICE: Final = "give every host the same archive.url (notify runbook archives-differ)"
 _PAUSE: Final = 0.2
@@ -35,7 +35,7 @@ def live_rivals(stores: Stores, meta: Mapping[str, int], *, copies: bool) -> lis
     identity, first = identity_of(meta), stores.archivers.read()
     if not any(copies or each.identity != identity for each in first.notes):
         return []
-    location, roll = archive_identity(stores.settings.archive.url), first
+    location, roll = archive_location(stores.settings.archive.url), first
     while rivals := (roll.rivals if copies else roll.owners)(identity, location):
         if live := [each for each in rivals if each.is_earlier_release or each not in first.notes]:
             return live
@@ -47,7 +47,7 @@ def live_rivals(stores: Stores, meta: Mapping[str, int], *, copies: bool) -> lis
 def find_conflict(stores: Stores, meta: Mapping[str, int], *, copies: bool = False) -> str:
     """Says why the archive with these rows of ``meta`` is not the site's, or returns ""."""
     has_waited = WAITED_FOR in meta and stores.archivers.read().needs_recover(
-        meta, archive_identity(stores.settings.archive.url)
+        meta, archive_location(stores.settings.archive.url)
     )
     rivals = live_rivals(stores, meta, copies=copies or has_waited)
     return describe_conflict(rivals) if rivals or has_waited else ""
@@ -67,5 +67,5 @@ def require_no_rival(stores: Stores) -> None:
 
 def end_waiting(stores: Stores) -> None:
     """Lets the archivers of this archive start."""
-    stores.archivers.note_location(archive_identity(stores.settings.archive.url))
+    stores.archivers.note_location(archive_location(stores.settings.archive.url))
     delete_meta(stores.database, WAITED_FOR)

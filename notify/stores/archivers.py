@@ -14,7 +14,7 @@ from notify.core.archive_meta import EARLIER_ARCHIVE, IDENTITY, WAITED_FOR
 from notify.directory.changes import state_key
 from notify.directory.restore.archive_identity import has_history
 from notify.redis_client.connection import Command, Script, SharedRedis
-from notify.stores.archive_uses import ArchiveUses
+from notify.stores.process_notes import ProcessNotes
 
 RENEW_EVERY: Final = 2.0
 LIVE_FOR: Final = 10.0
@@ -23,7 +23,7 @@ _READ: Final = Script("""
 return {redis.call('TIME')[1], redis.call('HGETALL', KEYS[1]),
   redis.call('HMGET', KEYS[2], 'archive', 'location')}
 """)
-# An expired note outlasts the one in ``ArchiveUses``, which alone would pass for one of 0.6.
+# An expired note outlasts the one in ``ProcessNotes``, which alone would pass for one of 0.6.
 # ARGV: the process, its note, and for a claim the processes that the caller has seen working
 _WRITE: Final = Script("""
 local time, own, KEPT = redis.call('TIME'), cjson.decode(ARGV[2]), 300
@@ -118,7 +118,7 @@ class ArchiverNotes:
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis
         self._keys = f"{prefix}:archivers", state_key(prefix)
-        self._uses = ArchiveUses(redis, prefix=prefix)
+        self._uses = ProcessNotes(redis, prefix=prefix)
 
     def read(self) -> ArchiverRoll:
         now, flat, (named, location) = self._redis.run(_READ, self._keys)

@@ -11,7 +11,7 @@ from notify.config import AnyProvider, ChannelSettings, ProfileProvider, SmtpPro
 from notify.config.destinations import listed_providers
 from notify.config.file_values import files_of
 from notify.errors import Unavailable
-from notify.stores.archive_uses import ArchiveUses
+from notify.stores.process_notes import ProcessNotes
 from notify.stores.stores import Stores
 
 Fingerprints = dict[str, dict[str, str]]
@@ -54,7 +54,7 @@ class LoadedProviders:
 
     def __init__(self, stores: Stores) -> None:
         prefix = stores.settings.redis.prefix
-        self._notes = ArchiveUses(stores.redis, prefix=prefix, name="loaded-providers")
+        self._notes = ProcessNotes(stores.redis, prefix=prefix, name="loaded-providers")
 
     def note(self, worker: str, loaded: Fingerprints) -> None:
         with suppress(Unavailable):

@@ -12,7 +12,7 @@ from notify.config import Settings
 from notify.config.platform import in_container, sqlite_file
 from notify.errors import Unavailable
 from notify.redis_client.connection import SharedRedis
-from notify.stores.archive_uses import NOTE_EVERY, ArchiveUses
+from notify.stores.process_notes import NOTE_EVERY, ProcessNotes
 from notify.telemetry.jobs import Jobs
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 _RETRY_AFTER: Final = 5.0
 
 
-def archive_identity(url: str, opened: "Database | None" = None) -> str:
+def archive_location(url: str, opened: "Database | None" = None) -> str:
     """A hash that is equal for all URLs of one archive. Raises ``StoreUnavailable``."""
     if file := sqlite_file(url):
         # The file may not exist yet. Containers have host names of their own, also on one volume.
@@ -40,9 +40,9 @@ def archive_identity(url: str, opened: "Database | None" = None) -> str:
 
 
 def archive_address(url: str) -> str:
-    """Like ``archive_identity``, without a connection. For PostgreSQL, it differs between hosts."""
+    """Like ``archive_location``, without a connection. For PostgreSQL, it differs between hosts."""
     if sqlite_file(url):
-        return archive_identity(url)
+        return archive_location(url)
     server_and_database = url.partition("?")[0].rpartition("@")[2]
     return _hash(f"{socket.gethostname()} {server_and_database}")
 
@@ -62,11 +62,11 @@ def announcing_archive(settings: Settings, process: str) -> Iterator[None]:
 
     def announce(_: object) -> None:
         with closing(SharedRedis(settings.redis.url, settings.redis.timeout)) as redis:
-            uses, pause = ArchiveUses(redis, prefix=settings.redis.prefix), 0.0
+            uses, pause = ProcessNotes(redis, prefix=settings.redis.prefix), 0.0
             while not stop.wait(pause):
                 pause = _RETRY_AFTER
                 with suppress(Unavailable):
-                    uses.note(name, archive_identity(settings.archive.url))
+                    uses.note(name, archive_location(settings.archive.url))
                     pause = NOTE_EVERY
             with suppress(Unavailable):
                 uses.forget(name)

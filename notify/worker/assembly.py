@@ -23,9 +23,9 @@ from notify.delivery.providers import Providers
 from notify.providers import Provider
 from notify.providers.rotating import RotatingProvider, rotating_provider
 from notify.stores import Stores
-from notify.stores.archive_uses import NOTE_EVERY
 from notify.stores.clock import following_clock
 from notify.stores.loaded_providers import LoadedProviders, fingerprints
+from notify.stores.process_notes import NOTE_EVERY
 from notify.telemetry.jobs import Jobs, repeating
 from notify.telemetry.metrics import WorkerMetrics
 from notify.worker.restore import start_watching

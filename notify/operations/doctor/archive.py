@@ -15,8 +15,8 @@ from notify.config.platform import sqlite_file
 from notify.errors import Unavailable
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 from notify.stores import Stores
-from notify.stores.archive_uses import ArchiveUses
-from notify.stores.sharing import archive_identity
+from notify.stores.process_notes import ProcessNotes
+from notify.stores.sharing import archive_location
 
 _MAX_BACKLOG: Final = 10_000
 
@@ -141,10 +141,10 @@ def check_conflicts(own: str, waiting: Sequence[str]) -> Iterator[Finding]:
 def gather_uses(settings: Settings) -> dict[str, str]:
     """The archive of each running process and of this command. Raises ``Unavailable``."""
     with Stores(settings) as stores:
-        uses = ArchiveUses(stores.redis, prefix=settings.redis.prefix).read()
+        uses = ProcessNotes(stores.redis, prefix=settings.redis.prefix).read()
         for killed in stores.archivers.read().silent:
             uses.pop(killed, None)
-    return uses and uses | {"this command": archive_identity(settings.archive.url)}
+    return uses and uses | {"this command": archive_location(settings.archive.url)}
 
 
 def check_uses(uses: Mapping[str, str]) -> Finding:

@@ -14,7 +14,7 @@ from notify.archiver.standing import ArchiverStanding
 from notify.errors import StoreUnavailable
 from notify.operations.doctor import archive as doctor
 from notify.stores import Stores
-from notify.stores.archive_uses import ArchiveUses
+from notify.stores.process_notes import ProcessNotes
 from tests.operations.recovery.backed_up_site import site
 from tests.support.archive.databases import on_sqlite
 from tests.support.monitoring.scrapes import samples, until_shown, value
@@ -81,7 +81,7 @@ def test_the_doctor_really_writes_and_needs_free_space(site, monkeypatch):
 
 @on_sqlite
 def test_a_killed_archiver_uses_no_archive(site):
-    uses = ArchiveUses(site.redis, prefix=site.prefix)
+    uses = ProcessNotes(site.redis, prefix=site.prefix)
     for name in ("archiver on a", "api on a"):
         uses.note(name, "other")
     old = json.dumps({"at": 1, "location": "other"})

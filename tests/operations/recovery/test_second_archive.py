@@ -22,9 +22,9 @@ from notify.operations.doctor import check_servers
 from notify.operations.doctor.checks import Severity, causes_first
 from notify.operations.downgrade import generalise_opt_outs
 from notify.schedules.store import Schedules
-from notify.stores.archive_uses import ArchiveUses
 from notify.stores.archivers import LIVE_FOR
-from notify.stores.sharing import archive_identity
+from notify.stores.process_notes import ProcessNotes
+from notify.stores.sharing import archive_location
 from notify.telemetry.jobs import Jobs
 from notify.worker.restore import start_watching
 from tests.operations.recovery.backed_up_site import BackedUpSite, site
@@ -186,8 +186,8 @@ def test_nothing_on_the_second_host_adopts_or_holds(hosts, site, deployment, kin
     if release == "0.6":
         right.close()
         site.redis.client.hdel(site.ledger.restore.key, "location")
-        location = archive_identity(site.settings.archive.url)
-        ArchiveUses(site.redis, prefix=site.prefix).note("archiver on one (pid 1)", location)
+        location = archive_location(site.settings.archive.url)
+        ProcessNotes(site.redis, prefix=site.prefix).note("archiver on one (pid 1)", location)
     site.shop.put("ada", sms=NUMBER)
     before = hosts.state()
     start_worker_and_beat(second)

@@ -36,11 +36,11 @@ from notify.ledger.stream import RecordStream
 from notify.limits import CapWindow, Limits, ProviderAccount, Sample
 from notify.redis_client.connection import SharedRedis
 from notify.schedules.store import Schedules
-from notify.stores.archive_uses import ArchiveUses
 from notify.stores.archivers import ArchiverNote, ArchiverNotes
 from notify.stores.backups import BackupTime
 from notify.stores.inbox_deletions import InboxDeletions
 from notify.stores.key_uses import KeyUses
+from notify.stores.process_notes import ProcessNotes
 from notify.stores.queue_losses import QueueLossNotes
 from notify.stores.retry_copies import RetryCopies
 from notify.stores.sessions import Sessions
@@ -94,7 +94,7 @@ def stores(driver, redis_url):
             queue_losses=QueueLossNotes(redis, prefix=prefix),
             key_uses=KeyUses(redis, prefix=prefix),
             last_backup=BackupTime(redis, prefix=prefix),
-            archive_uses=ArchiveUses(redis, prefix=prefix),
+            process_notes=ProcessNotes(redis, prefix=prefix),
             archivers=ArchiverNotes(redis, prefix=prefix),
             sessions=Sessions(redis, prefix=prefix),
             schedules=stack.enter_context(Schedules(settings)),
@@ -135,7 +135,7 @@ def fill_every_family(stores, driver):
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
     stores.key_uses.write(OWNER)
     stores.last_backup.note_success()
-    stores.archive_uses.note(OWNER, "archive")
+    stores.process_notes.note(OWNER, "archive")
     stores.archivers.renew(ArchiverNote(process=OWNER, identity=2, location="archive"))
     stores.versions.note_file(OWNER, OWNER)
     stores.inbox_deletions.add(OWNER, [OWNER], keep=600)

@@ -1,4 +1,4 @@
-"""Which archive each running process uses: one hash in Redis, by the process's name."""
+"""A fact about each running process: one hash in Redis, by the process's name."""
 
 from typing import Any, Final
 
@@ -8,23 +8,23 @@ NOTE_EVERY: Final = 30.0
 _VALID_FOR: Final = 90
 
 
-class ArchiveUses:
+class ProcessNotes:
     """A note that is not renewed expires. Every method raises ``LedgerUnavailable``.
 
-    With another ``name``, the hash holds another fact about each process.
+    ``name`` says which fact the hash holds. By default, that is the archive that a process uses.
     """
 
     def __init__(self, redis: SharedRedis, *, prefix: str, name: str = "archive-uses") -> None:
         self._client: Any = redis.client
         self._key = f"{prefix}:{name}"
 
-    def note(self, process: str, archive: str) -> None:
+    def note(self, process: str, fact: str) -> None:
         with translated(self._client):
             now, _, expired = self._read()
             with self._client.pipeline() as writes:
                 if expired:
                     writes.hdel(self._key, *expired)
-                writes.hset(self._key, process, f"{now} {archive}")
+                writes.hset(self._key, process, f"{now} {fact}")
                 writes.expire(self._key, _VALID_FOR).execute()
 
     def forget(self, process: str) -> None:
@@ -32,11 +32,11 @@ class ArchiveUses:
             self._client.hdel(self._key, process)
 
     def read(self) -> dict[str, str]:
-        """The archive of each process."""
-        return {process: archive for process, (_, archive) in self.read_with_times().items()}
+        """The fact about each process."""
+        return {process: fact for process, (_, fact) in self.read_with_times().items()}
 
     def read_with_times(self) -> dict[str, tuple[str, str]]:
-        """The time of each process's note, and its archive."""
+        """The time of each process's note, and its fact."""
         with translated(self._client):
             return self._read()[1]
 
@@ -44,7 +44,7 @@ class ArchiveUses:
         """The time of Redis, the valid notes, and the processes whose notes have expired."""
         now, stored, valid = self._client.time()[0], self._client.hgetall(self._key), {}
         for process, text in stored.items():
-            at, _, archive = text.partition(" ")
+            at, _, fact = text.partition(" ")
             if at.isdecimal() and now - int(at) < _VALID_FOR:
-                valid[process] = at, archive
+                valid[process] = at, fact
         return now, valid, [*stored.keys() - valid.keys()]

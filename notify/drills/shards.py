@@ -41,7 +41,7 @@ class PrivateCluster:
         node_timeout: float = 15.0,
         network: PrivateNetwork | None = None,
     ) -> None:
-        self._directory = directory.absolute()
+        self.directory = directory.absolute()
         self._shards = shards
         self._replicated = replicated
         self._node_timeout = node_timeout
@@ -53,9 +53,9 @@ class PrivateCluster:
         self._away: set[str] = set()
 
     def __enter__(self) -> Self:
-        shutil.rmtree(self._directory, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
         try:
-            self._lock = self._resources.enter_context(lock_directory(self._directory))
+            self._lock = self._resources.enter_context(lock_directory(self.directory))
             count = self._shards * (1 + self._replicated)
             ports = choose(f"{kind}{n}" for n in range(count) for kind in ("redis", "bus"))
             for n in range(count):
@@ -79,10 +79,7 @@ class PrivateCluster:
             return client.execute_command(*command)
 
     def primary_of(self, partition: int) -> str:
-        return self._nodes_of(partition)[0]
-
-    def replica_of(self, partition: int) -> str:
-        return self._nodes_of(partition)[1]
+        return self.nodes_of(partition)[0]
 
     def stop(self, node: str, *, kill: bool = False) -> None:
         """With a slow disk, a ``kill`` loses the writes of up to two seconds."""
@@ -95,10 +92,6 @@ class PrivateCluster:
             self.servers[node].start()
         self.servers[node].wait_until_ready()
         self._away.discard(node)
-
-    def erase_files(self, node: str) -> None:
-        """Deletes the data of a node that has been stopped. It keeps its place in the cluster."""
-        shutil.rmtree(self._directory / str([*self.servers].index(node)) / "appendonlydir")
 
     def cut_off(self, node: str, *, cut: bool = True) -> None:
         """Cuts a node off from the other nodes, or reconnects it. Clients still reach it."""
@@ -164,7 +157,7 @@ class PrivateCluster:
             # A replica is listed only once it has received something.
             "repl-ping-replica-period 1",
         )
-        program = redis_program(executable, self._directory / str(number), identity, settings)
+        program = redis_program(executable, self.directory / str(number), identity, settings)
         node = f"{host}:{ports['redis']}"
         self._identities[node], self.servers[node] = identity, ServerProcess(program, self._lock)
         self._resources.callback(self.servers[node].stop, kill=True)
@@ -187,7 +180,7 @@ class PrivateCluster:
             self._wait("a replica", partial(follow, self.ask(primary, "CLUSTER", "MYID")))
         self.wait_until_whole()
 
-    def _nodes_of(self, partition: int) -> Sequence[str]:
+    def nodes_of(self, partition: int) -> Sequence[str]:
         """The primary and its replicas, as a node that is not away knows them."""
         slot = self._slot(partition)
         ranges = map(_without_extras, self._slots(self._witness()))
@@ -217,7 +210,7 @@ class PrivateCluster:
                 if condition():
                     return
             time.sleep(4 * POLL_SECONDS)
-        raise Unavailable(f"waited {START_SECONDS:.0f} s for {what}; see {self._directory}")
+        raise Unavailable(f"waited {START_SECONDS:.0f} s for {what}; see {self.directory}")
 
 
 def _without_extras(entry: Sequence[Any]) -> tuple[tuple[int, int], list[str]]:

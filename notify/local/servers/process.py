@@ -66,10 +66,6 @@ class GuardedProcess:
             self.abandon()
             raise
 
-    @property
-    def guard_pid(self) -> int:
-        return self._guard.pid
-
     def alive(self) -> bool:
         return self._guard.poll() is None
 

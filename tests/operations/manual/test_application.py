@@ -20,7 +20,7 @@ from notify import (
     Unroutable,
     load_settings,
 )
-from notify.config.load import ENVIRONMENT_KEYS
+from notify.config.environment import key_variables
 from notify.testing import FakeClient
 from notify.testing.sandbox import Sandbox
 from notify.worker.process import run_worker
@@ -109,7 +109,7 @@ def test_five_lines_and_the_publishers_rights_suffice_and_keep_the_contract(
 ) -> None:
     assert len(FILES["notify.toml"].splitlines()) == 5
     deployment.worker()
-    for name in ENVIRONMENT_KEYS:
+    for name in key_variables():
         monkeypatch.delenv(name, raising=False)
     url = urlsplit(deployment.publisher_url())
     without_password = url.geturl().replace(f":{url.password}@", "@")

@@ -10,6 +10,7 @@ from notify.operations.directory.subject import parse_person
 from notify.stores import Stores
 from tests.stores.redis_cluster.shards import id_in, shard_down
 from tests.support.deployment import sms
+from tests.support.redis.cluster_nodes import erase_files
 from tests.support.waiting import eventually
 from tests.support.web.api_client import LATER, NUMBER, TEXT, Application
 
@@ -47,7 +48,7 @@ def test_only_the_notifications_of_a_shard_that_is_down_wait(deploy, redis_clust
         assert '"paused"' not in worker.text()
         assert f"Redis shard {name}" in deployment.cli("queues").stdout
         # It comes back without its data.
-        redis_cluster.erase_files(name)
+        erase_files(redis_cluster, name)
 
     eventually(lambda: len(received(deployment)) == 20, "the others")
     assert deployment.until_settled(repeated).step.detail == "last: ledger_lost"

@@ -32,6 +32,7 @@ from tests.support import looping
 from tests.support.monitoring.counting import Broker, shown
 from tests.support.monitoring.scrapes import value
 from tests.support.providers.peers import Peer, make_certificate, server_side
+from tests.support.redis.cluster_nodes import replica_of
 from tests.support.redis.ledger_driver import ID
 from tests.support.redis.ledger_values import admission, cancellation
 from tests.support.waiting import eventually
@@ -310,7 +311,7 @@ def test_a_claim_counts_only_once_its_own_shards_replica_has_it(site_on, tmp_pat
         # Each server waits for a replica that it has had, and home has none.
         stores = site.stores(timeout=6)
         first, second = (for_id(site.driver(stores), id_in(stores.ledger, n)) for n in (0, 15))
-        replica = cluster.servers[cluster.replica_of(0)].pid
+        replica = cluster.servers[replica_of(cluster, 0)].pid
         os.kill(replica, signal.SIGSTOP)
         try:
             with pytest.raises(ShardUnavailable, match="did not reach 1 more replicas") as refused:
@@ -322,7 +323,7 @@ def test_a_claim_counts_only_once_its_own_shards_replica_has_it(site_on, tmp_pat
         assert when_served(partial(first.claim, owner="next")).attempt == 1
 
         former = cluster.primary_of(0)
-        successor = cluster.replica_of(0)
+        successor = replica_of(cluster, 0)
         cluster.stop(former, kill=True)
         cluster.ask(successor, "CLUSTER", "FAILOVER", "TAKEOVER")
         assert isinstance(when_served(partial(first.claim, owner="other", lease=300)), Busy)

@@ -243,7 +243,7 @@ def guarded(bin_directory: Path, node: Path) -> Iterator[GuardedProcess]:
 @pytest.mark.needs_mounts
 def test_it_does_not_outlive_a_killed_guard(bin_directory: Path, node: Path) -> None:
     with guarded(bin_directory, node) as process:
-        os.kill(process.guard_pid, 9)
+        os.kill(process._guard.pid, 9)
         wait_for(lambda: not runs(process.pid), "its end", 5)
 
 

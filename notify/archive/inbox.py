@@ -28,8 +28,8 @@ from sqlalchemy.dialects import sqlite
 from notify.archive.columns import clean
 from notify.archive.database import Database, among, postgresql_inserts
 from notify.archive.schema import INBOX_ITEMS
+from notify.core.guard_retention import DEFAULT_RETENTION, is_later_use
 from notify.core.inbox import INBOX_CHANNEL, InboxItem, InboxPage, InboxPart, NewItem
-from notify.core.memories import DEFAULT_RETENTION, is_later_use
 from notify.core.notification import ID_PATTERN
 from notify.core.times import instant, micros
 from notify.errors import InvalidInput

@@ -10,7 +10,7 @@ from notify.archive.columns import clean
 from notify.archive.database import among
 from notify.archive.schema import DEAD_LETTERS
 from notify.core.deadletter import DeadLetter, identity
-from notify.core.memories import is_later_use
+from notify.core.guard_retention import is_later_use
 from notify.core.times import instant
 
 

@@ -32,8 +32,8 @@ from notify.archive.records.writing import delete_records_of_letters, lock_recor
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
 from notify.archive.search import DeadLetterFilter, Search, count_by
 from notify.core.deadletter import DeadLetter
+from notify.core.guard_retention import DEFAULT_RETENTION
 from notify.core.key_masking import without_api_keys
-from notify.core.memories import DEFAULT_RETENTION
 from notify.core.times import instant, micros
 from notify.errors import StoreUnavailable
 

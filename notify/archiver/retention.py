@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from notify.archive.actions import mask_stored_names
-from notify.archive.facts import purge_facts
+from notify.archive.fact_purge import purge_facts
 from notify.archive.history import purge_audit_log, purge_batches
 from notify.archive.inbox import InboxStore
 from notify.archive.records import RecordStore

@@ -1,4 +1,4 @@
-"""What a replay may do with a dead letter that is older than one of ``core.memories``. Pure."""
+"""What a replay may do with a dead letter that has outlived a ``core.guard_retention``. Pure."""
 
 from collections.abc import Sequence
 from datetime import datetime
@@ -7,8 +7,8 @@ from notify.archive import ArchivedLetter
 from notify.config import Settings
 from notify.core.deadletter import DeadLetter
 from notify.core.family import message_ids
+from notify.core.guard_retention import MEMORIES, Memory, due_time, is_later_use
 from notify.core.kinds import Kind
-from notify.core.memories import MEMORIES, Memory, due_time, is_later_use
 from notify.core.notification import Notification
 from notify.core.runs import joined_a_digest
 from notify.core.times import read_time

@@ -45,7 +45,7 @@ from notify.broker.topology import encode_for_queue
 from notify.config import Settings
 from notify.core.clock import site_now
 from notify.core.deadletter import DeadLetter
-from notify.core.memories import is_later_use
+from notify.core.guard_retention import is_later_use
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.directory.suppressions import SuppressionList

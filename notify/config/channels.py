@@ -23,7 +23,7 @@ from notify.config.senders import SenderList
 from notify.config.types import Duration, Number, Strict, Whole
 from notify.core.attachments import FOLDER
 from notify.core.channels import RECIPIENT_CHECKS
-from notify.core.memories import DEFAULT_RETENTION
+from notify.core.guard_retention import DEFAULT_RETENTION
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import RetryPolicy
 

@@ -45,8 +45,8 @@ from notify.config.types import (
 )
 from notify.config.web import ApiSettings, ConsoleSettings
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, ChannelName
+from notify.core.guard_retention import DEFAULT_RETENTION, Retentions
 from notify.core.keywords import keyword_form
-from notify.core.memories import DEFAULT_RETENTION, Retentions
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS, Reason
 from notify.core.runs import PERSON

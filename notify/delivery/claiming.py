@@ -17,9 +17,9 @@ from notify.broker import Publisher
 from notify.config import ChannelSettings, EmailSettings
 from notify.config.senders import SenderList
 from notify.core.conditions import Conditions
+from notify.core.guard_retention import Retentions
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.memories import Retentions
 from notify.core.message import Envelope
 from notify.core.notification import PRIORITIES, Notification, check_size
 from notify.core.outcomes import (

@@ -20,13 +20,13 @@ from typing import Any, Final, NamedTuple, assert_never
 
 from notify.core.conditions import Conditions, ends_with_step
 from notify.core.family import message_channel, parent_id
+from notify.core.guard_retention import MEMORIES
 from notify.core.history import (
     Cause,
 )
 from notify.core.labels import (
     InternalLabels,
 )
-from notify.core.memories import MEMORIES
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import (

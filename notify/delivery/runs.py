@@ -13,10 +13,10 @@ from typing import Any, Final
 
 from notify.config import ChannelSettings
 from notify.core.family import message_ids
+from notify.core.guard_retention import Memory
 from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.local_time import ALL_ZONES
-from notify.core.memories import Memory
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import (

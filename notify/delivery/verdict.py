@@ -13,10 +13,10 @@ from typing import Any, Final, NamedTuple, assert_never
 from notify.config.categories import Category
 from notify.core.broadcasts import LEFT_TEXT
 from notify.core.family import emptied_text
+from notify.core.guard_retention import MEMORIES, Memory, Retentions, outlived
 from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
-from notify.core.memories import MEMORIES, Memory, Retentions, outlived
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import FLOOD, CannotSend, PermanentFailure, Reason, Skipped

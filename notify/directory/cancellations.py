@@ -17,7 +17,7 @@ from hashlib import blake2b
 from typing import Final
 
 from notify.core.changes import CANCELLATIONS
-from notify.core.memories import CANCELLATIONS_KEPT
+from notify.core.guard_retention import CANCELLATIONS_KEPT
 from notify.directory.changes import CHANGE_FUNCTIONS
 from notify.directory.facts import FACT_FUNCTIONS
 from notify.redis_client.connection import Script

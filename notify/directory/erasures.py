@@ -15,7 +15,7 @@ from datetime import datetime
 from typing import Final
 
 from notify.core.changes import ERASURE_MARKS
-from notify.core.memories import FACTS_KEPT
+from notify.core.guard_retention import FACTS_KEPT
 from notify.core.times import instant
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key
 from notify.directory.facts import FACT_FUNCTIONS

@@ -11,7 +11,7 @@ copier then logs.
 
 from typing import Final
 
-from notify.core.memories import FACTS_KEPT
+from notify.core.guard_retention import FACTS_KEPT
 
 KEPT_SECONDS: Final = FACTS_KEPT
 """A backup of up to this age can be reconciled with the other store."""

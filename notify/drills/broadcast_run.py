@@ -10,7 +10,7 @@ It passes only if all of this holds:
 - **Nobody who was excluded gets any.**
 - **Cancelling stops the rest.** The last broadcast is cancelled while the mail server refuses
   everything. None of its emails may arrive when the server has recovered.
-- **Each status and result is true,** by the rules of ``status_account`` and ``result_account``.
+- **Each status and result is true,** by the rules of ``status_account`` and ``result_comparison``.
 """
 
 import time

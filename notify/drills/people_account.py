@@ -17,7 +17,7 @@ The drill passes only if all of this holds:
   before the move must have begun. The run falls back to the email.
 - **Edits of the templates lose nothing.** All of the above holds while their wording and variables
   change, and while they are broken.
-- **Each status and result is true,** by the rules of ``status_account`` and ``result_account``.
+- **Each status and result is true,** by the rules of ``status_account`` and ``result_comparison``.
 
 No rule asks how soon something happened, so a slow machine changes no verdict. A delivered SMS may
 be followed by the email, as it is when the receipt comes late.

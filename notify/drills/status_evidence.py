@@ -1,4 +1,4 @@
-"""Collects what Notify reports after a drill, for ``status_account`` and ``result_account``.
+"""Collects what Notify reports after a drill, for ``status_account`` and ``result_comparison``.
 
 A lookup takes several queries, so most states come from the archive's records, as in a list. The
 real lookup is used for the families, and for whatever has no final record.
@@ -20,7 +20,7 @@ from notify.core.status import PENDING_STATES, SENT_STATES
 from notify.drills.account import LATE_LOG, RecordAccount
 from notify.drills.people_account import LEASE, PeopleEvidence
 from notify.drills.people_traffic import RunCase
-from notify.drills.result_account import ObservedResult, take_result_account
+from notify.drills.result_comparison import ObservedResult, take_result_account
 from notify.drills.status_account import ObservedFamily, ObservedStatus, take_status_account
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.status_report import status_facts

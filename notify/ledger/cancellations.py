@@ -22,12 +22,12 @@ from typing import Any, Final, NamedTuple, Self
 
 from notify.core.conditions import without_conditions
 from notify.core.family import ancestor_ids
+from notify.core.guard_retention import MEMORIES, Memory, Retentions
 from notify.core.kinds import Kind, kind_from_labels
 from notify.core.labels import (
     InternalLabels,
     is_own_label,
 )
-from notify.core.memories import MEMORIES, Memory, Retentions
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.runs import PERSON

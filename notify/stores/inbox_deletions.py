@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from notify.config import Settings
 from notify.core.clock import site_now
-from notify.core.memories import DEFAULT_RETENTION
+from notify.core.guard_retention import DEFAULT_RETENTION
 from notify.core.times import instant, micros
 from notify.redis_client.connection import Command, Replication, Script, SharedRedis
 

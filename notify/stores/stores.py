@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from notify.broker import Publisher
 from notify.broker.queues import SharedDepths
 from notify.config import Settings
-from notify.core.memories import MEMORIES, Memory
+from notify.core.guard_retention import MEMORIES, Memory
 from notify.directory.changes import ChangeLog
 from notify.directory.endpoints import EndpointStore
 from notify.directory.erasure_notes import ErasureNotes

@@ -27,8 +27,8 @@ from notify.telemetry.reloading import Reloader, adopt_log, adoptable, start_log
 from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.web.api.app import build_api
 from notify.web.api.inbox_events import HeldStreams
+from notify.web.api_key_file import KeyFile, with_current_keys
 from notify.web.console.app import build_console
-from notify.web.key_file import KeyFile, with_current_keys
 from notify.web.monitoring import RequestMonitor
 from notify.web.services import open_services
 from notify.web.sockets import address_of, open_sockets

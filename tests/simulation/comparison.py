@@ -11,7 +11,7 @@ from notify.core.person import person_key
 from notify.core.record import Result, State
 from notify.core.runs import HistoryKind
 from notify.core.status import SENT_STATES
-from notify.drills.result_account import ObservedResult, take_result_account
+from notify.drills.result_comparison import ObservedResult, take_result_account
 from notify.drills.status_account import ObservedStatus, take_status_account
 from notify.drills.status_evidence import count_reached, family_ids, observe_family
 from notify.operations.lookup.status import look_up

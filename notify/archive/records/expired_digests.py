@@ -12,8 +12,8 @@ from notify.archive.records.rows import record_from_row
 from notify.archive.records.turns import NeedsAllPartitions, current_turn
 from notify.archive.schema import NOTIFICATIONS
 from notify.core.family import joined_digest
+from notify.core.guard_retention import Memory
 from notify.core.kinds import Kind
-from notify.core.memories import Memory
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 

@@ -9,6 +9,7 @@ import pytest
 from notify.config.categories import Category
 from notify.core.conditions import Conditions, ends_with_step
 from notify.core.endpoints import StoredEndpoint
+from notify.core.guard_retention import Retentions
 from notify.core.kinds import Kind
 from notify.core.labels import (
     CATEGORY_LABEL,
@@ -18,7 +19,6 @@ from notify.core.labels import (
     UNTIL_LABEL,
     InternalLabels,
 )
-from notify.core.memories import Retentions
 from notify.core.message import Envelope
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.core.person import Person

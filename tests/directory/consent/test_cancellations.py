@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 from sqlalchemy import select
 
-from notify.archive.facts import purge_facts
+from notify.archive.fact_purge import purge_facts
 from notify.archive.schema import CONSENT_CHANGES
 from notify.archiver.changes import ChangeKeeper, Copier
 from notify.batches.cancelled_letters import letter_cancellations

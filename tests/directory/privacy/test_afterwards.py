@@ -7,7 +7,7 @@ import pytest
 
 from notify import Notification
 from notify.archive import DeadLetterFilter
-from notify.archive.facts import purge_facts
+from notify.archive.fact_purge import purge_facts
 from notify.archiver.erasures import LateLetters
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope

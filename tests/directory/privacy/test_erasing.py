@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from notify.archive import DeadLetterFilter, DeadLetterStore, PrivacyStore
-from notify.archive.facts import purge_facts
+from notify.archive.fact_purge import purge_facts
 from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.config import Settings

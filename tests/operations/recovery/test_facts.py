@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from notify.archive.facts import purge_facts
+from notify.archive.fact_purge import purge_facts
 from notify.limits import ProviderAccount
 from notify.recipients import hash_recipient
 from tests.operations.recovery.backed_up_site import site

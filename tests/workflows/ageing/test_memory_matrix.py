@@ -10,8 +10,8 @@ import pytest
 
 from notify import Notification
 from notify.archiver.callbacks import CallbackRelay
+from notify.core.guard_retention import MEMORIES, Memory, Retentions
 from notify.core.kinds import PARENT_KINDS, Kind
-from notify.core.memories import MEMORIES, Memory, Retentions
 from notify.delivery.heartbeats import deliver_heartbeat
 from notify.operations.heartbeat import heartbeat
 from notify.telemetry.metrics import ArchiverMetrics

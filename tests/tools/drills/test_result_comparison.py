@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.drills.result_account import (
+from notify.drills.result_comparison import (
     MISCOUNTED,
     NOT_REACHED,
     REACHED,

@@ -64,11 +64,7 @@ from notify.core.broadcasts import listed_keys
 from notify.core.changes import ErasureNote
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.kinds import Kind
-from notify.core.labels import (
-    PERSON_LABEL,
-    REPLY_FROM_LABEL,
-    InternalLabels,
-)
+from notify.core.labels import PERSON_LABEL, REPLY_FROM_LABEL, InternalLabels
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON
 from notify.core.times import instant, micros

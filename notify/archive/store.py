@@ -8,18 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from sqlalchemy import (
-    Connection,
-    Select,
-    delete,
-    exists,
-    func,
-    insert,
-    or_,
-    select,
-    union,
-    update,
-)
+from sqlalchemy import Connection, Select, delete, exists, func, insert, or_, select, union, update
 
 from notify.archive import migrations
 from notify.archive.columns import clean

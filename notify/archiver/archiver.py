@@ -27,10 +27,7 @@ from notify.archiver.consumer import (
 from notify.archiver.settling import read_receipt
 from notify.broker.topology import DEAD, RECEIPTS
 from notify.config import BrokerSettings
-from notify.errors import (
-    BrokerUnavailable,
-    StoreUnavailable,
-)
+from notify.errors import BrokerUnavailable, StoreUnavailable
 from notify.loop.backoff import Backoff
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.systemd import since

@@ -13,12 +13,7 @@ from notify.core.kinds import Kind
 from notify.core.message import ALONE, Envelope, decode
 from notify.core.outcomes import Reason
 from notify.core.traces import trace_id
-from notify.errors import (
-    MessageError,
-    PublishError,
-    StoreUnavailable,
-    Unavailable,
-)
+from notify.errors import MessageError, PublishError, StoreUnavailable, Unavailable
 from notify.telemetry.logs import event
 from notify.telemetry.metrics import ArchiverMetrics, channel_label, reason_label
 

@@ -19,10 +19,7 @@ from notify.core.channels import CHANNEL_SPECS
 from notify.core.conditions import for_any_recipient
 from notify.core.endpoints import is_probe
 from notify.core.exact_json import readable_json
-from notify.core.kinds import (
-    CALLBACK_PREFIX,
-    Kind,
-)
+from notify.core.kinds import CALLBACK_PREFIX, Kind
 from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason

@@ -9,11 +9,7 @@ import click
 
 from notify.archive import ArchivedLetter, DeadLetterFilter
 from notify.archive.letters import LETTER_STATES
-from notify.cli.context import (
-    Context,
-    options,
-    pairs,
-)
+from notify.cli.context import Context, options, pairs
 from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.errors import InvalidNotification, NotFound, UsageError

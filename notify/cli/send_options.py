@@ -6,12 +6,7 @@ from typing import Any
 
 import click
 
-from notify.cli.context import (
-    NamedFile,
-    PipedText,
-    option_group,
-    pairs,
-)
+from notify.cli.context import NamedFile, PipedText, option_group, pairs
 from notify.cli.table_options import TableOptions, notation_options, table_options
 from notify.config.limits import parse_rate
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS

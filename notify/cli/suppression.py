@@ -2,14 +2,7 @@
 
 import click
 
-from notify.cli.context import (
-    Context,
-    by_option,
-    echo,
-    json_option,
-    limit_option,
-    pass_context,
-)
+from notify.cli.context import Context, by_option, echo, json_option, limit_option, pass_context
 from notify.cli.suppression_files import export, import_
 from notify.cli.tables import show_rows
 from notify.core.changes import Scope, suppression_subject

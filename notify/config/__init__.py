@@ -18,11 +18,7 @@ from notify.config.channels import (
 from notify.config.dkim import DkimSettings
 from notify.config.limits import BreakerSettings, LimitSettings, ThrottleSettings, Window
 from notify.config.load import load_settings, settings_directory, state_directory
-from notify.config.providers import (
-    AnyProvider,
-    ProfileProvider,
-    SmtpProvider,
-)
+from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider
 from notify.config.routing import candidates
 from notify.config.secrets import archive_url
 from notify.config.settings import (

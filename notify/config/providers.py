@@ -73,9 +73,7 @@ from notify.core.email_features import FEATURES, features_of
 from notify.core.endpoints import ENDPOINTS_PROVIDER, SIGNED, new_secret
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE, Notification
 from notify.core.outcomes import CannotSend
-from notify.core.placeholders import (
-    ENDPOINT_HOST,
-)
+from notify.core.placeholders import ENDPOINT_HOST
 
 _LOCAL_CONTACT = re.compile(
     r"(?i)(?:@|://)(?:[^./:?]*|127[0-9.]+|[^/:?]*\.(?:localhost|local|internal))(?:[/:?]|$)"

@@ -10,11 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final, Self
 
-from notify.core.labels import (
-    CONDITIONS_LABEL,
-    InternalLabels,
-    without_labels,
-)
+from notify.core.labels import CONDITIONS_LABEL, InternalLabels, without_labels
 
 _MAX_LABEL_VALUE: Final = 256
 

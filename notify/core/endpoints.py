@@ -23,9 +23,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.exact_json import readable_json
 from notify.core.family import child_request_hash, delivery_id
 from notify.core.kinds import Kind
-from notify.core.labels import (
-    ENDPOINT_LABEL,
-)
+from notify.core.labels import ENDPOINT_LABEL
 from notify.core.notification import Notification
 from notify.core.placeholders import address_of
 from notify.core.record import NotificationRecord

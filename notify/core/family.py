@@ -12,11 +12,7 @@ import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, assert_never
 
-from notify.core.history import (
-    Cause,
-    HistoryEvent,
-    read_event,
-)
+from notify.core.history import Cause, HistoryEvent, read_event
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.outcomes import Reason

@@ -23,16 +23,11 @@ from notify.core.clock import site_now
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
 from notify.core.exact_json import json_writer, readable_size
 from notify.core.kinds import Kind, kind_from_fields
-from notify.core.labels import (
-    LabelRule,
-    labels_with,
-)
+from notify.core.labels import LabelRule, labels_with
 from notify.core.lines import as_one_line
 from notify.core.local_time import Lateness, read_local_time
 from notify.core.person import check_to
-from notify.core.placeholders import (
-    is_audience,
-)
+from notify.core.placeholders import is_audience
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
 from notify.core.push import PUSH_FIELDS, PushContent, check_collapse_key, link_problem
 from notify.core.recipient_syntax import person_id_text, unsubscribe_problem

@@ -5,9 +5,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from notify.core.copies import CopyRecord
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.outcomes import PARTLY_ACCEPTED, Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State

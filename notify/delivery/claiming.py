@@ -42,22 +42,10 @@ from notify.delivery.reads import ClaimReads
 from notify.delivery.receivers import ReceiverBusy, Suppressed
 from notify.delivery.reservation import Reservation
 from notify.delivery.results import Handled, PauseQueue, Requeue
-from notify.delivery.verdict import (
-    EXPIRED,
-    FLOODED,
-    PROCEED,
-    ClaimFacts,
-    Verdict,
-    judge,
-    ruled_out,
-)
+from notify.delivery.verdict import EXPIRED, FLOODED, PROCEED, ClaimFacts, Verdict, judge, ruled_out
 from notify.directory.endpoints import EndpointTarget
 from notify.directory.suppressions import Suppression, SuppressionList
-from notify.errors import (
-    InvalidNotification,
-    LedgerUnavailable,
-    ShardUnavailable,
-)
+from notify.errors import InvalidNotification, LedgerUnavailable, ShardUnavailable
 from notify.ledger import HistoryEntry, NextStep
 from notify.ledger.claims import (
     AcceptedEarlier,

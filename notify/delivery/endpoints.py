@@ -19,9 +19,7 @@ from notify.core.endpoints import Credentials, endpoint_of, is_probe
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
-from notify.core.placeholders import (
-    ENDPOINT_HOST,
-)
+from notify.core.placeholders import ENDPOINT_HOST
 from notify.delivery.claiming import ClaimedMessage, Postponed
 from notify.delivery.outbox import next_attempt
 from notify.delivery.pipeline import Attempt, Pipeline

@@ -29,9 +29,7 @@ from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.reads import ClaimReads
 from notify.delivery.reservation import Reservation
 from notify.delivery.results import Handled
-from notify.delivery.verdict import (
-    PROCEED,
-)
+from notify.delivery.verdict import PROCEED
 from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification
 from notify.ledger import Claimed

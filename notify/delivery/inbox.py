@@ -9,9 +9,7 @@ from datetime import UTC, datetime
 from notify.broker import Publisher
 from notify.broker.topology import INBOX
 from notify.core.inbox import InboxItem, NewItem, encode_item
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, Receipt, TemporaryFailure, UnknownOutcome
 from notify.core.person import person_key

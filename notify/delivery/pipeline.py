@@ -21,12 +21,8 @@ from typing import Any, Final, NamedTuple, assert_never
 from notify.core.conditions import Conditions, ends_with_step
 from notify.core.family import message_channel, parent_id
 from notify.core.guard_retention import MEMORIES
-from notify.core.history import (
-    Cause,
-)
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.history import Cause
+from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import (
@@ -51,20 +47,12 @@ from notify.core.runs import EVENT, HistoryKind
 from notify.delivery.caps import Capped
 from notify.delivery.claiming import HOLD_DELAY, BasePipeline, ClaimedMessage
 from notify.delivery.copies import Copies
-from notify.delivery.preferences import (
-    QuietWait,
-)
+from notify.delivery.preferences import QuietWait
 from notify.delivery.reads import ClaimReads, message_reads
 from notify.delivery.reservation import Reservation
 from notify.delivery.results import Handled, Requeue, RequeueMarked, result_of
 from notify.delivery.tracing import begin_attempt, end_attempt
-from notify.delivery.verdict import (
-    EXPIRED,
-    LEFT_ADDRESS,
-    AwaitRestore,
-    NewSender,
-    Proceed,
-)
+from notify.delivery.verdict import EXPIRED, LEFT_ADDRESS, AwaitRestore, NewSender, Proceed
 from notify.errors import LedgerUnavailable
 from notify.ledger import HistoryEntry, Ledger, NextStep
 from notify.ledger.claims import Claimed

@@ -13,9 +13,7 @@ from notify.config.categories import Category, effective_choice, unknown_categor
 from notify.config.zonenames import zone
 from notify.core.conditions import Conditions
 from notify.core.history import Cause
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Skipped

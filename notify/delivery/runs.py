@@ -19,14 +19,7 @@ from notify.core.kinds import Kind
 from notify.core.local_time import ALL_ZONES
 from notify.core.message import Envelope
 from notify.core.notification import Notification
-from notify.core.outcomes import (
-    DeliveryFailure,
-    PermanentFailure,
-    Reason,
-    Routed,
-    Skipped,
-    Waiting,
-)
+from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason, Routed, Skipped, Waiting
 from notify.core.person import person_key
 from notify.core.runs import ROUTER, HistoryKind
 from notify.delivery.claiming import ClaimedMessage, as_claimed
@@ -35,12 +28,7 @@ from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.reads import ClaimReads, subscriptions_read
 from notify.delivery.results import Handled, PauseQueue, Requeue, RequeueMarked
 from notify.delivery.tracing import begin_attempt, end_attempt
-from notify.delivery.verdict import (
-    PROCEED,
-    ClaimFacts,
-    Verdict,
-    judge,
-)
+from notify.delivery.verdict import PROCEED, ClaimFacts, Verdict, judge
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import HistoryEntry
 from notify.ledger.claims import Claim, Unpublished

@@ -21,9 +21,7 @@ from notify.core.conditions import Conditions
 from notify.core.copies import LeftOut
 from notify.core.endpoints import is_probe
 from notify.core.kinds import Kind
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
 from notify.core.placeholders import read_address

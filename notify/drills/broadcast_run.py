@@ -33,13 +33,7 @@ from notify.drills.people_account import LEASE, LOST, PeopleEvidence, excused_re
 from notify.drills.people_changes import AUTHOR, PeopleChanges
 from notify.drills.people_traffic import ANNOUNCEMENT
 from notify.drills.plan import DrillPlan, Fault, FaultKind
-from notify.drills.report import (
-    MAX_IDS,
-    DrillScreen,
-    fault_list,
-    recovery_dict,
-    save_account,
-)
+from notify.drills.report import MAX_IDS, DrillScreen, fault_list, recovery_dict, save_account
 from notify.drills.run import open_letters
 from notify.drills.settling import DrillProgress, changed_records, wait_until_settled
 from notify.drills.site import DrillSite, start_site

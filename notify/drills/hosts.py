@@ -21,13 +21,7 @@ from notify.config import Settings, load_settings
 from notify.drills.plan import Fault, FaultKind, PlannedFault
 from notify.errors import Unavailable
 from notify.local.processes import Supervisor, commands, count_consumers
-from notify.local.servers.cluster import (
-    FIRST_HOST,
-    HOSTS,
-    SENTINEL_PORT,
-    ClusterPrograms,
-    evaluate,
-)
+from notify.local.servers.cluster import FIRST_HOST, HOSTS, SENTINEL_PORT, ClusterPrograms, evaluate
 from notify.local.servers.network import PrivateNetwork
 from notify.local.servers.private import lock_directory
 from notify.local.servers.process import START_SECONDS, ServerProcess

@@ -23,27 +23,11 @@ from notify.drills.people_account import (
     take_people_account,
 )
 from notify.drills.people_changes import ALL_OFF, AUTHOR, PeopleChanges
-from notify.drills.people_traffic import (
-    CATEGORY,
-    PlannedRun,
-    RunCase,
-    people_traffic,
-)
+from notify.drills.people_traffic import CATEGORY, PlannedRun, RunCase, people_traffic
 from notify.drills.plan import DrillPlan, Fault, PlannedFault
-from notify.drills.report import (
-    MAX_IDS,
-    DrillScreen,
-    fault_list,
-    recovery_dict,
-    save_account,
-)
+from notify.drills.report import MAX_IDS, DrillScreen, fault_list, recovery_dict, save_account
 from notify.drills.run import open_letters
-from notify.drills.settling import (
-    POLL_SECONDS,
-    DrillProgress,
-    changed_records,
-    wait_until_settled,
-)
+from notify.drills.settling import POLL_SECONDS, DrillProgress, changed_records, wait_until_settled
 from notify.drills.site import DrillSite, start_site
 from notify.drills.status_evidence import compare_statuses
 from notify.drills.traffic import LONGEST_DELAY, TrafficItem, TrafficPublisher, delays

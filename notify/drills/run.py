@@ -35,12 +35,7 @@ from notify.drills.report import (
     latencies_of_others,
     save_account,
 )
-from notify.drills.settling import (
-    POLL_SECONDS,
-    DrillProgress,
-    changed_records,
-    wait_until_settled,
-)
+from notify.drills.settling import POLL_SECONDS, DrillProgress, changed_records, wait_until_settled
 from notify.drills.site import (
     RECORD,
     RETRIED_FOR,

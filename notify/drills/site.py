@@ -21,14 +21,7 @@ from notify.core.runs import PERSON
 from notify.drills.disaster.traffic import WORKFLOW_FILES
 from notify.drills.disk import SmallDisk
 from notify.drills.failover import ManagedRedis
-from notify.drills.faults import (
-    API,
-    ARCHIVER,
-    ARCHIVERS,
-    BEATS,
-    DrillGateways,
-    FaultInjector,
-)
+from notify.drills.faults import API, ARCHIVER, ARCHIVERS, BEATS, DrillGateways, FaultInjector
 from notify.drills.hosts import DrillHosts
 from notify.drills.noisy_sender.scenario import NOISY, NOISY_FILES, shared_channel
 from notify.drills.people_traffic import CONFIG_FILES

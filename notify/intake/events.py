@@ -8,11 +8,7 @@ from typing import Any
 
 from notify.core.broadcasts import MAX_BROADCAST_ID
 from notify.core.endpoints import MAX_EVENT_BYTES, check_event
-from notify.core.labels import (
-    BROADCAST_LABEL,
-    EVENT_TYPE_LABEL,
-    TENANT_LABEL,
-)
+from notify.core.labels import BROADCAST_LABEL, EVENT_TYPE_LABEL, TENANT_LABEL
 from notify.core.notification import Notification
 from notify.core.placeholders import address_of, is_tenants_address
 from notify.core.runs import MAX_RUN_LABELS

@@ -13,15 +13,10 @@ from notify.config.senders import allows_sender
 from notify.core.broadcasts import MAX_BROADCAST_ID
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.email_fields import COPY_FIELDS, Mailbox, read_mailbox
-from notify.core.labels import (
-    LabelRule,
-    labels_with,
-)
+from notify.core.labels import LabelRule, labels_with
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, ID_REMEDY, MAX_ID, Notification, check_encodable
-from notify.core.placeholders import (
-    url_reserved_for,
-)
+from notify.core.placeholders import url_reserved_for
 from notify.core.runs import MAX_RUN_ID, PERSON
 from notify.core.tenant import Tenant, unknown_tenant_text
 from notify.errors import InvalidNotification, NotAllowed

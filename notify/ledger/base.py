@@ -5,10 +5,7 @@ from typing import Any
 from notify.directory.cancellations import cancelled_key
 from notify.ledger.digests import DigestStore
 from notify.ledger.partitions import Partitions
-from notify.redis_client.connection import (
-    Script,
-    SharedRedis,
-)
+from notify.redis_client.connection import Script, SharedRedis
 
 
 class LedgerBase:

@@ -24,10 +24,7 @@ from notify.core.conditions import without_conditions
 from notify.core.family import ancestor_ids
 from notify.core.guard_retention import MEMORIES, Memory, Retentions
 from notify.core.kinds import Kind, kind_from_labels
-from notify.core.labels import (
-    InternalLabels,
-    is_own_label,
-)
+from notify.core.labels import InternalLabels, is_own_label
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.runs import PERSON
@@ -45,10 +42,7 @@ from notify.errors import LedgerUnavailable
 from notify.ledger.base import LedgerBase
 from notify.ledger.digests import Member
 from notify.recipients import hash_recipient
-from notify.redis_client.connection import (
-    Command,
-    Script,
-)
+from notify.redis_client.connection import Command, Script
 
 ID: Final = "id"
 BATCH: Final = "batch"

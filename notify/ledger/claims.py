@@ -28,16 +28,11 @@ from notify.ledger.cancellations import (
     tags,
 )
 from notify.ledger.partitions import Partition
-from notify.ledger.records import (
-    NextStep,
-)
+from notify.ledger.records import NextStep
 from notify.ledger.suspensions import Suspensions
 from notify.recipients import mask
 from notify.redis_client.commands import Once, OnKey
-from notify.redis_client.connection import (
-    Command,
-    SharedRedis,
-)
+from notify.redis_client.connection import Command, SharedRedis
 
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 

@@ -19,15 +19,10 @@ from notify.ledger.cancellations import selectors, tags
 from notify.ledger.claims import lookup_details
 from notify.ledger.digests import Digest
 from notify.ledger.outcomes import provider_parts
-from notify.ledger.records import (
-    HistoryEntry,
-    NextStep,
-)
+from notify.ledger.records import HistoryEntry, NextStep
 from notify.ledger.stream import encode_entry
 from notify.recipients import hash_recipient, mask
-from notify.redis_client.connection import (
-    Command,
-)
+from notify.redis_client.connection import Command
 
 
 class UnqueuedEnd(Enum):

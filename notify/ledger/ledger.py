@@ -25,10 +25,7 @@ from notify.ledger.recovery import RecoverySteps
 from notify.ledger.runs import Runs
 from notify.ledger.throttled import ThrottleDelays
 from notify.redis_client.clock import server_time
-from notify.redis_client.connection import (
-    Command,
-    SharedRedis,
-)
+from notify.redis_client.connection import Command, SharedRedis
 
 
 class Ledger(

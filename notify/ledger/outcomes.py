@@ -19,16 +19,11 @@ from notify.ledger import scripts
 from notify.ledger.base import LedgerBase, milliseconds
 from notify.ledger.claims import Claimed, ClaimTerms
 from notify.ledger.partitions import Partition
-from notify.ledger.records import (
-    HistoryEntry,
-    NextStep,
-)
+from notify.ledger.records import HistoryEntry, NextStep
 from notify.ledger.stream import encode_entry
 from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import copy_records
-from notify.redis_client.connection import (
-    Command,
-)
+from notify.redis_client.connection import Command
 
 _UNSAFE: Final = re.compile(r"[^ -~]|[|%]")
 

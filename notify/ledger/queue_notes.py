@@ -5,10 +5,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from notify.ledger.base import LedgerBase
-from notify.redis_client.connection import (
-    Command,
-    translated,
-)
+from notify.redis_client.connection import Command, translated
 
 _PROGRESS_KEPT: Final = 7 * 86400
 # A paused worker renews its note every second; that of a dead worker ends after so many.

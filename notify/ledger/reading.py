@@ -22,9 +22,7 @@ from notify.ledger.records import (
     read_run_messages,
     read_summary,
 )
-from notify.redis_client.connection import (
-    Command,
-)
+from notify.redis_client.connection import Command
 
 _T = TypeVar("_T")
 

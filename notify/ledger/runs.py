@@ -18,10 +18,7 @@ from dataclasses import dataclass, field, fields
 from itertools import zip_longest
 from typing import Any, Final, Self
 
-from notify.core.history import (
-    HistoryEvent,
-    read_event,
-)
+from notify.core.history import HistoryEvent, read_event
 from notify.core.stored_values import from_known_fields
 from notify.ledger.partitions import Partition, Partitions
 from notify.ledger.tombstones import TOMBSTONE_FUNCTIONS

@@ -8,9 +8,7 @@ from datetime import UTC, datetime
 
 from notify.archive.records.broadcast_results import runs_with_result
 from notify.core.kinds import Kind
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.pages import Page
 from notify.core.record import Result, State
 from notify.errors import NotFound

@@ -17,12 +17,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 from notify.compat.providers import has_old_rules, with_old_rules
 from notify.config import AttachmentSettings
-from notify.config.profiles import (
-    PLACEHOLDERS,
-    RECEIPT_URL,
-    TOKEN,
-    ResponseSpec,
-)
+from notify.config.profiles import PLACEHOLDERS, RECEIPT_URL, TOKEN, ResponseSpec
 from notify.config.providers import HTTP, NEEDS_BOTOCORE, CallbackProvider, ProfileProvider
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import is_loopback

@@ -11,12 +11,7 @@ from notify.broker.publisher import publish_outcome
 from notify.client import Sent
 from notify.config import Settings
 from notify.core.notification import Notification
-from notify.errors import (
-    InvalidNotification,
-    NotifyError,
-    Unavailable,
-    Unconfirmed,
-)
+from notify.errors import InvalidNotification, NotifyError, Unavailable, Unconfirmed
 from notify.intake.fairness import Fairness, route_of, sender_name
 from notify.schedules.applications import without_revoked
 from notify.schedules.batch_processes import BatchProcesses

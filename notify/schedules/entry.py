@@ -18,14 +18,8 @@ from notify.core.message import TASK
 from notify.schedules import once
 from notify.schedules.failures import FailedOccurrences
 from notify.schedules.recurrence import TICK
-from notify.schedules.schedule import (
-    Schedule,
-    validation_problems,
-)
-from notify.schedules.stops import (
-    TENANT_DELETED,
-    Stops,
-)
+from notify.schedules.schedule import Schedule, validation_problems
+from notify.schedules.stops import TENANT_DELETED, Stops
 
 # Scores of inactive entries; RedBeat ignores all below zero.
 PAUSED: Final = -1.0

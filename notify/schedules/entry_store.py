@@ -30,9 +30,7 @@ from notify.core.times import instant
 from notify.directory.erasures import ErasedAddresses
 from notify.directory.restore.sync import ChangeSync
 from notify.directory.tenants import TenantStore
-from notify.errors import (
-    ShardUnavailable,
-)
+from notify.errors import ShardUnavailable
 from notify.ledger import Ledger
 from notify.ledger.cancellations import APPLICATION, LABEL, RECIPIENT, SCHEDULE
 from notify.ledger.scripts import NOTE_FUNCTIONS
@@ -58,13 +56,7 @@ from notify.schedules.recipient_index import (
     recurring_key,
     selector_key,
 )
-from notify.schedules.stops import (
-    STOP_FUNCTIONS,
-    StopEvent,
-    Stops,
-    stop_argument,
-    stop_subject,
-)
+from notify.schedules.stops import STOP_FUNCTIONS, StopEvent, Stops, stop_argument, stop_subject
 from notify.stores.archive_probe import ArchiveProbe
 from notify.stores.archivers import ArchiverNotes
 from notify.stores.loss_check import notice_loss

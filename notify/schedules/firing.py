@@ -16,13 +16,7 @@ from notify.client import InternalClient
 from notify.core.local_time import Lateness
 from notify.core.notification import Notification
 from notify.core.times import EPOCH
-from notify.errors import (
-    ConfigError,
-    InvalidNotification,
-    NotifyError,
-    Unavailable,
-    Unconfirmed,
-)
+from notify.errors import ConfigError, InvalidNotification, NotifyError, Unavailable, Unconfirmed
 from notify.schedules.editing import addressee
 from notify.schedules.entry import ENDED, QUARANTINED, Entry, Occurrence, Position
 from notify.schedules.failures import without_directories

@@ -24,12 +24,7 @@ from notify.config.types import Duration, Strict, Whole, parse_duration
 from notify.core.attachments import read_attachments
 from notify.core.broadcasts import MAX_BROADCAST_ID, read_topic
 from notify.core.channels import ChannelName
-from notify.core.email_fields import (
-    COPY_FIELDS,
-    EMAIL_FIELDS,
-    read_email_fields,
-    split_mailboxes,
-)
+from notify.core.email_fields import COPY_FIELDS, EMAIL_FIELDS, read_email_fields, split_mailboxes
 from notify.core.exact_json import compact_json, has_exact_numbers, parse_json
 from notify.core.local_time import ALL_ZONES, PERSONS_ZONE
 from notify.core.notification import MAX_LABELS, Notification, read_channels

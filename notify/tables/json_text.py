@@ -10,13 +10,7 @@ from notify.errors import InvalidInput
 from notify.tables.damage import has_undecoded_bytes, spreadsheet_damage
 from notify.tables.headings import Columns, plain_name
 from notify.tables.notation import is_converted
-from notify.tables.rows import (
-    IGNORE_REMEDY,
-    LONGEST_ROW,
-    ROW_TOO_LONG,
-    Layout,
-    TableRow,
-)
+from notify.tables.rows import IGNORE_REMEDY, LONGEST_ROW, ROW_TOO_LONG, Layout, TableRow
 
 # A key of another form may be personal data, and is not shown.
 _NAME: Final = re.compile(r"[A-Za-z_ :]{1,32}")

@@ -13,13 +13,7 @@ from collections.abc import Container, Iterable, Sequence
 from importlib.metadata import version
 from typing import Any, Final, Self
 
-from prometheus_client import (
-    CollectorRegistry,
-    Counter,
-    Gauge,
-    Histogram,
-    make_wsgi_app,
-)
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, make_wsgi_app
 
 from notify.config import Settings
 from notify.core.channels import CHANNELS

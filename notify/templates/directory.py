@@ -15,15 +15,8 @@ from notify.core.notification import Notification
 from notify.core.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification
 from notify.telemetry.logs import recurring
-from notify.templates.folder import (
-    WORKFLOW,
-    entries,
-)
-from notify.templates.samples import (
-    SAMPLE_PERSON,
-    SAMPLE_TENANT,
-    SAMPLE_URL,
-)
+from notify.templates.folder import WORKFLOW, entries
+from notify.templates.samples import SAMPLE_PERSON, SAMPLE_TENANT, SAMPLE_URL
 from notify.templates.template import SHARED, Template
 from notify.templates.workflow import DigestContent
 

@@ -23,13 +23,7 @@ from notify.errors import ConfigError, InvalidNotification
 from notify.templates.conditions import ConditionResult, WorkflowConditions
 from notify.templates.environment import OutputTooLong, TemplateEnvironment
 from notify.templates.finishing import finish
-from notify.templates.folder import (
-    DECLARATION,
-    WORKFLOW,
-    folder_of,
-    read_folder,
-    read_text,
-)
+from notify.templates.folder import DECLARATION, WORKFLOW, folder_of, read_folder, read_text
 from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
 from notify.templates.languages import (
     fallbacks,
@@ -40,10 +34,7 @@ from notify.templates.languages import (
 )
 from notify.templates.packing import pack, version_of
 from notify.templates.profiles import person_values, tenant_values
-from notify.templates.samples import (
-    person_for_preview,
-    tenant_for_preview,
-)
+from notify.templates.samples import person_for_preview, tenant_for_preview
 from notify.templates.variables import (
     CheckedUrl,
     Variable,

@@ -26,14 +26,9 @@ from typing import Any, Final
 
 from notify.config import cron
 from notify.core.family import emptied_text, left_out_items, left_out_notes
-from notify.core.history import (
-    Cause,
-    HistoryEvent,
-)
+from notify.core.history import Cause, HistoryEvent
 from notify.core.kinds import Kind
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting

@@ -7,10 +7,7 @@ from typing import Any
 
 from notify.config.categories import Category
 from notify.config.zonenames import zone
-from notify.core.history import (
-    HistoryEvent,
-    read_event,
-)
+from notify.core.history import HistoryEvent, read_event
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason

@@ -3,9 +3,7 @@
 from collections.abc import Mapping
 
 from notify.config.categories import Category, effective_choice, unknown_category_text
-from notify.core.history import (
-    Cause,
-)
+from notify.core.history import Cause
 from notify.core.person import Person
 from notify.core.preferences import opted_out_text
 from notify.core.tenant import Tenant

@@ -16,17 +16,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
-from notify.core.family import (
-    emptied_text,
-    left_out_notes,
-    message_id,
-    message_ids,
-)
-from notify.core.history import (
-    ALWAYS,
-    Cause,
-    HistoryEvent,
-)
+from notify.core.family import emptied_text, left_out_notes, message_id, message_ids
+from notify.core.history import ALWAYS, Cause, HistoryEvent
 from notify.core.kinds import Kind
 from notify.core.local_time import instant_in
 from notify.core.message import Envelope, encode

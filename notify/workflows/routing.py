@@ -6,11 +6,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Final, NamedTuple
 
-from notify.core.history import (
-    EXCLUDING_CAUSES,
-    Cause,
-    HistoryEvent,
-)
+from notify.core.history import EXCLUDING_CAUSES, Cause, HistoryEvent
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
 from notify.core.quiet_hours import held_text, quiet_period

@@ -7,11 +7,7 @@ from typing import Any
 import certifi
 import pytest
 
-from notify.config import (
-    ProfileProvider,
-    Settings,
-    load_settings,
-)
+from notify.config import ProfileProvider, Settings, load_settings
 from notify.config.reference import reference
 from notify.config.types import SentinelUrl, parse_duration, read_sentinel_url
 from notify.core.channels import CHANNELS

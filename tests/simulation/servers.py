@@ -14,13 +14,7 @@ from notify.broker.topology import DEAD, INBOX, RECEIPTS, RETURN_EXCHANGE
 from notify.core import deadletter
 from notify.core.inbox import decode_item
 from notify.core.message import Envelope, Message, decode
-from notify.core.outcomes import (
-    PermanentFailure,
-    Reason,
-    Receipt,
-    TemporaryFailure,
-    UnknownOutcome,
-)
+from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure, UnknownOutcome
 from notify.core.receipts import decode_receipt
 from notify.errors import StoreUnavailable, Unconfirmed
 

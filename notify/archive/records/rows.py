@@ -8,15 +8,10 @@ from hashlib import blake2b
 from operator import attrgetter, itemgetter
 from typing import Any, Final
 
-from sqlalchemy import (
-    Row,
-)
+from sqlalchemy import Row
 
 from notify.archive.columns import clean
-from notify.archive.schema import (
-    META,
-    NOTIFICATIONS,
-)
+from notify.archive.schema import META, NOTIFICATIONS
 from notify.core.channels import CHANNELS
 from notify.core.copies import CopyRecord, decode_copies, encode_copies
 from notify.core.deadletter import DeadLetter

@@ -21,11 +21,7 @@ from sqlalchemy import (
 from notify.archive.columns import clean
 from notify.archive.records.listing import Criterion, Listing, Position, select_positions
 from notify.archive.records.rows import CHANGES, MAX_TEXT, STATES, label_key, record_from_row
-from notify.archive.schema import (
-    META,
-    NOTIFICATION_LABELS,
-    NOTIFICATIONS,
-)
+from notify.archive.schema import META, NOTIFICATION_LABELS, NOTIFICATIONS
 from notify.core.channels import CHANNELS
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.times import instant, micros

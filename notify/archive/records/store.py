@@ -6,22 +6,12 @@ from datetime import datetime, timedelta
 from itertools import product
 from typing import Final
 
-from sqlalchemy import (
-    Connection,
-    delete,
-    func,
-    select,
-    tuple_,
-    update,
-)
+from sqlalchemy import Connection, delete, func, select, tuple_, update
 
 from notify.archive.callbacks import OUTBOXES
 from notify.archive.columns import clean
 from notify.archive.database import Database, among
-from notify.archive.receipts import (
-    DueReceipt,
-    receipt_from_row,
-)
+from notify.archive.receipts import DueReceipt, receipt_from_row
 from notify.archive.records import digest_items, sums
 from notify.archive.records.digest_items import has_no_needed_link
 from notify.archive.records.rows import STATES, record_from_row
@@ -35,12 +25,7 @@ from notify.archive.records.writing import (
     save_receipts,
     save_records,
 )
-from notify.archive.schema import (
-    CALLBACKS,
-    DEAD_LETTERS,
-    NOTIFICATIONS,
-    RECEIPTS,
-)
+from notify.archive.schema import CALLBACKS, DEAD_LETTERS, NOTIFICATIONS, RECEIPTS
 from notify.core.callbacks import CallbackEvent
 from notify.core.changes import OPTED_OUT
 from notify.core.channels import CHANNELS

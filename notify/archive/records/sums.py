@@ -15,9 +15,7 @@ from notify.archive.records.rows import MAX_TEXT, QUARTER_HOUR
 from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, DELIVERY_SUMS, PROVIDER_ERRORS
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import CALLBACK_PREFIX, Kind
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.status import SENT_STATES, is_interruption

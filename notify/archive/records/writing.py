@@ -14,15 +14,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
 
-from sqlalchemy import (
-    ColumnElement,
-    Connection,
-    delete,
-    exists,
-    func,
-    select,
-    update,
-)
+from sqlalchemy import ColumnElement, Connection, delete, exists, func, select, update
 
 from notify.archive.callbacks import OUTBOXES, insert_callbacks
 from notify.archive.columns import clean
@@ -54,13 +46,7 @@ from notify.archive.records.turns import (
     delivery_changes,
     exclude_turns,
 )
-from notify.archive.schema import (
-    DEAD_LETTERS,
-    META,
-    NOTIFICATION_LABELS,
-    NOTIFICATIONS,
-    RECEIPTS,
-)
+from notify.archive.schema import DEAD_LETTERS, META, NOTIFICATION_LABELS, NOTIFICATIONS, RECEIPTS
 from notify.archive.subscriptions import Subscriptions
 from notify.core.kinds import Kind
 from notify.core.partitions import partition_of

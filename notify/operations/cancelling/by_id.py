@@ -8,13 +8,9 @@ from notify.core.kinds import PARENT_KINDS, kind_from_labels
 from notify.core.record import State
 from notify.core.runs import joined_a_digest
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
-from notify.errors import (
-    NotFound,
-)
+from notify.errors import NotFound
 from notify.ledger import Cancellation, Ledger, Record
-from notify.ledger.cancellations import (
-    ID,
-)
+from notify.ledger.cancellations import ID
 from notify.operations.cancelling.digest_item import leaves_its_digest
 from notify.operations.cancelling.full_redis import unless_full
 from notify.schedules.ending import end_cancelled

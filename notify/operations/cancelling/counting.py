@@ -19,14 +19,9 @@ from notify.core.clock import site_now
 from notify.core.labels import PERSON_LABEL
 from notify.core.record import State
 from notify.core.status import StatusEvidence, derive_state
-from notify.errors import (
-    ShardUnavailable,
-)
+from notify.errors import ShardUnavailable
 from notify.ledger import Cancellation, Record
-from notify.ledger.cancellations import (
-    ID,
-    RECIPIENT,
-)
+from notify.ledger.cancellations import ID, RECIPIENT
 from notify.stores import Stores
 
 SCHEDULED: Final = "scheduled"

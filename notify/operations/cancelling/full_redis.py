@@ -4,9 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from notify.errors import (
-    LedgerUnavailable,
-)
+from notify.errors import LedgerUnavailable
 
 _FULL: Final = "Redis is full, so cancelled ones stay scheduled until they are due, and end then."
 

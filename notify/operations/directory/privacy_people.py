@@ -6,9 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from notify.core.inbox import InboxItem
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.person import Person
 from notify.core.runs import PERSON
 from notify.directory.people import PersonUpdate

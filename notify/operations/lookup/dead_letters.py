@@ -27,10 +27,7 @@ from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.endpoints import is_probe
 from notify.core.exact_json import parse_json, readable_json
 from notify.core.family import parent_id
-from notify.core.history import (
-    Cause,
-    failure_cause,
-)
+from notify.core.history import Cause, failure_cause
 from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
 from notify.core.placeholders import read_address

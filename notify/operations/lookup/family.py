@@ -22,10 +22,7 @@ from notify.core.family import (
     split_from,
     splits,
 )
-from notify.core.history import (
-    Cause,
-    read_event,
-)
+from notify.core.history import Cause, read_event
 from notify.core.kinds import Kind
 from notify.core.labels import BROADCAST_LABEL, DIGEST_LABEL
 from notify.core.outcomes import Reason

@@ -13,10 +13,7 @@ from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS, recipient_kind
 from notify.core.conditions import without_conditions
 from notify.core.kinds import Kind
-from notify.core.labels import (
-    PERSON_LABEL,
-    InternalLabels,
-)
+from notify.core.labels import PERSON_LABEL, InternalLabels
 from notify.core.notification import ID_PATTERN
 from notify.core.person import Person, person_key
 from notify.core.recipient_syntax import person_id_problem

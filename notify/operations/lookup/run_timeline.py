@@ -6,12 +6,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from notify.core.history import (
-    STEP_ENDINGS,
-    Cause,
-    HistoryEvent,
-    read_history,
-)
+from notify.core.history import STEP_ENDINGS, Cause, HistoryEvent, read_history
 from notify.core.record import State
 from notify.core.runs import HistoryKind
 from notify.core.status import DEAD_STATES, SENT_STATES

@@ -10,11 +10,7 @@ from notify.archive import ArchivedLetter
 from notify.core.conditions import without_conditions
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import PERSON
-from notify.core.status import (
-    PENDING_STATES,
-    StatusEvidence,
-    derive_state,
-)
+from notify.core.status import PENDING_STATES, StatusEvidence, derive_state
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.admissions import Admission
 from notify.ledger.cancellations import APPLICATION, AcceptedAs, selectors, tag

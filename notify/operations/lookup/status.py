@@ -10,9 +10,7 @@ from notify.archive import ArchivedLetter
 from notify.batches.old_letters import was_never_queued
 from notify.config import Settings
 from notify.config.destinations import sandbox_names
-from notify.core.history import (
-    Cause,
-)
+from notify.core.history import Cause
 from notify.core.kinds import PARENT_KINDS, Kind, kind_from_labels
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
@@ -29,10 +27,7 @@ from notify.ledger import Cancellation, Record
 from notify.ledger.admissions import Admission
 from notify.ledger.cancellations import AcceptedAs, tag
 from notify.ledger.digests import Digest
-from notify.operations.lookup.dead_letters import (
-    explain_attempts,
-    letter_history,
-)
+from notify.operations.lookup.dead_letters import explain_attempts, letter_history
 from notify.operations.lookup.descendants import with_descendants
 from notify.operations.lookup.family import digest_items, kind_of_routed, with_children
 from notify.operations.lookup.provider_waits import provider_wait

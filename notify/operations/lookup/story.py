@@ -11,9 +11,7 @@ from notify.core.callbacks import CallbackEvent
 from notify.core.copies import CopyRecord
 from notify.core.family import parent_id
 from notify.core.kinds import Kind, kind_from_labels
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, Result, State

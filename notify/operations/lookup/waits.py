@@ -7,10 +7,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from notify.core.channels import channel_title
-from notify.core.history import (
-    Cause,
-    read_event,
-)
+from notify.core.history import Cause, read_event
 from notify.core.kinds import WORKFLOW_KINDS
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import EVENT, PERSON, HistoryKind

@@ -9,11 +9,7 @@ from pydantic import BaseModel
 
 from notify.config.api_keys import ApiKey
 from notify.core.attachments import Attachment
-from notify.errors import (
-    BrokerUnavailable,
-    NotifyError,
-    Unconfirmed,
-)
+from notify.errors import BrokerUnavailable, NotifyError, Unconfirmed
 from notify.intake import SendRequest
 from notify.intake.accepting import Submission, accept, submit
 from notify.ledger.admissions import Allowance

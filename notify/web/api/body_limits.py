@@ -11,11 +11,7 @@ from notify.web.api.broadcast_models import NewBroadcast, SubscriberChanges
 from notify.web.api.endpoint_models import EndpointChanges, NewEndpoint, NewEvent
 from notify.web.api.inbox_models import ItemsToArchive, ItemsToDelete, ItemsToRead
 from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
-from notify.web.api.people_models import (
-    PersonFields,
-    PreferenceChanges,
-    TenantFields,
-)
+from notify.web.api.people_models import PersonFields, PreferenceChanges, TenantFields
 from notify.web.api.schedule_models import NewSchedule
 
 MAX_BODY: Final = 10_000_000

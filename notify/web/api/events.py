@@ -10,17 +10,10 @@ from notify.intake import SendRequest
 from notify.intake.events import as_event
 from notify.web.api.accepting import submit_request
 from notify.web.api.access import DirectRoute
-from notify.web.api.endpoint_models import (
-    NewEvent,
-)
+from notify.web.api.endpoint_models import NewEvent
 from notify.web.api.models import AcceptedNotification
 from notify.web.api.problems import documented
-from notify.web.api.sending import (
-    SEND_PARAMETERS,
-    SEND_PROBLEMS,
-    accept_with_others,
-    given_id,
-)
+from notify.web.api.sending import SEND_PARAMETERS, SEND_PROBLEMS, accept_with_others, given_id
 
 router = APIRouter(prefix="/v1/tenants/{id}", tags=["endpoints"], route_class=DirectRoute)
 

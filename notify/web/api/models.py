@@ -10,9 +10,7 @@ from notify.core.attachments import MAX_ATTACHMENTS
 from notify.core.changes import Scope as SuppressionScope
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PREFERENCE_CHANNELS
 from notify.core.email_fields import MAX_COPIES, MAX_HEADERS
-from notify.core.labels import (
-    InternalLabels,
-)
+from notify.core.labels import InternalLabels
 from notify.core.notification import MAX_LABELS
 from notify.core.provider_templates import MAX_PROVIDER_VARIABLES
 from notify.core.receipts import ReceiptState

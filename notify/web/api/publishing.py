@@ -4,11 +4,7 @@ from collections.abc import Container, Sequence
 
 from notify.broker.publisher import publish_outcome
 from notify.core.notification import Notification
-from notify.errors import (
-    BrokerUnavailable,
-    NotifyError,
-    Unconfirmed,
-)
+from notify.errors import BrokerUnavailable, NotifyError, Unconfirmed
 from notify.intake.fairness import Route, route_of, sender_name
 from notify.web.services import Services
 

@@ -14,11 +14,7 @@ from notify.config.api_keys import ApiKey
 from notify.core.broadcasts import read_topic
 from notify.core.clock import site_now
 from notify.core.runs import PERSON
-from notify.errors import (
-    InvalidNotification,
-    InvalidSchedule,
-    NotFound,
-)
+from notify.errors import InvalidNotification, InvalidSchedule, NotFound
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.recipients import mask

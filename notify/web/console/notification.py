@@ -22,13 +22,7 @@ from notify.batches.replay_rules import (
 from notify.core.kinds import Kind
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
-from notify.errors import (
-    BrokerUnavailable,
-    InvalidNotification,
-    NotFound,
-    PublishError,
-    UsageError,
-)
+from notify.errors import BrokerUnavailable, InvalidNotification, NotFound, PublishError, UsageError
 from notify.operations.broadcasts import BroadcastStatus, describe_fan_out, fans_out
 from notify.operations.cancelling.family import cancel_family
 from notify.operations.lookup.advice import advise

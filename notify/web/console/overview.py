@@ -25,14 +25,7 @@ from notify.web.console.dead import MAX_COUNTED
 from notify.web.console.delivery_rates import read_rates
 from notify.web.console.pages import PAGE_SIZE, render
 from notify.web.console.providers import split_providers
-from notify.web.console.ranges import (
-    RANGES,
-    RangeName,
-    Series,
-    Tally,
-    TimeRange,
-    provider_tallies,
-)
+from notify.web.console.ranges import RANGES, RangeName, Series, Tally, TimeRange, provider_tallies
 from notify.web.services import Services
 
 # The page is sent without the parts that have not come after so many seconds.

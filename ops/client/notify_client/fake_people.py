@@ -6,10 +6,7 @@ from hashlib import sha256
 from typing import Any, Final
 
 from notify_client.errors import NotFound
-from notify_client.fake_checks import (
-    check_fields,
-    check_profile,
-)
+from notify_client.fake_checks import check_fields, check_profile
 from notify_client.people import PersonFields
 
 _FIELDS: Final = tuple(PersonFields.__annotations__)

@@ -4,11 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from notify_client.errors import NotFound
-from notify_client.fake_checks import (
-    check_fields,
-    check_profile,
-    check_tenant_id,
-)
+from notify_client.fake_checks import check_fields, check_profile, check_tenant_id
 from notify_client.tenants import TenantFields
 
 

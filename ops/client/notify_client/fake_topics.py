@@ -3,9 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from notify_client.fake_checks import (
-    check_topic,
-)
+from notify_client.fake_checks import check_topic
 
 
 class FakeTopics:

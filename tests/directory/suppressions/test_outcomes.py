@@ -7,12 +7,7 @@ import pytest
 
 from notify.config import EndpointSettings
 from notify.core.notification import Notification
-from notify.core.outcomes import (
-    DeliveryFailure,
-    PermanentFailure,
-    Reason,
-    UnknownOutcome,
-)
+from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason, UnknownOutcome
 from notify.directory.suppressions import SuppressionList
 from notify.errors import LedgerUnavailable
 from notify.redis_client.connection import SharedRedis

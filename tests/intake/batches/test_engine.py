@@ -13,13 +13,7 @@ from notify.batches import Batch, Row
 from notify.batches.batch import CANCELLED, PAUSED, PUBLISHED, RUNNING
 from notify.batches.engine import LostBatch, TooManyFailures
 from notify.batches.store import BatchStore
-from notify.errors import (
-    BrokerUnavailable,
-    NotifyError,
-    QueueFull,
-    StoreUnavailable,
-    Unroutable,
-)
+from notify.errors import BrokerUnavailable, NotifyError, QueueFull, StoreUnavailable, Unroutable
 from tests.intake.batches.rig import Broker, KillableStore, Killed, Rows, Run, stored
 from tests.support.deployment import sms
 

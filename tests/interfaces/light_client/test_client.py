@@ -3,13 +3,7 @@
 import re
 
 import pytest
-from notify_client import (
-    Accepted,
-    Client,
-    InvalidRequest,
-    NotAllowed,
-    verify_callback,
-)
+from notify_client import Accepted, Client, InvalidRequest, NotAllowed, verify_callback
 
 from tests.support.deployment import ROOT
 from tests.support.manual import RUNBOOKS, fenced

@@ -12,14 +12,7 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from notify import (
-    Client,
-    ConfigError,
-    InvalidNotification,
-    Notification,
-    Unroutable,
-    load_settings,
-)
+from notify import Client, ConfigError, InvalidNotification, Notification, Unroutable, load_settings
 from notify.config.environment import key_variables
 from notify.testing import FakeClient
 from notify.testing.sandbox import Sandbox

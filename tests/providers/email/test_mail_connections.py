@@ -14,12 +14,7 @@ from typing import Any
 import pytest
 from pydantic import SecretStr
 
-from notify.core.outcomes import (
-    PermanentFailure,
-    Reason,
-    TemporaryFailure,
-    UnknownOutcome,
-)
+from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure, UnknownOutcome
 from notify.errors import ConfigError
 from notify.providers import Provider, build_provider
 from notify.providers.email import smtp

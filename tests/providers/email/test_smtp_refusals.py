@@ -11,14 +11,7 @@ from typing import Any
 import pytest
 
 from notify.providers.email.smtp_replies import SmtpStage, own_words, refusal
-from tests.support.providers.smtp_refusals import (
-    BAD_MAIL,
-    DENIED,
-    DOT,
-    RCPT,
-    REPLIES,
-    Meaning,
-)
+from tests.support.providers.smtp_refusals import BAD_MAIL, DENIED, DOT, RCPT, REPLIES, Meaning
 from tests.support.providers.values import ADDRESS
 
 

@@ -7,12 +7,7 @@ from time import monotonic
 
 import pytest
 
-from notify.core.outcomes import (
-    PermanentFailure,
-    Reason,
-    TemporaryFailure,
-    UnknownOutcome,
-)
+from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure, UnknownOutcome
 from notify.providers import Provider
 from notify.testing.sandbox import Answer, Sandbox
 from tests.support.plugins.budgets import check_budget

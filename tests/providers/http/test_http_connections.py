@@ -10,12 +10,7 @@ from time import monotonic, sleep
 
 import pytest
 
-from notify.core.outcomes import (
-    PermanentFailure,
-    Reason,
-    TemporaryFailure,
-    UnknownOutcome,
-)
+from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure, UnknownOutcome
 from notify.providers import Provider, build_provider
 from notify.providers.http import client as http
 from notify.testing.sandbox import Sandbox

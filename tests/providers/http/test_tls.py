@@ -9,10 +9,7 @@ from notify.config.certificates import tls_reason
 from notify.core.outcomes import Reason, TemporaryFailure
 from tests.providers.http.tls_servers import MAKERS, Maker, serving
 from tests.support.providers.peers import Peer, make_certificate, server_side
-from tests.support.providers.values import (
-    failure,
-    kind,
-)
+from tests.support.providers.values import failure, kind
 
 
 def _verification(code: int) -> ssl.SSLCertVerificationError:

@@ -14,12 +14,7 @@ from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, BrokerUntrusted
 from notify.operations.doctor.rabbitmq import certificate_errors
-from tests.support.rabbitmq.tls_clients import (
-    WAYS,
-    archive,
-    settings,
-    try_it,
-)
+from tests.support.rabbitmq.tls_clients import WAYS, archive, settings, try_it
 from tests.support.rabbitmq.tls_fronts import Fronts
 from tests.support.rabbitmq.topology import QUEUE, Rabbit, message
 from tests.support.waiting import eventually

@@ -8,10 +8,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from notify.core.history import (
-    Cause,
-    HistoryEvent,
-)
+from notify.core.history import Cause, HistoryEvent
 from notify.core.outcomes import (
     DEFAULT_RETRY_DELAYS,
     PermanentFailure,

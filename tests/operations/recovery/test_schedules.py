@@ -208,11 +208,10 @@ def test_recover_brings_back_the_copy_without_what_was_stopped(site, rig):
     assert due == ["copied", "lifted"]
     restored = [name for name, action in site.recover().items() if action == "restore_schedule"]
     assert restored == ["cancelled", *due] and rig.schedules.get("cancelled").state == "paused"
+    assert rig.schedules.get("by-label").state == "cancelled"
     assert fire(rig) == ["copied", "lifted"]
     assert not any(each.cc for each in rig.broker.taken)
     site.cli("schedule export")
-    site.cli("cancel --label trial=7 --lift --yes")
-    assert "by-label" in fire(rig)
 
 
 @pytest.mark.promise

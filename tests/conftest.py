@@ -31,6 +31,7 @@ pytest_plugins = [
     "tests.support.plugins.caches",
     "tests.support.plugins.capabilities",
     "tests.support.plugins.collecting",
+    "tests.support.plugins.costs",
     "tests.support.plugins.garbage",
     "tests.support.plugins.retries",
     "tests.support.plugins.scheduling",

@@ -23,6 +23,7 @@ from notify.config.entries import API_KEYS
 from notify.config.environment import (
     FROM_VARIABLE,
     OWN_FILES,
+    key_variables,
     nearest_variable,
     put_value,
     read_secret,
@@ -51,6 +52,8 @@ from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
 from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
 from notify.errors import ConfigError, FieldProblem
 
+ENVIRONMENT_KEYS = {name: each.path for name, each in key_variables().items()}
+"""The path of the key that each variable sets."""
 WEBHOOK_SANDBOX = "NOTIFY_WEBHOOK_SANDBOX"
 """The variable that sets the key ``sandbox`` of every webhook provider; ``notify up`` uses it."""
 MODELS: Mapping[str, type[ChannelSettings]] = {

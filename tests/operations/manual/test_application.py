@@ -13,7 +13,7 @@ import pytest
 import requests
 
 from notify import Client, ConfigError, InvalidNotification, Notification, Unroutable, load_settings
-from notify.config.environment import key_variables
+from notify.config.load import ENVIRONMENT_KEYS
 from notify.testing import FakeClient
 from notify.testing.sandbox import Sandbox
 from notify.worker.process import run_worker
@@ -102,7 +102,7 @@ def test_five_lines_and_the_publishers_rights_suffice_and_keep_the_contract(
 ) -> None:
     assert len(FILES["notify.toml"].splitlines()) == 5
     deployment.worker()
-    for name in key_variables():
+    for name in ENVIRONMENT_KEYS:
         monkeypatch.delenv(name, raising=False)
     url = urlsplit(deployment.publisher_url())
     without_password = url.geturl().replace(f":{url.password}@", "@")

@@ -24,6 +24,7 @@ from notify.operations.heartbeat import HeartbeatMonitor, Queue
 from notify.operations.queues import backlog, queue_reports
 from notify.stores import Stores
 from notify.stores.backups import BackupTime
+from notify.stores.exporter_polls import ExporterPolls
 from notify.stores.queue_losses import QueueLosses
 from notify.telemetry.logs import event
 from notify.telemetry.memory import tune_garbage_collector
@@ -51,6 +52,7 @@ def run_exporter(settings: Settings) -> int:
         sampler = Sampler(settings, api, stores.ledger, metrics, stores.queue_losses.read)
         heartbeats = HeartbeatMonitor(settings, stores.publisher, stores.ledger, metrics)
         last_backup = BackupTime(stores.redis, prefix=settings.redis.prefix)
+        polls = ExporterPolls(stores.redis, prefix=settings.redis.prefix)
         metrics.serve(settings, "exporter")
         tune_garbage_collector()
         log.info("ready", extra=event(what="exporter"))
@@ -62,6 +64,7 @@ def run_exporter(settings: Settings) -> int:
             try:
                 metrics.backed_up.set(last_backup.read())
                 metrics.archive_restored.set(stores.archivers.read().is_archive_restored)
+                note_poll(polls, metrics)
                 heartbeats.collect()
                 if settings.metrics.heartbeats and time.monotonic() >= next_heartbeat:
                     next_heartbeat = time.monotonic() + settings.metrics.heartbeat_every
@@ -73,6 +76,16 @@ def run_exporter(settings: Settings) -> int:
     tell_stopping("stopping")
     log.info("stopped", extra=event(what="exporter"))
     return 0
+
+
+def note_poll(polls: ExporterPolls, metrics: ExporterMetrics) -> None:
+    """The note is also a test write. A Redis at ``maxmemory`` has metrics of its own."""
+    try:
+        polls.note()
+    except LedgerUnavailable as error:
+        metrics.redis_refuses.set(not error.out_of_memory)
+    else:
+        metrics.redis_refuses.set(0)
 
 
 class Sampler:

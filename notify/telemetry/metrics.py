@@ -437,6 +437,10 @@ class ExporterMetrics(ProcessMetrics):
         )
 
         self.redis_up = self._gauge("notify_redis_up", "1 while Redis responds")
+        self.redis_refuses = self._gauge(
+            "notify_redis_writes_refused",
+            "1 while Redis refuses writes for another cause than maxmemory, such as a full disk",
+        )
         self.redis_used = self._gauge("notify_redis_memory_used_bytes", "Memory that Redis uses")
         self.redis_limit = self._gauge(
             "notify_redis_memory_max_bytes", "Redis's maxmemory, or 0 if it has no limit"

@@ -45,6 +45,8 @@ inhibit_rules:
     target_matchers: [alertname="NotifyProcessRestarts"]
   - source_matchers: [cause="NotifyRedisDown"]
     target_matchers: [alertname=~"Notify(WorkerPaused|WritesFail)", problem!="publishes"]
+  - source_matchers: [cause="NotifyRedisDown"]
+    target_matchers: [alertname="NotifyArchiverLate", problem="records"]
   - source_matchers: [cause="NotifyRedisMemory", problem="full"]
     target_matchers: [alertname=~"Notify(SendingLate|ApiErrors|WorkerPaused|WritesFail)", problem!="publishes"]
   - source_matchers: [cause="NotifyRedisMemory", problem="full"]

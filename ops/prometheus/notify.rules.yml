@@ -414,6 +414,16 @@ groups:
           description: >-
             No exporter can reach Redis. Nothing is sent without a claim, so messages wait in RabbitMQ.
           runbook_url: "{{ $externalURL }}/user/notify/redis-down.md"
+      - alert: NotifyRedisDown
+        expr: min(notify_redis_writes_refused and notify_redis_up == 1) == 1
+        for: 1m
+        labels: {severity: page, problem: writes}
+        annotations:
+          summary: "Redis refuses writes"
+          description: >-
+            Its disk is full, it is a replica, or it lacks its replicas. Nothing is sent without a claim,
+            so messages wait in RabbitMQ.
+          runbook_url: "{{ $externalURL }}/user/notify/redis-down.md"
 
       # A full Redis rejects writes, and nothing is sent without a claim.
       - alert: NotifyRedisMemory

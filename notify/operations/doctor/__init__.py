@@ -22,6 +22,7 @@ from notify.operations.doctor import (
     api,
     archive,
     endpoints,
+    exporter,
     host,
     lost_messages,
     old_workers,
@@ -140,6 +141,7 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         yield endpoints.check(settings)
     except Unavailable as error:
         yield note("endpoints-key", f"not looked at: {error}")
+    yield exporter.check(settings)
     yield from api.check(settings)
     yield from host.check(settings)
 

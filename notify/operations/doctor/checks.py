@@ -125,11 +125,14 @@ def possible_causes(effect: Finding, findings: Iterable[Finding]) -> list[Findin
         for each in findings
         if each.check.name in effect.check.causes
         and effect.severity >= Severity.WARNING
-        # A stopped unit is only a warning, because another host may do its work.
-        and each.severity >= (Severity.WARNING if each.check.name == "units" else Severity.CRITICAL)
+        and each.severity
+        >= (Severity.WARNING if each.check.name in _MILD_CAUSES else Severity.CRITICAL)
     ]
 
 
+# These are only warnings, because another host may do a stopped unit's work, and sending continues
+# after a loss of keys. They can still cause a critical finding.
+_MILD_CAUSES: Final = ("units", "redis-keys-lost")
 _REDIS_REFUSES: Final = ("redis-answers", "redis-memory", "redis-persistence", "redis-replicas")
 
 ALL_CHECKS: Final = (
@@ -466,10 +469,17 @@ ALL_CHECKS: Final = (
         "schedules-lost",
         "redis-restore",
         "lost schedules do not fire until they are restored from the backup copy",
-        causes=("redis-eviction", "restore-hold"),
+        causes=("redis-eviction", "restore-hold", "redis-keys-lost"),
     ),
     Check("schedules-ahead", "clock-skew", "a schedule fires nothing before its position"),
     Check("schedules-quarantined", "schedules", "quarantined schedules do not fire"),
+    # The exporter.
+    Check(
+        "exporter-polls",
+        "process-down",
+        "the alerts for queues, heartbeats, RabbitMQ and Redis have no data",
+        causes=(*_REDIS_REFUSES, "units"),
+    ),
     # The HTTP API and the console.
     Check(
         "api-answers",

@@ -4,7 +4,6 @@ promtool says which alerts fire in each minute, and a real Alertmanager which of
 outage lasts from minute 5 to minute 14; ``alert_cases.py`` explains how series are written.
 """
 
-import json
 import re
 from datetime import UTC, datetime
 from pathlib import Path
@@ -22,7 +21,7 @@ from tests.support.monitoring.alert_cases import (
     WORK,
 )
 from tests.support.monitoring.alertmanager import running_alertmanager
-from tests.support.monitoring.promtool import RULES, condition_of, labels_of, promtool, rule_labels
+from tests.support.monitoring.promtool import RULES, condition_of, firing, labels_of, rule_labels
 
 MINUTES = 25
 DOWN, RAISED, GONE = "1x4 0x9 1x10", "0x4 1x9 0x10", "1x4 stale _x9 1x10"
@@ -76,31 +75,9 @@ OUTAGES = {
 }
 
 
-def firing(series: dict[str, str], path: Path) -> dict[int, list[dict[str, str]]]:
-    """The labels of the alerts, by minute. promtool shows them because it expects none."""
-    test = {
-        "interval": "1m",
-        "input_series": [{"series": name, "values": values} for name, values in series.items()],
-        "promql_expr_test": [
-            {"expr": 'ALERTS{alertstate="firing"}', "eval_time": f"{n}m"} for n in range(MINUTES)
-        ],
-    }
-    order = re.findall(r"- name: (\S+)", RULES.read_text(encoding="utf-8"))
-    path.write_text(
-        json.dumps({"rule_files": [str(RULES)], "group_eval_order": order, "tests": [test]})
-    )
-    shown = promtool("test", "rules", str(path))
-    return {
-        int(minute): [dict(re.findall(r'\b([a-z]+)="(.*?)"', each)) for each in got.split("{")[1:]]
-        for minute, got in re.findall(
-            r"time: (\d+)m.*\n.*\n\s*got:(.*)", shown.stdout + shown.stderr
-        )
-    }
-
-
 @pytest.mark.parametrize("cause", OUTAGES)
 def test_only_the_cause_pages_and_nothing_after_its_end(cause: str, tmp_path: Path) -> None:
-    minutes = firing(HEALTHY | OUTAGES[cause], tmp_path / "test.yml")
+    minutes = firing(HEALTHY | OUTAGES[cause], tmp_path / "test.yml", MINUTES)
     assert min(minutes) <= 8
     with running_alertmanager(tmp_path / "alertmanager", "http://127.0.0.1:1") as manager:
         for minute, alerts in minutes.items():
@@ -123,6 +100,15 @@ def test_a_paused_channel_does_not_mute_another(tmp_path: Path) -> None:
     with running_alertmanager(tmp_path / "alertmanager", "http://127.0.0.1:1") as manager:
         manager.add([{"labels": labels} for labels in alerts])
         manager.until({"NotifySendingLate/heartbeat"}, {"NotifySendingLate/age"})
+
+
+def test_records_in_a_stopped_redis_are_not_blamed_on_the_archiver(tmp_path: Path) -> None:
+    cause = {"alertname": "NotifyInhibitor", "cause": "NotifyRedisDown"}
+    # The rule makes a ticket, but only pages are listed here.
+    effect = labels_of("NotifyArchiverLate/records") | {"severity": "page"}
+    with running_alertmanager(tmp_path / "alertmanager", "http://127.0.0.1:1") as manager:
+        manager.add([{"labels": cause}, {"labels": effect}])
+        manager.until(set(), {"NotifyArchiverLate/records"})
 
 
 def test_alertmanager_names_only_alerts_that_exist() -> None:

@@ -363,6 +363,11 @@ def test_a_chain_of_findings_begins_with_its_cause(names) -> None:
     assert causes_first(reversed(chain)) == chain
 
 
+def test_a_loss_of_keys_comes_before_the_schedules_that_it_took() -> None:
+    chain = [warning("redis-keys-lost", ""), critical("schedules-lost", "")]
+    assert causes_first(reversed(chain)) == chain
+
+
 def test_units() -> None:
     states = host.read_units(SHOWN)
     wanted = [state.name for state in states]

@@ -160,6 +160,13 @@ _PAIRS: dict[str, Pair] = {
     "NotifyRedisDown": Pair(
         series="notify_redis_up", fires="1x10 0x9", silent="1x10 0 1x8", labels=_page()
     ),
+    "NotifyRedisDown/writes": Pair(
+        series="notify_redis_writes_refused",
+        fires="0x10 1x9",
+        silent="0x10 1 0x8",
+        labels=_page(),
+        beside={"notify_redis_up": "1x20"},
+    ),
     "NotifyInhibitor": Pair(
         series="notify_redis_up",
         fires="0x18 1x1",

@@ -64,6 +64,32 @@ def conditions_of(text: str) -> set[str]:
     return {condition_of(labels) for labels in rule_labels(text)}
 
 
+def firing(series: dict[str, str], path: Path, minutes: int) -> dict[int, list[dict[str, str]]]:
+    """The labels of the alerts, by minute. promtool shows them because it expects none.
+
+    ``minutes`` is at most 60, since promtool prints later times in another form.
+    """
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "promql_expr_test": [
+            {"expr": 'ALERTS{alertstate="firing"}', "eval_time": f"{n}m"} for n in range(minutes)
+        ],
+    }
+    order = re.findall(r"- name: (\S+)", RULES.read_text(encoding="utf-8"))
+    path.write_text(
+        json.dumps({"rule_files": [str(RULES)], "group_eval_order": order, "tests": [test]})
+    )
+    shown = promtool("test", "rules", str(path))
+    assert not shown.returncode or "got:" in shown.stdout + shown.stderr, shown.stderr
+    return {
+        int(minute): [dict(re.findall(r'\b([a-z]+)="(.*?)"', each)) for each in got.split("{")[1:]]
+        for minute, got in re.findall(
+            r"time: (\d+)m.*\n.*\n\s*got:(.*)", shown.stdout + shown.stderr
+        )
+    }
+
+
 def as_tests(cases: Sequence[Case], directory: Path, *, annotated: bool = False) -> list[str]:
     """Files for ``promtool test rules``: JSON, which is YAML.
 

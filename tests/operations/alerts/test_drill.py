@@ -1,6 +1,8 @@
 """The alerts, seen firing for real: processes, servers and gateways are broken on purpose, and a
 real Prometheus with the shipped rules (see ``tests.operations.alerts.prometheus``) watches. A real
 Alertmanager with the shipped configuration pages the sandbox.
+
+The faults pile up here, to reach every alert that no single trouble of ``troubles.py`` reports.
 """
 
 import json
@@ -34,6 +36,7 @@ from notify.local.servers import PrivateServers
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
 from tests.operations.alerts.prometheus import Witness, faster, running, shipped_rules
+from tests.operations.alerts.troubles import TROUBLES
 from tests.support.deployment import Deployment, Process, sms
 from tests.support.monitoring.alertmanager import Alertmanager, running_alertmanager
 from tests.support.monitoring.promtool import RULES, condition_of, conditions_of
@@ -85,8 +88,8 @@ heartbeat_every = "2s"
 [archive]
 max_backlog = 1000
 """
-# These need a cluster, or a Redis that stays full. Their alerts fire here for other problems.
-ONLY_IN_CASES = {"NotifyRedisMemory/shard", "NotifyRedisRestore/shard", "NotifyRedisMemory/full"}
+# These need a cluster. Their alerts fire here for other problems.
+ONLY_IN_CASES = {"NotifyRedisMemory/shard", "NotifyRedisRestore/shard"}
 STARTED = "process_start_time_seconds"
 # The port of a second beat on this host.
 STRANGER = 23
@@ -237,9 +240,9 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     with an_archive_that_is_locked(stage):
         stage.see(records_pile_up, seconds=120)
         stage.see(a_worker_is_killed, the_topology_is_damaged, seconds=60)
-        stage.witness.until("NotifyArchiveAway", "NotifyArchiverLate/queues", seconds=60)
+        stage.witness.until("NotifyArchiverLate/queues", seconds=60)
     stage.witness.until("NotifyArchiverLate/callbacks", seconds=90)
-    stage.see(the_archiver_stops)
+    stage.processes["archiver"].stop()
     the_beat_comes_back(stage, planned)
     stage.witness.until("NotifySendingLate/growth", "NotifyVersionsDiffer", seconds=150)
     stage.witness.until("NotifyReceiptsMissed/silence", seconds=150)
@@ -248,11 +251,11 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     redis_is_in_trouble(stage)
     rabbitmq_is_in_trouble(stage)
     stage.witness.until("NotifyApiErrors/errors", "NotifyApiErrors/slow", seconds=60)
-    stage.see(the_api_is_killed, nobody_leads, nobody_looks)
     stage.see(no_shard_answers)
     stage.blind.until("NotifyNothingScraped")
     seen = stage.witness.seen | stage.blind.seen
-    assert seen.keys() | ONLY_IN_CASES == conditions_of(RULES.read_text())
+    ordinary = {name for each in TROUBLES.values() for name in (*each.pages, *each.tickets)}
+    assert seen.keys() | ordinary | ONLY_IN_CASES == conditions_of(RULES.read_text())
     for name, (_, annotations) in seen.items():
         assert "<error" not in "".join(annotations.values()), name
         assert "<no value>" not in "".join(annotations.values()), name
@@ -466,7 +469,6 @@ def letters_die(stage: Stage) -> list[str]:
 
 def a_worker_is_killed(stage: Stage) -> list[str]:
     stage.kill("worker-webhook-urgent")
-    stage.witness.until("NotifyProcessDown/worker")
     return ["NotifyProcessDown/scrape"]
 
 
@@ -498,11 +500,6 @@ def an_archive_that_is_locked(stage: Stage) -> Iterator[None]:
         stage.hook("unstored", Answer(status=400), count=1)
         yield
         other.execute("ROLLBACK")
-
-
-def the_archiver_stops(stage: Stage) -> list[str]:
-    stage.processes["archiver"].stop()
-    return ["NotifyProcessDown/archiver"]
 
 
 def a_schedule_breaks(stage: Stage) -> list[str]:
@@ -541,8 +538,6 @@ def the_beat_comes_back(stage: Stage, planned: datetime) -> None:
 
 
 def redis_is_in_trouble(stage: Stage) -> None:
-    # All but the broken one.
-    assert stage.deployment.run("schedule", "export").returncode == 5
     with closing(redis.Redis.from_url(stage.deployment.settings.redis.url)) as server:
         used = int(server.info("memory")["used_memory"])
         server.config_set("maxmemory", int(used / 0.8))
@@ -554,11 +549,7 @@ def redis_is_in_trouble(stage: Stage) -> None:
         stage.witness.until("NotifyRedisMemory/eviction")
         server.config_set("maxmemory", 0)
         server.flushall()
-        stage.witness.until(
-            "NotifyRedisRestore/unreviewed",
-            "NotifyRedisRestore/schedules",
-            "NotifyRedisRestore/hold",
-        )
+        stage.witness.until("NotifyRedisRestore/hold")
     ended = stage.deployment.run("consent", "end-wait", "--yes")
     assert ended.returncode == 0, ended.stderr
     stage.hook("slow", Answer(delay=4.0), count=1)
@@ -612,25 +603,9 @@ def an_application_sends(stage: Stage) -> list[str]:
     return ["NotifyApiKeyExpires"]
 
 
-def the_api_is_killed(stage: Stage) -> list[str]:
-    stage.kill("api")
-    return ["NotifyProcessDown/api"]
-
-
-def nobody_leads(stage: Stage) -> list[str]:
-    for name in ("beat", "stranger"):
-        stage.kill(name)
-    return ["NotifyProcessDown/beat"]
-
-
-def nobody_looks(stage: Stage) -> list[str]:
-    stage.witness.until("NotifyProcessDown/beat")
-    stage.kill("exporter")
-    return ["NotifyProcessDown/exporter"]
-
-
 def no_shard_answers(stage: Stage) -> list[str]:
-    """The exporter comes back for a deployment whose ledger is on a cluster."""
+    """The exporter restarts for a deployment whose ledger is on a cluster."""
+    stage.kill("exporter")
     stage.deployment.environ["NOTIFY_REDIS_PREFIX"] = "clustered"
     stage.deployment.environ["NOTIFY_REDIS_CLUSTER_URL"] = "redis://127.0.0.1:1"
     stage.start("exporter")

@@ -94,7 +94,7 @@ def test_labels_are_those_that_the_metrics_have(file: str) -> None:
         for name, selector in _METRIC.findall(expression):
             if name == "ALERTS":
                 # Those of the alerts about queues, and the one that NotifyInhibitor adds.
-                used |= {"channel", "priority", "cause"}
+                used |= {"channel", "priority", "cause", "problem"}
             if name in FROM_PROMETHEUS:
                 continue
             own = known.get(name, set())  # process_… have none

@@ -38,6 +38,7 @@ from notify.redis_client.connection import SharedRedis
 from notify.schedules.store import Schedules
 from notify.stores.archivers import ArchiverNote, ArchiverNotes
 from notify.stores.backups import BackupTime
+from notify.stores.exporter_polls import ExporterPolls
 from notify.stores.inbox_deletions import InboxDeletions
 from notify.stores.key_uses import KeyUses
 from notify.stores.process_notes import ProcessNotes
@@ -94,6 +95,7 @@ def stores(driver, redis_url):
             queue_losses=QueueLossNotes(redis, prefix=prefix),
             key_uses=KeyUses(redis, prefix=prefix),
             last_backup=BackupTime(redis, prefix=prefix),
+            polls=ExporterPolls(redis, prefix=prefix),
             process_notes=ProcessNotes(redis, prefix=prefix),
             archivers=ArchiverNotes(redis, prefix=prefix),
             sessions=Sessions(redis, prefix=prefix),
@@ -137,6 +139,7 @@ def fill_every_family(stores, driver):
     stores.last_backup.note_success()
     stores.process_notes.note(OWNER, "archive")
     stores.archivers.renew(ArchiverNote(process=OWNER, identity=2, location="archive"))
+    stores.polls.note()
     stores.versions.note_file(OWNER, OWNER)
     stores.inbox_deletions.add(OWNER, [OWNER], keep=600)
     stores.inbox_deletions.begin(OWNER, keep=600)

@@ -4,6 +4,8 @@ import json
 import re
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from functools import cache
+from importlib.metadata import version
 from typing import Any, Final
 
 from notify.core.exact_json import compact_json
@@ -141,14 +143,19 @@ def _data(text: str, trusted: Collection[str] | None) -> Any:
         raise ValueError(f"is {error}") from None
 
 
+@cache
+def _inlining_options() -> dict[str, Any]:
+    """Keeps links unread, and the rules that have no inline form, such as @media and :hover."""
+    if version("css-inline").startswith("0."):
+        return {"keep_style_tags": True, "keep_link_tags": True, "load_remote_stylesheets": False}
+    return {"keep_uninlined_css": "all", "link_tags": "keep"}
+
+
 def _with_inlined_css(html: str) -> str:
     """Copies the rules of ``<style>`` into ``style`` attributes. It reads no file and no URL."""
     import css_inline
 
     try:
-        # The style elements stay, because @media and :hover have no inline form.
-        return css_inline.inline(
-            html, keep_style_tags=True, keep_link_tags=True, load_remote_stylesheets=False
-        )
+        return css_inline.inline(html, **_inlining_options())
     except css_inline.InlineError as error:
         raise ValueError(f"its CSS cannot be inlined: {error}") from None

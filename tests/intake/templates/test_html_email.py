@@ -89,7 +89,7 @@ def test_css_is_inlined_on_request(tmp_path):
     )
     assert "<p>A &amp; B. Li</p>" in email(tmp_path, text, "").html
     inlined = email(tmp_path, text, "inline_css = true").html
-    assert '<p style="color: red;">A &amp; B. Li</p>' in inlined
+    assert '<p style="color: red">A &amp; B. Li</p>' in inlined.replace(';"', '"')
     assert "@media (max-width: 600px)" in inlined
     assert "<!--[if mso]><b>A &amp; B. Li</b><![endif]-->" in inlined
 

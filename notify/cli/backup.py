@@ -23,15 +23,8 @@ def _print_mark(context: click.Context, _option: click.Parameter, wanted: bool) 
         context.exit()
 
 
-def _check_archive(context: click.Context, _option: click.Parameter, wanted: bool) -> None:
-    if wanted:
-        with errors_as_exit_codes():
-            check_archive(load_settings(), new_archive=context.params["new_archive"])
-        context.exit()
-
-
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
-@click.argument("directory", type=_DIRECTORY)
+@click.argument("directory", type=_DIRECTORY, required=False)
 @click.option("--keys", type=_DIRECTORY, help="Write the encryption keys to this other directory.")
 @click.option(
     "--keep",
@@ -55,7 +48,6 @@ def _check_archive(context: click.Context, _option: click.Parameter, wanted: boo
 @click.option(
     "--new-archive",
     is_flag=True,
-    is_eager=True,
     help="Accept an archive that was emptied or replaced since the last backup.",
 )
 @click.option(
@@ -73,19 +65,23 @@ def _check_archive(context: click.Context, _option: click.Parameter, wanted: boo
 )
 @click.option(
     "--check-archive",
+    "only_check",
     is_flag=True,
-    expose_value=False,
-    callback=_check_archive,
     help="Only fail if the archive was emptied or replaced since the last such check.",
 )
-def backup(**options: Any) -> None:
+def backup(only_check: bool, **options: Any) -> None:
     """Back up Redis, the schedules, the archive and the configuration while Notify runs.
 
     Each backup is a new folder in DIRECTORY, and DIRECTORY/latest links to the last complete one.
     It contains passwords and personal data, but no encryption key. To restore it, see
     "notify runbook restore-from-backup".
     """
+    if only_check == (options["directory"] is not None):
+        raise click.UsageError("give either DIRECTORY, or --check-archive, which takes no backup")
     with errors_as_exit_codes():
+        if only_check:
+            check_archive(load_settings(), new_archive=options["new_archive"])
+            return
         folder = take_backup(BackupRequest(config=settings_directory(), **options), warn)
     echo(f"{folder}: {', '.join(sorted(each.name for each in folder.iterdir()))}")
 

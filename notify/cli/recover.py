@@ -24,7 +24,7 @@ _SUMMARIES: Final = {
     RepairAction.RESTORE_FACT: "Changes to restore from the archive to Redis",
     RepairAction.RESTORE_RESULT: "Results to restore from the archive to the ledger",
     RepairAction.RESTORE_SCHEDULE: "Schedules to restore from this host's copy",
-    RepairAction.CHECK_COPY: "Copies of the schedules that were not applied in full",
+    RepairAction.CHECK_COPY: "Problems with this host's copy of the schedules",
     RepairAction.DROP_FINISHED: "Schedules and digests to drop, because they have finished",
     RepairAction.DROP_STOPPED: "Schedules and digests to drop, because somebody stopped them",
     RepairAction.ADVANCE_SCHEDULE: "Schedules to advance past finished occurrences",

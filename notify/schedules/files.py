@@ -9,7 +9,7 @@ copy has count as lost, until the copy is applied.
 import json
 import socket
 import uuid
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -146,6 +146,8 @@ def apply(schedules: Schedules, differences: Sequence[Difference]) -> list[str]:
 # releases.
 _DATED: Final = "t"
 _Row = tuple[str, Mapping[str, Any], str]
+OnDamage = Callable[[str], None]
+"""Is told of each line of a copy that cannot be read, and is then skipped."""
 
 
 def copy_path(settings: Settings) -> Path:
@@ -194,11 +196,15 @@ def plan_restoration(
     schedules: Schedules, path: Path, file: BinaryIO, *, with_removed: bool = False
 ) -> Restoration:
     """Compares a copy with Redis. Raises ``InvalidInput``."""
+
+    def refuse(problem: str) -> None:
+        raise InvalidInput(f"{path}: {problem}") from None
+
     head = file.readline()
     found = Restoration(path, _stamp_in(head), with_removed=with_removed)
     lines, with_edits = chain([head] if head else (), file), _is_ahead(schedules, found.stamp or "")
     seen = set[str]()
-    for entries in _newer(schedules, path, _read_copy(path, lines), with_edits=with_edits):
+    for entries in _newer(schedules, _read_copy(lines, refuse), refuse, with_edits=with_edits):
         stops, kept = schedules.stops(entries), []
         if with_removed:
             stops.facts.update({each.name: {} for each in entries})
@@ -227,20 +233,26 @@ def restore(schedules: Schedules, planned: Restoration) -> list[str]:
     return [name for name, done in zip(planned.entries.names, written, strict=True) if not done]
 
 
-def unknown_copy(schedules: Schedules, file: BinaryIO) -> tuple[str, datetime] | None:
-    """Returns a copy's stamp and time, if Redis has lost its note of that copy."""
-    head = file.readline()
-    with translated(schedules.redis):
-        known = schedules.redis.hvals(_stamps_key(schedules))
-    if (stamp := _stamp_in(head)) is None or stamp in known:
+def read_head(file: BinaryIO) -> tuple[str, datetime] | None:
+    """Returns a copy's stamp and time, unless its first line is missing or damaged."""
+    if (stamp := _stamp_in(head := file.readline())) is None:
         return None
     return stamp, read_time(read_json(head).get("at")) or EPOCH
 
 
-def lacking(schedules: Schedules, path: Path, file: BinaryIO, stamp: str) -> Iterator[list[Entry]]:
-    """Yields pages of a copy's entries that Redis lacks. Raises ``InvalidInput``."""
+def knows_copy(schedules: Schedules, stamp: str) -> bool:
+    """Whether Redis still has its note of a copy, and so everything that the copy has."""
+    with translated(schedules.redis):
+        return stamp in schedules.redis.hvals(_stamps_key(schedules))
+
+
+def lacking(
+    schedules: Schedules, file: BinaryIO, stamp: str, on_damage: OnDamage
+) -> Iterator[list[Entry]]:
+    """Yields pages of a copy's entries that Redis lacks."""
     file.seek(0)
-    return _newer(schedules, path, _read_copy(path, file), with_edits=_is_ahead(schedules, stamp))
+    rows = _read_copy(file, on_damage)
+    return _newer(schedules, rows, on_damage, with_edits=_is_ahead(schedules, stamp))
 
 
 def note_copy(schedules: Schedules, path: Path, stamp: str) -> None:
@@ -257,7 +269,7 @@ def _is_ahead(schedules: Schedules, stamp: str) -> bool:
 
 
 def _newer(
-    schedules: Schedules, path: Path, rows: Iterable[_Row], *, with_edits: bool = False
+    schedules: Schedules, rows: Iterable[_Row], on_damage: OnDamage, *, with_edits: bool = False
 ) -> Iterator[list[Entry]]:
     """Yields pages of the copy's entries that Redis lacks, or has with an earlier watermark.
 
@@ -278,7 +290,7 @@ def _newer(
                     page.append(entry.evolve(schedule, position))
             except (ValueError, TypeError, KeyError, AttributeError):
                 if entry.score is None:
-                    raise InvalidInput(f"{path}: {name}: is not a readable schedule") from None
+                    on_damage(f"{name}: is not a readable schedule")
         yield page
 
 
@@ -308,32 +320,41 @@ def lost_by_page(schedules: Schedules) -> Iterator[int]:
 
 def count_lost_since(schedules: Schedules, path: Path, file: BinaryIO) -> int:
     """Counts the schedules that Redis has lost since this copy; 0 if the file is no copy."""
+    if _stamp_in(file.readline()) is None:
+        return 0
+    file.seek(0)
     return sum(_lost_since(schedules, path, file))
 
 
 def _lost_since(schedules: Schedules, path: Path, file: BinaryIO) -> Iterator[int]:
+    """Counts by page. A damaged line counts too, so that no export replaces the copy unasked."""
+
     def known_stamp() -> object:
         with translated(schedules.redis):
             stamps = schedules.redis.hgetall(_stamps_key(schedules))
         # The host may have been renamed, or the copy moved.
         return stamp if stamp in stamps.values() else stamps.get(_stamp_field(path))
 
-    if (stamp := _stamp_in(file.readline())) is None or (known := known_stamp()) == stamp:
+    stamp, damaged = _stamp_in(file.readline()), list[str]()
+    # If the stamp itself is damaged, only an emptied Redis can be recognized.
+    if (known := known_stamp()) and stamp in (known, None):
         return
     file.seek(0)
-    for rows in chunks(_read_copy(path, file)):
+    for rows in chunks(_read_copy(file, damaged.append)):
         if known_stamp() != known:  # An export or a restore has just finished.
             return
         with translated(schedules.redis):
             keys = [schedules.prefix + name for name, _, _ in rows]
             scores = schedules.redis.zmscore(schedules.due_key, keys)
         missing = (row for row, score in zip(rows, scores, strict=True) if score is None)
-        entries = [*chain.from_iterable(_newer(schedules, path, missing))]
+        entries = [*chain.from_iterable(_newer(schedules, missing, damaged.append))]
         stops = schedules.stops(entries)
         yield sum(not each.meta and each.after(stops)[0].score is not None for each in entries)
+    if damaged:
+        yield len(damaged)
 
 
-def _read_copy(path: Path, lines: Iterable[bytes]) -> Iterator[_Row]:
+def _read_copy(lines: Iterable[bytes], on_damage: OnDamage) -> Iterator[_Row]:
     """Yields the name, the values and the meta of each schedule in the copy."""
     for number, line in enumerate(lines, 1):
         try:
@@ -341,8 +362,7 @@ def _read_copy(path: Path, lines: Iterable[bytes]) -> Iterator[_Row]:
             if "copy" not in values:
                 yield values["schedule"]["name"], values["schedule"], values["meta"]
         except (ValueError, KeyError, TypeError):
-            problem = "is not a line from notify schedule export"
-            raise InvalidInput(f"{path}: line {number}: {problem}") from None
+            on_damage(f"line {number}: is not a line from notify schedule export")
 
 
 def _stamps_key(schedules: Schedules) -> str:

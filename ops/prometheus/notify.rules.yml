@@ -485,7 +485,7 @@ groups:
         annotations:
           summary: "Redis has lost {{ $value }} schedules"
           description: >-
-            They no longer fire. On the beat's host, run: notify recover --yes
+            They no longer fire. On each host with a beat, run: notify recover --yes
           runbook_url: "{{ $externalURL }}/user/notify/redis-restore.md"
 
       # A ticket, because sending continues and a duplicate cannot be taken back. The two rules above

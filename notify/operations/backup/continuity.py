@@ -9,6 +9,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final, Self
 
+from notify.archive import migrations
 from notify.archive.database import Database
 from notify.archive.inventory import has_history
 from notify.archive.meta import meta_rows
@@ -31,6 +32,8 @@ class ArchiveSummary:
     def of(cls, url: str) -> Self:
         """Summarizes the archive at this URL. Raises ``StoreUnavailable``."""
         with closing(Database(url)) as archive, archive.reading() as connection:
+            if migrations.version(connection) is None:
+                return cls()
             numbers = meta_rows(connection)
             return cls(
                 identity=numbers.get(IDENTITY, 0),

@@ -16,6 +16,7 @@ from typing import Final
 from notify.config import Settings, load_settings, state_directory
 from notify.config.folders import private_file
 from notify.config.platform import sqlite_file
+from notify.directory.restore.watch import HOLD_REMEDY
 from notify.errors import LedgerUnavailable, NotifyError, UsageError
 from notify.operations.backup.continuity import ArchiveSummary
 from notify.operations.backup.files import SiteFiles
@@ -114,7 +115,7 @@ def _unfinished_folder(directory: Path) -> Iterator[Path]:
 def _copy_schedules(settings: Settings, folder: Path, warn: Callable[[str], None]) -> None:
     with Schedules(settings) as schedules:
         if lost := count_lost(schedules):
-            warn(f"the backup lacks {lost} schedules that Redis has lost: notify runbook schedules")
+            warn(f"the backup lacks {lost} schedules that Redis has lost; run: {HOLD_REMEDY}")
         final = folder.with_name(LATEST) / SCHEDULES
         _, unreadable = write_copy(schedules, final, private_file(folder / SCHEDULES))
     if unreadable:

@@ -21,7 +21,7 @@ class RepairAction(StrEnum):
     RESTORE_SCHEDULE = "restore_schedule"
     """Redis gets back a schedule, or its later version, from this host's copy."""
     CHECK_COPY = "check_copy"
-    """Nothing is changed: this host's copy of the schedules is damaged, or too old to trust."""
+    """This host's copy of the schedules, or one line of it, is damaged or too old to apply."""
     DROP_FINISHED = "drop_finished"
     """A restored ``send_at`` or digest is dropped, because the archive shows it as finished."""
     DROP_STOPPED = "drop_stopped"

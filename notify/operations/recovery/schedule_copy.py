@@ -9,7 +9,6 @@ from typing import BinaryIO
 
 from notify.core.times import utc
 from notify.directory.facts import KEPT_SECONDS
-from notify.errors import InvalidInput
 from notify.operations.directory.restore import needs_restore
 from notify.operations.recovery.evidence import LossEvidence
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
@@ -26,6 +25,7 @@ class ScheduleCopy:
         self._stores = evidence.stores
         self._now = evidence.now.astimezone(UTC)
         self._path = files.copy_path(evidence.stores.settings)
+        self._is_after_restore = evidence.has_redis_lost or evidence.has_unreviewed_loss
         self._apply = apply
         self._examined = examined
         self.names = set[str]()
@@ -39,23 +39,28 @@ class ScheduleCopy:
             return
         except OSError as error:
             yield self._unusable(f"it cannot be read: {error.strerror}")
-        except InvalidInput as error:
-            yield self._unusable(str(error))
 
     def _unusable(self, reason: str) -> Repair:
         return Repair(RepairAction.CHECK_COPY, str(self._path), reason)
 
     def _restore(self, schedules: Schedules, file: BinaryIO) -> Iterator[Repair]:
-        if not (unknown := files.unknown_copy(schedules, file)):
+        if not (head := files.read_head(file)):
+            if self._is_after_restore or files.count_lost(schedules, at_most=1):
+                yield self._unusable("it is empty, or its first line is damaged")
             return
-        stamp, made_at = unknown
+        stamp, made_at = head
+        if files.knows_copy(schedules, stamp):
+            return
         if self._now - made_at > timedelta(seconds=KEPT_SECONDS):
             if files.count_lost(schedules, at_most=1):
                 forgotten = "and removals and erasures of that age are forgotten"
                 yield self._unusable(f"it is from {utc(made_at)} UTC, {forgotten}")
             return
-        is_behind = needs_restore(self._stores)
-        for entries in files.lacking(schedules, self._path, file, stamp):
+        purged_until = self._now - timedelta(seconds=self._stores.settings.archive.keep_sent)
+        if self._apply and max(made_at, schedules.uncovered_until()) < purged_until:
+            schedules.note_uncovered(purged_until)
+        is_behind, damaged = needs_restore(self._stores), list[str]()
+        for entries in files.lacking(schedules, file, stamp, damaged.append):
             new = [each for each in entries if each.name not in self.names]
             verdicts = judge_entries(new, schedules, self._stores, is_behind=is_behind)
             page = [each for each in verdicts if _changes_redis(each)]
@@ -65,6 +70,7 @@ class ScheduleCopy:
             yield from map(_repair, page)
             yield from due_among([e for e in page if e.entry.score is not None], self._now)
             self._examined(len(entries))
+        yield from map(self._unusable, damaged)
         if self._apply:
             files.note_copy(schedules, self._path, stamp)
 

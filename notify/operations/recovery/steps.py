@@ -35,6 +35,8 @@ def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Ite
     if apply:
         note_uncovered(evidence)
         evidence = keep(evidence)
+    # A loss during this recovery needs another one.
+    last_loss = stores.ledger.health().intact_since or evidence.now
     has_lost = bool(evidence.queues) or evidence.has_redis_lost
     copy = ScheduleCopy(evidence, apply=apply, examined=examined)
     for repair in _repairs(evidence, copy, apply, examined):
@@ -51,7 +53,7 @@ def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Ite
     if apply and evidence.queues.times:
         stores.queue_losses.forget(evidence.queues)
     if apply and (evidence.has_redis_lost or evidence.has_unreviewed_loss):
-        stores.ledger.restore.review_losses(stores.ledger.health().intact_since or evidence.now)
+        stores.ledger.restore.review_losses(last_loss)
     for suspect in PossibleLosses(evidence, examined):
         yield Repair(RepairAction.POSSIBLY_LOST, suspect.id, suspect.queues[0])
 
@@ -142,11 +144,17 @@ def caveats(evidence: LossEvidence) -> Iterator[str]:
             " Look them up at the provider."
         )
     path = copy_path(evidence.stores.settings)
-    if (evidence.has_redis_lost or evidence.has_unreviewed_loss) and not os.access(path, os.F_OK):
+    is_after_restore = evidence.has_redis_lost or evidence.has_unreviewed_loss
+    if is_after_restore and os.access(path, os.F_OK):
+        yield (
+            "Schedules and send_at notifications that were added, edited or resumed after the last"
+            " export may be lost, and are not listed."
+        )
+    elif is_after_restore:
         yield (
             f"No copy of the schedules was found at {path}, so none was restored. If you use"
-            " schedules or send_at, repeat this command on a host with a beat, or put the backup's"
-            f" {path.name} there first."
+            " schedules or send_at, repeat this command on each host with a beat, or put the"
+            f" backup's {path.name} there first."
         )
     if evidence.has_redis_lost:
         yield (

@@ -305,7 +305,7 @@ def test_an_archive_that_lost_its_content_displaces_no_backup(store, monkeypatch
         connection.exec_driver_sql("INSERT INTO meta VALUES ('identity', 7) ON CONFLICT DO NOTHING")
     back_up()
     monkeypatch.setattr("notify.operations.backup.taking.state_directory", lambda _: Path("state"))
-    assert check_archive() == 0
+    assert (check_archive(), check_archive("backups")) == (0, 2)
     if loss == "after a backup by 0.5":
         Path("backups/.archive.json").unlink()
         with Stores(load_settings()) as stores:

@@ -253,6 +253,8 @@ def test_recover_leaves_the_copy_alone_on_a_healthy_site(site, rig):
         ("missing", "No copy of the schedules was found"),
         ("a folder", "it cannot be read"),
         ("cut off", "line 2"),
+        ("empty", "it is empty"),
+        ("no stamp", "its first line is damaged"),
         ("old", "erasures of that age are forgotten"),
     ],
 )
@@ -268,11 +270,46 @@ def test_recover_says_why_it_applied_no_copy_and_ends_the_hold(site, rig, fault,
         path.mkdir()
     elif fault == "cut off":
         path.write_text(f"{head}\n{line[:40]}")
+    elif fault == "empty":
+        path.touch()
+    elif fault == "no stamp":
+        path.write_text(f"xx{head}\n{line}\n")
     elif fault == "old":
         head = json.dumps(json.loads(head) | {"at": "2020-01-01T00:00:00+00:00"})
         path.write_text(f"{head}\n{line}\n")
     site.restore_redis({})
     site.ledger.restore.hold()
+    assert bool(count_lost(rig.schedules)) == (fault in ("cut off", "no stamp", "old"))
 
     assert words in site.cli("recover --yes")
     assert (rig.schedules.names(), site.ledger.restore.state().waiting) == ([], False)
+
+
+@on_sqlite
+def test_a_damaged_line_costs_only_its_own_schedule(site, rig):
+    for name in "abc":
+        rig.put(name)
+    site.cli("schedule export")
+    path = copy_path(site.settings)
+    path.write_bytes(path.read_bytes()[:-30])
+    site.restore_redis({})
+    assert count_lost(rig.schedules) == 3
+    assert "--force" in site.run("schedule", "export").err
+    assert sorted(site.recover().values()) == ["check_copy", *["restore_schedule"] * 2]
+
+
+@on_sqlite
+def test_what_an_old_copy_brings_back_is_unknown_if_its_record_would_be_purged(site, rig):
+    now, day = datetime.now(UTC), 24 * HOUR
+    for name, days in (("purged", 9), ("recent", 2)):
+        rig.put(name, since=11 * day, origin="once", at=now - days * day)
+    site.cli("schedule export")
+    path = copy_path(site.settings)
+    head, rest = path.read_text().split("\n", 1)
+    head = json.dumps(json.loads(head) | {"at": (now - 10 * day).isoformat()})
+    path.write_text(f"{head}\n{rest}")
+    site.restore_redis({})
+    site.recover()
+    assert fire(rig) == []
+    reasons = {each.id: each.reason for each in rig.broker.letters}
+    assert reasons == {"purged": "unknown_outcome", "recent": "expired"}

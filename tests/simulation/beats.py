@@ -111,6 +111,7 @@ class BeatSite(Site):
     def _threads(self):
         """These threads matter only after a restore or an upgrade."""
         return super()._threads() | {
+            "notify.schedules.entry_store.ArchiveProbe": _ignore,
             "notify.schedules.entry_store.notice_loss": _ignore,
             "notify.compat.schedules.takeover.BeatTakeover.is_due": False,
         }

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from sqlalchemy import text
 
-from notify.archiver import consent as archiver
+from notify.archiver import changes as archiver
 from notify.core.changes import person_subject, suppression_subject
 from notify.core.person import person_key
 from notify.directory.people import PersonUpdate

@@ -1,4 +1,4 @@
-"""Reads how far the archive has come, without loading its libraries, which take much memory."""
+"""Reads how far the archive has come, for a process that must also work without it."""
 
 import json
 import subprocess
@@ -46,22 +46,32 @@ class ArchiveProbe:
     """Reads the archive once, in a thread, because a dead disk or server could hang the caller.
 
     The constructor waits for a few seconds. A later answer still replaces ``result``.
+
+    ``in_child`` keeps PostgreSQL's libraries out of this process's memory. The beat must not use
+    it: it probes whenever it has taken its lock, which a child's start can outlast on a busy host.
     """
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, *, in_child: bool = False) -> None:
         self.url = url
+        self._in_child = in_child
         self.result = _SILENT
         self._connecting = threading.Event()
         reader = threading.Thread(target=self._read, name="archive probe", daemon=True)
         reader.start()
-        # On a busy host, the child's imports alone take longer than the timeout.
+        # On a busy host, the imports alone take longer than the timeout.
         self._connecting.wait(_CHILD_TIMEOUT)
         reader.join(_TIMEOUT)
 
     def _read(self) -> None:
         try:
-            file = sqlite_file(self.url)
-            self.result = self._read_sqlite(file) if file else self._read_in_child()
+            if file := sqlite_file(self.url):
+                self.result = self._read_sqlite(file)
+            elif self._in_child:
+                self.result = self._read_in_child()
+            else:
+                _load_libraries()
+                self._connecting.set()
+                self.result = _read_postgresql(self.url)
         except (OSError, ValueError, subprocess.SubprocessError) as error:
             self.result = ArchiveProgress(problem=f"the archive cannot be read: {error}")
         finally:
@@ -100,20 +110,26 @@ class ArchiveProbe:
 
 def print_progress() -> None:
     """The child's program. It reads the URL from standard input, because of the password."""
-    from notify.archive.database import Database
-
-    with suppress(ImportError):  # A missing library is reported by the query.
-        for name in ("sqlalchemy.dialects.postgresql", "psycopg"):
-            import_module(name)
+    _load_libraries()
     sys.stdout.write("loaded\n")
     sys.stdout.flush()
-    url = sys.stdin.buffer.read().decode()
+    json.dump(asdict(_read_postgresql(sys.stdin.buffer.read().decode())), sys.stdout)
+
+
+def _load_libraries() -> None:
+    with suppress(ImportError):  # A missing library is reported by the query.
+        for name in ("notify.archive.database", "sqlalchemy.dialects.postgresql", "psycopg"):
+            import_module(name)
+
+
+def _read_postgresql(url: str) -> ArchiveProgress:
+    from notify.archive.database import Database
+
     try:
         with closing(Database(url)) as archive, archive.reading() as connection:
-            found = _query(connection.exec_driver_sql, "SELECT count(to_regclass('meta'))")
+            return _query(connection.exec_driver_sql, "SELECT count(to_regclass('meta'))")
     except NotifyError as error:
-        found = ArchiveProgress(problem=str(error))
-    json.dump(asdict(found), sys.stdout)
+        return ArchiveProgress(problem=str(error))
 
 
 def _query(execute: Callable[[str], Any], exists: str) -> ArchiveProgress:

@@ -21,7 +21,7 @@ _FIRST_LOOK_TIMEOUT: Final = 2.0
 
 def start_watching(stores: Stores, jobs: Jobs, stop: threading.Event) -> None:
     """Starts the job, and waits for its first look."""
-    probe, looked = ArchiveProbe(stores.settings.archive.url), threading.Event()
+    probe, looked = ArchiveProbe(stores.settings.archive.url, in_child=True), threading.Event()
     compared: ArchiveProgress | None = None
 
     def look() -> None:

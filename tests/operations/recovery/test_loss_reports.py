@@ -1,7 +1,9 @@
 """What is said about a restore, and when that ends."""
 
+import json
 import logging
 from contextlib import closing
+from dataclasses import asdict
 from datetime import UTC, datetime
 
 import pytest
@@ -78,8 +80,10 @@ def test_a_worker_that_was_idle_does_not_report_a_recovered_loss_again(site, ala
 
 
 def start(site, url):
+    probe = ArchiveProbe(url, in_child=True)
+    assert json.dumps(asdict(probe.result)) == json.dumps(asdict(ArchiveProbe(url).result))
     with Stores(site.settings) as new:
-        notice_loss(ArchiveProbe(url), new.change_sync, new.ledger, new.archivers)
+        notice_loss(probe, new.change_sync, new.ledger, new.archivers)
         return new.ledger.restore.waiting
 
 

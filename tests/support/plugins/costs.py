@@ -19,8 +19,8 @@ _QUICK = 0.05
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
-def descendants_time():
-    """The CPU seconds of this process's descendants, both running and ended."""
+def descendants_time(*, with_ended=True):
+    """The CPU seconds of this process's children and their descendants."""
     children = defaultdict(list)
     for pid in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208
         with suppress(OSError):
@@ -31,13 +31,13 @@ def descendants_time():
         return sum(used + below(pid) for pid, used in children[parent])
 
     ended = os.times()
-    return below(os.getpid()) + ended.children_user + ended.children_system
+    return below(os.getpid()) + (ended.children_user + ended.children_system if with_ended else 0)
 
 
 class Costs:
     def __init__(self, path):
         self._path = path
-        self._descendants = 0.0
+        self._descendants = self._workers = 0.0
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item):
@@ -51,9 +51,18 @@ class Costs:
         self._write(test=item.nodeid, cpu=round(used, 4), elapsed=round(elapsed, 3), marks=marks)
         return result
 
+    def pytest_sessionfinish(self, session):
+        """A worker reports its own total, because its fork server outlives it."""
+        if hasattr(session.config, "workeroutput"):
+            session.config.workeroutput["cpu"] = time.process_time() + descendants_time()
+
+    def pytest_testnodedown(self, node):
+        self._workers += getattr(node, "workeroutput", {}).get("cpu", 0)
+
     def pytest_terminal_summary(self, terminalreporter, config):
         if not hasattr(config, "workerinput"):
-            total = round(time.process_time() + descendants_time(), 1)
+            others = self._workers + descendants_time(with_ended=not self._workers)
+            total = round(time.process_time() + others, 1)
             self._write(total=total)
             terminalreporter.write_line(f"{total} CPU seconds; see {self._path}")
 

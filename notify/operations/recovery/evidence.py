@@ -68,6 +68,11 @@ class LossEvidence:
         return with_queues or bool(self.restored) or self.wait.is_held
 
     @property
+    def is_after_restore(self) -> bool:
+        """Whether Redis has lost data since the last recovery, even if its hold has ended."""
+        return self.has_redis_lost or self.has_unreviewed_loss
+
+    @property
     def horizon(self) -> datetime:
         """The start of the longest retention. The ledger has forgotten what last changed
         earlier."""

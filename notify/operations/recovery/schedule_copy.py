@@ -25,7 +25,7 @@ class ScheduleCopy:
         self._stores = evidence.stores
         self._now = evidence.now.astimezone(UTC)
         self._path = files.copy_path(evidence.stores.settings)
-        self._is_after_restore = evidence.has_redis_lost or evidence.has_unreviewed_loss
+        self._is_after_restore = evidence.is_after_restore
         self._apply = apply
         self._examined = examined
         self.names = set[str]()

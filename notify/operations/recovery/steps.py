@@ -52,7 +52,7 @@ def recover(evidence: LossEvidence, *, apply: bool, examined: OnExamined) -> Ite
     yield from restore_erasure_notes(evidence, apply=apply, examined=examined)
     if apply and evidence.queues.times:
         stores.queue_losses.forget(evidence.queues)
-    if apply and (evidence.has_redis_lost or evidence.has_unreviewed_loss):
+    if apply and evidence.is_after_restore:
         stores.ledger.restore.review_losses(last_loss)
     for suspect in PossibleLosses(evidence, examined):
         yield Repair(RepairAction.POSSIBLY_LOST, suspect.id, suspect.queues[0])
@@ -144,13 +144,12 @@ def caveats(evidence: LossEvidence) -> Iterator[str]:
             " Look them up at the provider."
         )
     path = copy_path(evidence.stores.settings)
-    is_after_restore = evidence.has_redis_lost or evidence.has_unreviewed_loss
-    if is_after_restore and os.access(path, os.F_OK):
+    if evidence.is_after_restore and os.access(path, os.F_OK):
         yield (
             "Schedules and send_at notifications that were added, edited or resumed after the last"
             " export may be lost, and are not listed."
         )
-    elif is_after_restore:
+    elif evidence.is_after_restore:
         yield (
             f"No copy of the schedules was found at {path}, so none was restored. If you use"
             " schedules or send_at, repeat this command on each host with a beat, or put the"

@@ -8,7 +8,6 @@ import pytest
 from notify.testing.sandbox import Answer
 from tests.compat import old_config, surface
 from tests.compat.surface import names, outputs
-from tests.support.manual import merged_alerts
 
 RELEASES = ["4202b41", "fb34684", "f1eb9325", "f73721ff", "e0a0585f", "0d6b91f8"]
 # tests/README.md says how to take the snapshot of a new release.
@@ -52,12 +51,7 @@ def todays_names():
 @pytest.mark.promise
 @pytest.mark.parametrize("release", RELEASES)
 def test_names_parameters_keys_routes_and_metrics_are_kept(release, todays_names, tmp_path):
-    merged = {
-        f"alert {old}"
-        for old, new in merged_alerts().items()
-        if f"alert {new.partition('/')[0]}" in todays_names
-    }
-    lost = [line for line in losses(release, "names", todays_names) if line not in merged]
+    lost = losses(release, "names", todays_names)
     if release == "4202b41":
         # These keys are in no model, because the loader translates them.
         assert old_config.load(tmp_path).problems == []

@@ -457,14 +457,20 @@ def flood(stage: Stage) -> None:
 
 
 def letters_die(stage: Stage) -> list[str]:
-    stage.hook("refused", Answer(status=400), count=30)
+    def many_are_reported() -> bool:
+        """The shortened window can miss a single burst, if scrapes time out or sends are slow."""
+        stage.hook("refused", Answer(status=400), count=30)
+        time.sleep(3)
+        return "NotifyDeadLetters/many" in stage.witness.seen
+
+    eventually(many_are_reported, "a ticket about dead letters", 60)
     stage.hook("lost", Answer(reset="after"), count=8)
     url = f"{stage.deployment.sandbox.http_url}/hook/one"
     one = Notification(channel="webhook", recipient=url, data=1, id="same")
     stage.deployment.send(one)
     stage.deployment.until_sent("same")
     stage.deployment.send(one.evolve(data=2))
-    return ["NotifyDeadLetters/many", "NotifyUnknownOutcomes", "NotifyDeadLetters/unexpected"]
+    return ["NotifyUnknownOutcomes", "NotifyDeadLetters/unexpected"]
 
 
 def a_worker_is_killed(stage: Stage) -> list[str]:

@@ -44,7 +44,12 @@ def alerts_of(text: str) -> dict[str, list[str]]:
 
 
 def condition_of(labels: Mapping[str, str]) -> str:
-    """The alert's name, followed by ``/problem`` if it has that label."""
+    """The alert's name, followed by ``/problem`` if it has that label.
+
+    The inhibitor only copies the label from its cause.
+    """
+    if labels["alertname"] == "NotifyInhibitor":
+        return labels["alertname"]
     return f"{labels['alertname']}/{labels.get('problem', '')}".rstrip("/")
 
 

@@ -3,7 +3,8 @@
 Inbox items are purged by age too, if the caller gives ``keep_inbox``, in seconds.
 
 The archiver does this in a background thread, which takes turns with its other writers. Several
-archivers may purge at once: each deletes what it still finds.
+archivers may purge at once: each deletes what it still finds, and ``archive.writers`` of them
+divide the records among themselves.
 """
 
 import logging

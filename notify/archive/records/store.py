@@ -2,43 +2,33 @@
 
 import json
 from collections.abc import Callable, Collection, Iterable, Sequence
-from datetime import datetime, timedelta
-from itertools import product
-from typing import Final
+from datetime import datetime
 
-from sqlalchemy import Connection, delete, func, select, tuple_, update
+from sqlalchemy import Connection, delete, select, tuple_, update
 
 from notify.archive.callbacks import OUTBOXES
 from notify.archive.columns import clean
 from notify.archive.database import Database, among
 from notify.archive.receipts import DueReceipt, receipt_from_row
 from notify.archive.records import digest_items, sums
-from notify.archive.records.digest_items import has_no_needed_link
-from notify.archive.records.rows import STATES, record_from_row
+from notify.archive.records.purging import purge_records
+from notify.archive.records.rows import record_from_row
 from notify.archive.records.search import RecordFilter, RecordPage, find_records
 from notify.archive.records.sums import ActivityCount, ApplicationCount, DeliveryCount, Periods
 from notify.archive.records.turns import write_in_turns
 from notify.archive.records.writing import (
-    delete_records,
     lock_records,
     receipts_by_partition,
     save_receipts,
     save_records,
 )
-from notify.archive.schema import CALLBACKS, DEAD_LETTERS, NOTIFICATIONS, RECEIPTS
+from notify.archive.schema import CALLBACKS, NOTIFICATIONS, RECEIPTS
 from notify.core.callbacks import CallbackEvent
 from notify.core.changes import OPTED_OUT
-from notify.core.channels import CHANNELS
-from notify.core.partitions import partition_of
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.settlement import apply_receipt
 from notify.core.times import instant, micros
-
-# A purge takes turns with the archiver, so its batch must be larger than the archiver's largest.
-PURGE_BATCH: Final = 5000
-# How much longer an item is kept while it waits for its digest.
-_PENDING_ITEMS: Final = timedelta(days=31)
 
 
 class RecordStore(Database):
@@ -220,45 +210,7 @@ class RecordStore(Database):
         An id stays as long as it has a dead letter, which would otherwise look as if it had never
         been sent again. So does an item while its digest has a dead letter or an inbox item,
         or no outcome yet.
-        ``stop`` is called between two transactions, as in ``DeadLetterStore.purge``.
+        ``stop`` is called between two transactions, as in ``DeadLetterStore.purge``. On
+        PostgreSQL, up to ``writers`` simultaneous purges divide the records among themselves.
         """
-        with self.writing() as connection:
-            sums.purge_sums(connection, before)
-        columns, deleted = NOTIFICATIONS.c, 0
-        expired = select(columns.id, columns.created_at).where(
-            columns.latest,
-            columns.created_at < micros(before),
-            columns.changed_at < micros(before),
-            select(func.count()).where(DEAD_LETTERS.c.id == columns.id).scalar_subquery() == 0,
-            has_no_needed_link(),
-            columns.digest.is_(None)
-            | columns.result.is_distinct_from(str(Result.PENDING))
-            | (columns.changed_at < micros(before - _PENDING_ITEMS)),
-        )
-        writers = writers if self.dialect == "postgresql" else 1
-        size = PURGE_BATCH * writers  # A page is divided among so many transactions.
-        for state, channel in product(STATES, CHANNELS):
-            query = expired.where(columns.state == state, columns.channel == channel)
-            page = query = query.order_by(columns.created_at).limit(size)
-            while True:
-                with self.reading() as connection:
-                    rows = connection.execute(page).all()
-                if not rows:
-                    break
-                deleted += self._delete_unchanged([row.id for row in rows], before, writers)
-                if stop():
-                    return deleted
-                page = query.where(columns.created_at >= rows[-1].created_at)
-        return deleted
-
-    def _delete_unchanged(self, ids: Sequence[str], before: datetime, writers: int) -> int:
-        unchanged = NOTIFICATIONS.c.changed_at < micros(before)
-        if writers == 1:
-            with self.writing() as connection:
-                return delete_records(connection, ids, unchanged)
-        numbers = {id: partition_of(id) for id in ids}
-
-        def delete_own(connection: Connection, own: Collection[int]) -> int:
-            return delete_records(connection, [id for id in ids if numbers[id] in own], unchanged)
-
-        return sum(write_in_turns(self, {*numbers.values()}, writers, delete_own, numbered=False))
+        return purge_records(self, before, stop, writers)

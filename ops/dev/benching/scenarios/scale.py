@@ -95,14 +95,17 @@ def _spent(
 
 
 class _Writer(RecordStore):
-    """One of ``writers``, for one thread. It adds up its CPU time and that of its connection."""
+    """One of ``writers``, for one thread. It adds up its CPU time and that of its connections."""
 
     def __init__(self, url: str, writers: int) -> None:
         super().__init__(url)
         self._writers = writers
-        with self.reading() as connection:
-            self._server = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one()
+        # A purge uses two connections at once.
+        with self.reading() as one, self.reading() as other:
+            query = "SELECT pg_backend_pid()"
+            self._servers = [each.exec_driver_sql(query).scalar_one() for each in (one, other)]
         self._serial = 0.0
+        self.purged = 0
 
     def measure(self, work: Callable[[], object]) -> tuple[float, float]:
         """Returns the CPU time of the work, and how much of it excluded all other writers."""
@@ -128,6 +131,9 @@ class _Writer(RecordStore):
         if sum(self.add_receipts(each, writers=self._writers) for each in batches) != len(receipts):
             raise Unlike("not all receipts were new")
 
+    def purge_before(self, before: datetime) -> None:
+        self.purged = self.purge(before, writers=self._writers)
+
     @contextmanager
     def writing(self) -> Iterator[Connection]:
         locked: list[float] = []
@@ -147,11 +153,11 @@ class _Writer(RecordStore):
         save_records(to, (each for number in own for each in grouped[number]), self.subscriptions)
 
     def _cpu(self) -> float:
-        return time.thread_time() + precise_cpu_seconds([self._server])
+        return time.thread_time() + precise_cpu_seconds(self._servers)
 
 
 def _measure_writers(server: PostgresServer, count: int, number: int, _round: int) -> Run:
-    """The writers work at the same time. The purge is one more writer, unless there is one."""
+    """The writers work at the same time: on records, then on receipts, and then on the purge."""
     now = datetime.now(UTC)
     receipt = partial(DeliveryReceipt, channel="sms", provider="gateway", at=now, received_at=now)
     # An archiver reads the streams of the partitions that it has locked. Receipts come mixed.
@@ -172,18 +178,23 @@ def _measure_writers(server: PostgresServer, count: int, number: int, _round: in
             return max(each[0] for each in times), sum(each[1] for each in times)
 
         records, settled = together(_Writer.write, shares), together(_Writer.settle, receipts)
-        purge, _ = writers[0].measure(lambda: writers[0].purge(datetime.now(UTC), writers=number))
-    both = max(records[0] + settled[0], records[1] + settled[1])
-    busiest = sum if number == 1 else max
+        purged = together(_Writer.purge_before, [datetime.now(UTC)] * number)
+        if (deleted := sum(each.purged for each in writers)) != count:
+            raise Unlike(f"{deleted} of {count} records were purged")
+
+    def slowest(*phases: tuple[float, float]) -> float:
+        """Returns the busiest writer's time in all these phases, or their serial time if longer."""
+        return max(map(sum, zip(*phases, strict=True)))
+
     return Run(
         figures=(
-            _limit("Limit", busiest((max(records), purge)), count),
-            _limit("Limit with receipts", busiest((both, purge)), count),
+            _limit("Limit", slowest(records, purged), count),
+            _limit("Limit with receipts", slowest(records, settled, purged), count),
             _micros("Record, busiest writer", records[0], count),
             _micros("Record, serial", records[1], count),
             _micros("Receipt, busiest writer", settled[0], count),
             _micros("Receipt, serial", settled[1], count),
-            _micros("Purge", purge, count),
+            _micros("Purge, busiest writer", purged[0], count),
         )
     )
 

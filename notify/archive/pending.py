@@ -1,6 +1,8 @@
 """One statement that shows which of the archiver's jobs have work in the archive."""
 
-from collections.abc import Mapping
+import math
+import time
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -10,6 +12,8 @@ from notify.archive.callbacks import OUTBOXES
 from notify.archive.database import Database
 from notify.archive.schema import DEAD_LETTERS, META, NOTIFICATIONS, RECEIPTS, UNLINKED
 
+# Just below a second, so that every fourth poll of the archiver reads the archive.
+_REREAD_AFTER: Final = 0.95
 _ONE: Final[Select[Any]] = select(literal_column("1")).limit(1)
 # Each order is that of a partial index, so no planner reads the table instead.
 _PROBES: Final[dict[str, Select[Any]]] = {
@@ -62,3 +66,28 @@ def read_pending(archive: Database) -> Pending:
         has_unlinked_items=bool(found["unlinked items"]),
         has_callbacks=any(found[f"outbox {each.name}"] for each in OUTBOXES),
     )
+
+
+class RecentPending:
+    """A cache of ``read_pending``, for one thread.
+
+    It shows this process's commits at once, and those of other processes within a second.
+    """
+
+    def __init__(self, archive: Database, clock: Callable[[], float] = time.monotonic) -> None:
+        self._archive = archive
+        self._clock = clock
+        self._last: Pending | None = None
+        self._valid_until = -math.inf
+        archive.on_write(self._expire)
+
+    def read(self) -> Pending:
+        """Raises ``StoreUnavailable``, and then reads the archive again at the next call."""
+        if self._last is None or self._clock() >= self._valid_until:
+            # Before the query, so that a commit during the query expires its result.
+            self._last, self._valid_until = None, self._clock() + _REREAD_AFTER
+            self._last = read_pending(self._archive)
+        return self._last
+
+    def _expire(self) -> None:
+        self._valid_until = -math.inf

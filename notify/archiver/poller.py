@@ -1,7 +1,7 @@
 """The archiver's one poll of Redis and the archive, which wakes the jobs that have work.
 
-A poll is one SQL query and one round trip to Redis. It reads states, not events, so no wake-up
-can be lost, and the work of another process is noticed as soon as this one's own.
+A poll is one round trip to Redis, and at most one SQL query. It reads states, not events, so no
+wake-up can be lost, and the work of another process is noticed too.
 """
 
 import math
@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from notify.archive.pending import Pending, read_pending
+from notify.archive.pending import Pending, RecentPending, read_pending
 from notify.core.archive_meta import COUNTER
 from notify.directory.restore.sync import LogPage
 from notify.errors import Unavailable
@@ -36,9 +36,10 @@ class Poll:
     """Whether Redis may lack results that the archive has."""
 
 
-def poll_stores(stores: Stores) -> Poll:
+def poll_stores(stores: Stores, recent: RecentPending | None = None) -> Poll:
     """Reads both stores, and begins a hold if Redis is behind. Raises ``Unavailable``."""
-    archive, watch = read_pending(stores.database), stores.ledger.restore
+    archive = recent.read() if recent else read_pending(stores.database)
+    watch = stores.ledger.restore
     page, checked = stores.change_sync.read_command(1), stores.erasures.checked_command()
     partitions = stores.ledger.partitions
     records = Command[int]("XLEN", partitions.home.stream, read_only=True)

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
 
-from sqlalchemy import Connection, func, select, update
+from sqlalchemy import Connection, bindparam, func, select, update
 
 from notify.archive.changes import last_change
 from notify.archive.database import Database, update_rows
@@ -25,6 +25,16 @@ from notify.core.times import micros
 _PAGE: Final = 1000
 # No archive uses numbers this fast, so the clock gives one above all that a lost archive has used.
 _NUMBERS_PER_SECOND: Final = 10_000_000
+_OTHER_ROW: Final = META.alias("counter")
+_COUNTER: Final = (
+    select(_OTHER_ROW.c.value).where(_OTHER_ROW.c.name == LAST_RECORD).scalar_subquery()
+)
+_FOLLOW_COUNTER: Final = (
+    update(META)
+    .where(META.c.name == CHECKPOINT, META.c.value.between(bindparam("known"), _COUNTER))
+    .values(value=_COUNTER)
+    .returning(META.c.value)
+)
 
 
 def read_checkpoint(connection: Connection) -> int:
@@ -40,6 +50,15 @@ def move_checkpoint(archive: Database, known: int) -> int:
     if checkpoint < counter:
         _raise_checkpoint(archive, counter)
     return counter
+
+
+def move_checkpoint_within(connection: Connection, known: int) -> int | None:
+    """Like ``move_checkpoint``, in a transaction that holds ``lock_records``.
+
+    Returns None, and changes nothing, if the archive was restored or has no checkpoint yet.
+    """
+    checkpoint: int | None = connection.scalar(_FOLLOW_COUNTER, {"known": known})
+    return checkpoint
 
 
 def advance_counter(archive: Database, known: int, since: datetime | None) -> Iterator[int]:

@@ -13,14 +13,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from sqlalchemy import Connection, bindparam, insert, select, update
+from sqlalchemy import Connection, bindparam, func, insert, select, update
 
 from notify.archive.columns import clean
 from notify.archive.database import Database, among, update_rows
 from notify.archive.pending import read_pending
 from notify.archive.records.result_callbacks import insert_result_callbacks
 from notify.archive.records.rows import CHANGES, label_key
-from notify.archive.records.run_facts import FamilyRecord, judge_changes
+from notify.archive.records.run_facts import CHANGED_IN_RUNS, FamilyRecord, judge_changes
 from notify.archive.records.writing import lock_records
 from notify.archive.schema import META, NOTIFICATIONS
 from notify.core.archive_meta import LAST_RECORD
@@ -39,6 +39,9 @@ _RECORDS: Final = NOTIFICATIONS.c
 _MOVE: Final = update(META).where(
     META.c.name == bindparam("cursor"), META.c.value == bindparam("old")
 )
+# For EXISTS, PostgreSQL may expect an early match, and read the whole table.
+_COUNT_IN_RUNS: Final = CHANGED_IN_RUNS.with_only_columns(func.count()).scalar_subquery()
+_MOVE_IF_PLAIN: Final = _MOVE.where(_COUNT_IN_RUNS == 0)
 
 
 def has_unjudged(meta: Mapping[str, int]) -> bool:
@@ -57,6 +60,12 @@ def update_results(archive: Database, keep_sent: float) -> bool:
     if followed < counter and _follow(archive, followed, counter, _kept_since(keep_sent)):
         return True
     return bool(unfilled) and _fill(archive, unfilled, _kept_since(keep_sent))
+
+
+def skip_plain_changes(connection: Connection, after: int, last: int) -> None:
+    """Marks these changes as judged, if all earlier ones are, and none of them concerns a run."""
+    cursor = {"cursor": _FOLLOWED, "old": after, "value": last}
+    connection.execute(_MOVE_IF_PLAIN, cursor | {"first": after + 1, "last": last})
 
 
 def preview_results(

@@ -20,7 +20,7 @@ from notify.core.results import Judgment, Outcome, RunFacts, judge_run, without_
 from notify.core.runs import PERSON
 
 _RECORDS: Final = NOTIFICATIONS.c
-_CHANGED: Final = select(_RECORDS.id, _RECORDS.channel).where(
+CHANGED_IN_RUNS: Final = select(_RECORDS.id, _RECORDS.channel).where(
     _RECORDS.change.between(bindparam("first"), bindparam("last")),
     (_RECORDS.channel == PERSON)
     | _RECORDS.labels.contains(RUN_LABEL)
@@ -63,7 +63,8 @@ def judge_changes(
 
 def _changed_parents(connection: Connection, after: int, last: int) -> Iterator[str]:
     """Yields the ids of the runs and digests that have changed, or whose messages have."""
-    for id, channel in connection.execute(_CHANGED, {"first": after + 1, "last": last}).all():
+    changes = {"first": after + 1, "last": last}
+    for id, channel in connection.execute(CHANGED_IN_RUNS, changes).all():
         yield id if channel == PERSON else id.rpartition(":")[0]
 
 

@@ -8,17 +8,30 @@ counter. The numbers therefore follow the order of the commits, and a reader tha
 last number misses nothing. ``turns`` keeps that order for several writers at once.
 """
 
+import json
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Final
+from functools import cache
+from typing import Any, Final
 
-from sqlalchemy import ColumnElement, Connection, delete, exists, func, select, update
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    Select,
+    Text,
+    bindparam,
+    delete,
+    exists,
+    func,
+    select,
+    update,
+)
 
 from notify.archive.callbacks import OUTBOXES, insert_callbacks
 from notify.archive.columns import clean
-from notify.archive.database import among, insert_rows, update_rows
+from notify.archive.database import among, among_json, insert_rows, update_rows
 from notify.archive.receipts import (
     any_unmatched,
     insert_receipts,
@@ -72,6 +85,13 @@ def lock_records(connection: Connection) -> int:
     return int(connection.execute(_LOCK).scalar_one())
 
 
+@cache
+def _select_by_ids(dialect: str) -> Select[Any]:
+    """Returns a statement for reuse, because building it costs more than a small batch's query."""
+    ids = bindparam("ids", type_=Text)
+    return select(NOTIFICATIONS).where(among_json(dialect, NOTIFICATIONS.c.id, ids))
+
+
 class _StoredRecords:
     """The records of some ids by id and generation, and the numbers of their rows and changes."""
 
@@ -80,8 +100,8 @@ class _StoredRecords:
         self.numbers: dict[tuple[str, int], tuple[int, int]] = {}
         self.without_replay: dict[str, NotificationRecord] = {}
         """The stored record of each id that has had no other. Merging changes only ``known``."""
-        query = select(NOTIFICATIONS).where(among(connection, NOTIFICATIONS.c.id, ids))
-        for row in connection.execute(query).all():
+        query = _select_by_ids(connection.dialect.name)
+        for row in connection.execute(query, {"ids": json.dumps([*ids])}).all():
             record = record_from_row(row)
             self.known[record.id][record.generation] = record
             seq, change, latest = get_bookkeeping(row)

@@ -2,6 +2,7 @@
 
 import re
 import threading
+from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime
 from types import SimpleNamespace
@@ -11,6 +12,8 @@ from sqlalchemy import event
 from sqlalchemy.engine import Engine
 
 from notify import People
+from notify.archive import DeadLetterStore
+from notify.archive.pending import RecentPending
 from notify.archive.records.results import has_unjudged, update_results
 from notify.archive.records.writing import save_records
 from notify.archiver.changes import ChangeKeeper
@@ -20,7 +23,7 @@ from notify.archiver.poller import Poller, poll_stores
 from notify.archiver.restores import advance_counters
 from notify.config import load_settings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.errors import LedgerUnavailable
+from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.stores import Stores
 from notify.telemetry.jobs import Jobs
 from tests.support.archive.dead_letters import dead
@@ -113,6 +116,31 @@ def test_a_poll_is_one_query_that_scans_and_sorts_no_growing_table(stores):
         plan = [row[-1] for row in connection.exec_driver_sql(f"{explain} {statement}", parameters)]
     slow = re.compile(r"Seq Scan on (?!meta)|Sort|B-TREE|SCAN (?!meta|CONSTANT|.* INDEX)")
     assert [each for each in plan if slow.search(each)] == []
+
+
+def test_own_commits_are_seen_at_once_and_those_of_others_within_a_second(store, archive_url):
+    clock = SimpleNamespace(now=0.0)
+    recent = RecentPending(store, lambda: clock.now)
+    assert recent.read().last_letter == 0
+    DeadLetterStore(store).add([dead("own")])
+    assert recent.read().last_letter == 1
+
+    with closing(DeadLetterStore(archive_url)) as another_process:
+        another_process.add([dead("other")])
+    clock.now = 0.75
+    assert recent.read().last_letter == 1
+    clock.now = 1.0
+    assert recent.read().last_letter == 2
+
+
+def test_a_failed_read_of_the_archive_is_not_answered_from_the_cache(store):
+    recent = RecentPending(store, lambda: 0.0)
+    recent.read()
+    with store.writing() as connection:
+        connection.exec_driver_sql("ALTER TABLE meta RENAME TO gone")
+    for _ in range(2):
+        with pytest.raises(StoreUnavailable):
+            recent.read()
 
 
 @pytest.mark.parametrize("trouble", ["outage", "hang"])

@@ -34,6 +34,8 @@ RECONNECT_AFTER: Final = 10.0
 MAX_SILENCE: Final = 30.0
 _MAX_IDLE: Final = 15.0
 _CHECK_EVERY: Final = 2.0
+# A queue that was empty counts as empty for so many seconds, which saves two of three queries.
+_STILL_EMPTY: Final = 5.0
 _DRAIN_TIMEOUT: Final = 30.0
 
 
@@ -133,6 +135,7 @@ class Watchdog:
         self._excused_at = clock()
         # For each queue: its count of taken messages, and when it last had no reason to take more.
         self._progress = {queue.name: (-1, clock()) for queue in queues}
+        self._empty_until: dict[str, float] = {}
         self.gave_up = False
 
     def start(self) -> None:
@@ -187,7 +190,7 @@ class Watchdog:
             busy = queue.handling >= queue.concurrency
             moving = taken != self._progress[queue.name][0]
             excused = busy or moving or queue.pause.reason or self._broker_error
-            if excused or not self._depth.ready(queue.name):
+            if excused or self._is_empty(queue.name, now):
                 self._progress[queue.name] = taken, now
         return Liveness(
             overdue=overdue,
@@ -195,6 +198,13 @@ class Watchdog:
             idle=now - min(since for _, since in self._progress.values()),
             jobs_alive=self._jobs.alive(),
         )
+
+    def _is_empty(self, queue: str, now: float) -> bool:
+        if now < self._empty_until.get(queue, now):
+            return True
+        if is_empty := not self._depth.ready(queue):
+            self._empty_until[queue] = now + _STILL_EMPTY
+        return is_empty
 
     def _deadlines(self) -> list[float]:
         return [

@@ -133,6 +133,13 @@ def test_idle_means_ready_messages_free_slots_and_nothing_taken() -> None:
     assert scene.after(20).idle == 0
 
 
+def test_a_message_in_a_queue_that_was_empty_is_noticed_at_the_third_check() -> None:
+    scene = Scene()
+    scene.after(2)
+    scene.ready = 1
+    assert [scene.after(2).idle for _ in range(4)] == [0, 0, 2, 4]
+
+
 def test_the_latest_send_counts() -> None:
     scene = Scene()
     scene.pipeline.providers.sending = {"a": scene.now + 5, "b": scene.now + 1}

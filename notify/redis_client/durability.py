@@ -88,6 +88,8 @@ def _wait_with_info(connection: Any, deadline: float) -> bool:
         log.warning(_UNCONFIRMED, extra=recurring(why=problem))
         return True
 
+    # Parsing all sections takes three times as long, but older servers cannot select two.
+    sections = ("server", "persistence") if _version(info) >= (7, 0) else ()
     due, idle_reports = _fsync_due(info), 0
     while time.monotonic() < deadline:
         if _fsync_due(info) < due:
@@ -99,7 +101,7 @@ def _wait_with_info(connection: Any, deadline: float) -> bool:
                 return bool(info.get("aof_last_write_status", "ok") == "ok")
         else:
             time.sleep(max(_POLL_SECONDS, min(1, (due - info["server_time_usec"]) / _SECOND)))
-        info = connection.info()
+        info = connection.info(*sections)
     return False
 
 
@@ -114,6 +116,9 @@ def _fsync_policy(connection: Any) -> str:
 def _fsync_due(info: Mapping[str, Any]) -> int:
     """Returns the server time, in microseconds, from which the next fsync is certainly due."""
     now = int(info["server_time_usec"])
-    version = tuple(int(part) for part in str(info["redis_version"]).split(".")[:2])
     # Older servers fsync when the clock's second changes, newer ones a second after the last fsync.
-    return (now // _SECOND + 1) * _SECOND if version < (7, 2) else now + _SECOND
+    return (now // _SECOND + 1) * _SECOND if _version(info) < (7, 2) else now + _SECOND
+
+
+def _version(info: Mapping[str, Any]) -> tuple[int, ...]:
+    return tuple(int(part) for part in str(info["redis_version"]).split(".")[:2])

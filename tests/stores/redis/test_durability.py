@@ -30,7 +30,7 @@ def wait(own):
 def script_info(monkeypatch, fields):
     """Adds ``fields()`` to each reply of INFO: no test server has a slow or full disk."""
     real = redis.Redis.info
-    monkeypatch.setattr(redis.Redis, "info", lambda client: real(client) | fields())
+    monkeypatch.setattr(redis.Redis, "info", lambda *given: real(*given) | fields())
 
 
 @pytest.mark.promise

@@ -41,6 +41,7 @@ from notify.local.servers import PrivateServers, Servers, servers_from_environme
 from notify.local.servers.cluster import RABBITMQ_ADVANCED_SETTINGS
 from notify.local.servers.ports import LOOPBACK, reserve
 from notify.local.servers.private import lock_directory
+from notify.local.servers.programs import USUAL_STATISTICS_MS
 from notify.stores import provision
 from notify.templates.directory import check_templates, condition_warnings
 from notify.testing.sandbox import Sandbox
@@ -80,7 +81,10 @@ def run_up(
         else:
             # Without these settings, a retry that falls due during a restart waits three minutes.
             private = PrivateServers(
-                directory / "servers", progress=announce, advanced=RABBITMQ_ADVANCED_SETTINGS
+                directory / "servers",
+                progress=announce,
+                advanced=RABBITMQ_ADVANCED_SETTINGS,
+                statistics_ms=USUAL_STATISTICS_MS,
             )
             servers = stack.enter_context(private)
         sandbox = stack.enter_context(Sandbox(directory / "received.jsonl"))

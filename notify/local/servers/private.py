@@ -15,6 +15,7 @@ from notify.errors import Unavailable
 from notify.local.servers.process import ServerProcess
 from notify.local.servers.programs import (
     IDENTITY_FILE,
+    QUICK_STATISTICS_MS,
     Identity,
     epmd_program,
     find_executables,
@@ -56,7 +57,8 @@ class PrivateServers:
     The ports stay the same over a restart, and from run to run where they are still free.
     ``fresh`` starts from nothing; as the data is then worth nothing afterwards either, such
     servers are killed at the end, not stopped in order (which takes RabbitMQ six seconds).
-    ``advanced`` is the text of RabbitMQ's ``advanced.config``.
+    ``advanced`` is the text of RabbitMQ's ``advanced.config``, and ``statistics_ms`` the interval
+    at which it collects statistics.
     """
 
     def __init__(
@@ -68,12 +70,14 @@ class PrivateServers:
         redis: bool = True,
         fresh: bool = False,
         advanced: str = "",
+        statistics_ms: int = QUICK_STATISTICS_MS,
     ) -> None:
         self.directory = directory.absolute()
         self._progress = progress
         self._wanted = {"rabbitmq": rabbitmq, "redis": redis}
         self._fresh = fresh
         self._advanced = advanced
+        self._statistics_ms = statistics_ms
         self._resources = ExitStack()
         self._epmd: ServerProcess | None = None
         self._broker: ServerProcess | None = None
@@ -160,7 +164,9 @@ class PrivateServers:
         identity = Identity.load_or_create(self.directory)
         if found.rabbitmq and found.epmd:
             self._epmd = ServerProcess(epmd_program(found.epmd, rabbitmq / "epmd", identity), lock)
-            node = rabbitmq_program(found.rabbitmq, rabbitmq, identity, self._advanced)
+            node = rabbitmq_program(
+                found.rabbitmq, rabbitmq, identity, self._advanced, self._statistics_ms
+            )
             self._broker = ServerProcess(node, lock)
         if found.redis:
             self._redis = ServerProcess(redis_program(found.redis, redis, identity), lock)

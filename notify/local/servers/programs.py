@@ -14,7 +14,7 @@ import socket
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Self
+from typing import Final, Self
 
 from notify.errors import Unavailable
 from notify.local.servers.ports import LOOPBACK, choose, is_free
@@ -28,10 +28,13 @@ management.tcp.port = {management}
 default_user = {user}
 default_pass = {password}
 log.file.level = warning
-collect_statistics_interval = 1000
+collect_statistics_interval = {statistics_ms}
 disk_free_limit.absolute = 50MB
 raft.wal_max_size_bytes = 64000000
 """
+# How often RabbitMQ collects statistics: by its own default, and for tests that wait for them.
+USUAL_STATISTICS_MS: Final = 5000
+QUICK_STATISTICS_MS: Final = 1000
 # The node accepts Erlang's own connections on its one address only.
 ERLANG_FLAGS = "-kernel inet_dist_use_interface {{{}}}"
 # A node loads these applications' modules one by one as it starts. Loading them together beforehand
@@ -134,13 +137,21 @@ class Identity:
 
 
 def rabbitmq_program(
-    executable: Path, directory: Path, identity: Identity, advanced: str = ""
+    executable: Path,
+    directory: Path,
+    identity: Identity,
+    advanced: str = "",
+    statistics_ms: int = QUICK_STATISTICS_MS,
 ) -> Program:
     """Writes a node's configuration into ``directory``, and returns how to run the node."""
     for part in ("home", "data", "log", "conf.d"):
         (directory / part).mkdir(parents=True, exist_ok=True)
     config = RABBITMQ_CONFIG.format(
-        host=identity.address, user=identity.user, password=identity.password, **identity.ports
+        host=identity.address,
+        user=identity.user,
+        password=identity.password,
+        statistics_ms=statistics_ms,
+        **identity.ports,
     )
     write_secret(directory / "rabbitmq.conf", config)
     (directory / "advanced.config").write_text(advanced or "[].\n")

@@ -25,6 +25,7 @@ from benching.waiting import until
 from notify.core.notification import PRIORITIES
 from notify.local.servers import PrivateServers, Servers
 from notify.local.servers.ports import choose, is_free
+from notify.local.servers.programs import USUAL_STATISTICS_MS
 from notify.redis_client.connection import online_replicas
 
 VHOST: Final = "bench"
@@ -146,7 +147,9 @@ def stage(sizes: Sizes, checkout: Checkout = HERE) -> Iterator[Stage]:
         # The mail server's user must get to its file.
         folder.chmod(0o755)
         ports = choose(["gateway", "mail"])
-        private = PrivateServers(folder / "servers", progress=say, fresh=True)
+        private = PrivateServers(
+            folder / "servers", progress=say, fresh=True, statistics_ms=USUAL_STATISTICS_MS
+        )
         yield Stage(
             sizes=sizes,
             checkout=checkout,

@@ -14,6 +14,7 @@ from benching.posting import post_all, request
 from benching.stage import Stage
 from benching.waiting import until
 from notify import Endpoints, Tenants, load_settings
+from notify.core.notification import PRIORITIES
 from notify.core.person import person_key
 from notify.directory.people import PersonUpdate
 from notify.local.servers.ports import choose
@@ -29,6 +30,7 @@ _TEMPLATE: Final = {
     "workflow.toml": 'category = "orders"\nsteps = [{ send = ["sms"] }]\n',
     "sms.txt": TEXT,
 }
+_STARTED: Final = {"archiver": "archiver consuming"}
 
 
 def phone(number: int) -> str:
@@ -38,8 +40,8 @@ def phone(number: int) -> str:
 class ShippedSite:
     """The methods that take an id return a request for ``post``."""
 
-    def __init__(self, stage: Stage) -> None:
-        self.stage, self.audience = stage, 10 * stage.sizes.burst
+    def __init__(self, stage: Stage, *, with_people: bool = True) -> None:
+        self.stage, self.audience = stage, 10 * stage.sizes.burst if with_people else 0
         self._port, url = choose(["api"])["api"], stage.gateway.realistic_url
         self.ours = ours = stage.ours(concurrency=None)
         shutil.copy(ours.config / "channels/optional/person.toml", ours.config / "channels")
@@ -54,7 +56,7 @@ class ShippedSite:
             "NOTIFY_WEBHOOK_ALLOW": "127.0.0.0/8",
             "SSL_CERT_FILE": str(stage.gateway.certificate),
         }
-        allowed = {"scopes": ["send", "broadcast", "endpoints"], "priorities": ["normal", "bulk"]}
+        allowed = {"scopes": ["send", "broadcast", "endpoints"], "priorities": [*PRIORITIES]}
         rates: dict[str, dict[str, Any]] = {BUSY: {}, OTHER: {}, LIMITED: {"rate": f"{LIMIT}/s"}}
         self._keys = {
             name: create_key(ours.config, name=name, **allowed | rate)[1]
@@ -83,7 +85,7 @@ class ShippedSite:
         try:
             with ending(self.ours.start(*e.split(), **variables) for e in commands) as children:
                 for command, child in zip(commands, children, strict=True):
-                    child.until_said("archiver consuming" if command == "archiver" else READY)
+                    child.until_said(_STARTED.get(command, READY))
                 if "archiver" in commands:
                     with Stores(self._settings) as stores:
                         until(
@@ -96,6 +98,11 @@ class ShippedSite:
             purge(
                 self.stage.vhost(), *(each.name for each in provision.wanted(self._settings).queues)
             )
+
+    def count_records(self) -> int:
+        with Stores(self._settings) as stores, stores.database.reading() as connection:
+            count = connection.exec_driver_sql("SELECT count(*) FROM notifications")
+            return int(count.scalar_one())
 
     def post(self, *requests: bytes) -> None:
         post_all(self._port, requests, 202)

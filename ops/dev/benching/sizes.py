@@ -50,6 +50,8 @@ class Sizes:
     streams: int
     idle_seconds: float
     """For how long the streams are watched while nothing happens."""
+    steady_seconds: float
+    """For how long each steady rate lasts in a round."""
     recurring: int
     """Schedules of the larger of two applications; the smaller has a hundredth of them."""
     schedules: int
@@ -86,6 +88,7 @@ SHORT: Final = Sizes(
     stored=500,
     streams=100,
     idle_seconds=1.0,
+    steady_seconds=1.0,
     recurring=100,
     schedules=100,
     due=20,
@@ -119,6 +122,7 @@ USUAL: Final = Sizes(
     stored=20_000,
     streams=5_000,
     idle_seconds=30.0,
+    steady_seconds=12.0,
     recurring=1_000_000,
     schedules=10_000,
     due=2_000,

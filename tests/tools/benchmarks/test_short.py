@@ -13,7 +13,7 @@ from benching.registry import SCENARIOS
 ROOT = Path(__file__).parents[3]
 # A few that share servers, so that several processes can run them side by side.
 GROUPS = {
-    "shipped": ("shipped", "small"),
+    "shipped": ("shipped", "small", "steady"),
     "publishing": ("publish", "api", "email", "outbox"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
     "broadcasting": ("broadcast", "status", "events"),

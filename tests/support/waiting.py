@@ -20,6 +20,6 @@ def eventually(probe: Callable[[], _T | None], what: str, seconds: float = 20.0)
         value = probe()
         if value:
             return value
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
+        assert time.monotonic() < deadline, f"not within {seconds * PATIENCE:g} s: {what}"
         # A costly probe is made less often: it takes the processor from what it waits for.
         time.sleep(min(0.02 + 20 * (time.thread_time() - before), 0.25))

@@ -35,6 +35,7 @@ pytest_plugins = [
     "tests.support.plugins.garbage",
     "tests.support.plugins.retries",
     "tests.support.plugins.scheduling",
+    "tests.support.plugins.selecting",
     "tests.support.plugins.servers",
 ]
 

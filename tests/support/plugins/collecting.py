@@ -25,7 +25,11 @@ def _import_share(config: pytest.Config) -> None:
     In a new checkout, all processes would otherwise rewrite each file's assertions at once.
     """
     number = int(config.workerinput["workerid"].removeprefix("gw"))
-    files = sorted(config.rootpath.glob("tests/**/test_*.py"))
+    files = [
+        file
+        for file in sorted(config.rootpath.glob("tests/**/test_*.py"))
+        if not config.hook.pytest_ignore_collect(collection_path=file, config=config)
+    ]
     for file in files[number :: config.workerinput["workercount"]]:
         name = ".".join(file.relative_to(config.rootpath).with_suffix("").parts)
         with suppress(Exception, pytest.skip.Exception):  # Collecting the file reports it.

@@ -30,10 +30,6 @@ class ByFileOrGroup(LoadScopeScheduling):
         return self._groups[nodeid]
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "quick: runs in ops/test --quick, whatever it needs")
-
-
 def pytest_xdist_make_scheduler(config: pytest.Config, log) -> ByFileOrGroup | None:
     return ByFileOrGroup(config, log) if config.getoption("dist") == "loadgroup" else None
 

@@ -12,7 +12,9 @@ import pytest
 
 from notify.core import labels
 from notify.core.placeholders import AUDIENCE_RECIPIENT, ENDPOINT_HOST, callback_host
-from tests.support.source_code import MODULES, PACKAGE, ROOMS, imports, third_parties, tree
+from tests.support.source_code import MODULES, PACKAGE, ROOMS, imports, nodes, third_parties, tree
+
+pytestmark = pytest.mark.costly
 
 # Programs beside the pipeline: they know its errors and nothing else of it.
 BESIDE = ("notify.local.servers", "notify.testing.sandbox")
@@ -153,7 +155,7 @@ def test_nothing_is_printed() -> None:
     calls = [
         f"{module}:{node.lineno}"
         for module in MODULES
-        for node in ast.walk(tree(module))
+        for node in nodes(module)
         if isinstance(node, ast.Call)
         and isinstance(node.func, ast.Name)
         and node.func.id == "print"
@@ -181,7 +183,7 @@ def test_one_module_makes_contexts_for_tls() -> None:
     found = {
         module
         for module in MODULES
-        for node in ast.walk(tree(module))
+        for node in nodes(module)
         if isinstance(node, ast.Attribute | ast.Name)
         and (node.attr if isinstance(node, ast.Attribute) else node.id) in makers
     }
@@ -210,11 +212,11 @@ def is_mark(node):
     return False
 
 
-def comparisons_with_marks(code):
+def comparisons_with_marks(walked):
     """Yields their lines. Writing a label, and searching the archive by one, are no comparisons."""
-    written = {node.value for node in ast.walk(code) if isinstance(node, ast.Expr)}
-    written |= {key for node in ast.walk(code) if isinstance(node, ast.Dict) for key in node.keys}
-    for node in ast.walk(code):
+    written = {node.value for node in walked if isinstance(node, ast.Expr)}
+    written |= {key for node in walked if isinstance(node, ast.Dict) for key in node.keys}
+    for node in walked:
         match node:
             case ast.Compare(left=ast.Attribute(value=ast.Attribute(attr="c"))):  # an SQL column
                 found = False
@@ -236,7 +238,7 @@ def test_only_the_model_compares_with_internal_labels_and_placeholders():
     found = [
         f"{module}:{line}"
         for module in MODULES.keys() - MODEL
-        for line in comparisons_with_marks(tree(module))
+        for line in comparisons_with_marks(nodes(module))
     ]
     pages = PACKAGE.rglob("*.html")
     found += [page.name for page in pages if MARK_TEXTS.search(page.read_text(encoding="utf-8"))]
@@ -257,4 +259,4 @@ def test_only_the_model_compares_with_internal_labels_and_placeholders():
     ],
 )
 def test_such_a_comparison_is_recognised(code):
-    assert [*comparisons_with_marks(ast.parse(code))] == [1]
+    assert [*comparisons_with_marks([*ast.walk(ast.parse(code))])] == [1]

@@ -12,7 +12,9 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from tests.support.source_code import MODULES, ROOT, imports, third_parties, tree
+from tests.support.source_code import MODULES, ROOT, imports, nodes, third_parties, tree
+
+pytestmark = pytest.mark.costly
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 EXTRAS = PROJECT["optional-dependencies"]
@@ -129,7 +131,7 @@ def is_private(name: str) -> bool:
 
 
 def names_used(module: str) -> set[str]:
-    attributes = {n.attr for n in ast.walk(tree(module)) if isinstance(n, ast.Attribute)}
+    attributes = {n.attr for n in nodes(module) if isinstance(n, ast.Attribute)}
     foreign = (name for name in imports(module) if not name.startswith("notify."))
     return attributes | {name.rpartition(".")[2] for name in foreign}
 
@@ -180,14 +182,14 @@ def foreign_members(base: type) -> set[str]:
 def test_other_modules_touch_no_private_member_of_a_librarys_class() -> None:
     wrong = []
     for module in OTHERS:
-        for node in classes(module):
+        for node in (each for each in classes(module) if each.bases):
             on_self = {
                 each.attr
                 for each in ast.walk(node)
                 if isinstance(each, ast.Attribute) and ast.unparse(each.value) == "self"
             }
             private = set(filter(is_private, {*members(node), *on_self})) - {"_"}
-            if not (node.bases and private):
+            if not private:
                 continue
             for base in getattr(import_module(module), node.name).__mro__:
                 if not base.__module__.startswith("notify."):

@@ -9,7 +9,7 @@ import pytest
 from notify.limits import Denied, Granted, Limits, Sample
 from tests.delivery.limits.driver import SMS, LimitsDriver, limited
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.costly]
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,8 @@ from notify.schedules.recurrence import Recurrence
 from tests.intake.schedules.reference import MINUTE, Clock, Fields, changes, clock, firings, zones
 from tests.support.plugins.budgets import check_budget
 
+pytestmark = pytest.mark.costly
+
 COARSE = (
     "30 2 * * *",
     "0 2 * * *",

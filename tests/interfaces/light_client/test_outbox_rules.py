@@ -443,6 +443,7 @@ def test_the_relay_stops_at_a_row_of_a_newer_format(shop, client):
     assert shop.pending() == ["b", "c"]
 
 
+@pytest.mark.postgres
 def test_both_libraries_create_the_same_tables_on_postgresql(shops):
     def tables(name):
         found = sa.inspect(shops(name).engine)

@@ -25,6 +25,8 @@ from tests.support.providers.peers import Peer, refused_port
 from tests.support.providers.values import ADDRESS, failure, kind, mail, mail_settings
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.costly
+
 AUTH = {"EHLO": b"250-peer\r\n250 AUTH PLAIN LOGIN\r\n"}
 
 

@@ -20,6 +20,8 @@ from notify.providers.email.smtp_replies import (
     refusal,
 )
 
+pytestmark = pytest.mark.costly
+
 BEFORE_CONTENT = [SmtpStage.MAIL, SmtpStage.RCPT, SmtpStage.DATA]
 
 

@@ -15,6 +15,8 @@ from notify.core.deadletter import DeadLetter
 from notify.recipients import canonical
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, replayed
 
+pytestmark = pytest.mark.costly
+
 _LETTERS: Final = 150
 _SEARCHES: Final = 60
 _VALUES: Final[dict[str, tuple[Any, ...]]] = {

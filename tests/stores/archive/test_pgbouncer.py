@@ -24,6 +24,8 @@ from tests.support.archive.postgres import ACCOUNT, PASSWORD, USER, as_account
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.costly
+
 # With one server connection, each client meets whatever another has left in the session.
 CONFIG = """\
 [databases]

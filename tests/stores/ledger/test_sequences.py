@@ -15,7 +15,7 @@ from notify.ledger import Claimed, Duplicate, Ledger, Record, Stale, Unpublished
 from notify.redis_client.connection import SharedRedis
 from tests.support.redis.ledger_driver import ID, STEPS, LedgerDriver
 
-pytestmark = pytest.mark.redis
+pytestmark = [pytest.mark.redis, pytest.mark.quick]
 
 generations = st.integers(1, 3)
 attempts = st.integers(1, 4)

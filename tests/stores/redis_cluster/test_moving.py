@@ -19,7 +19,12 @@ from tests.stores.redis_cluster.shards import for_id, id_in, shard_down
 from tests.support.redis.ledger_driver import RETENTION
 from tests.support.redis.ledger_values import admission
 
-pytestmark = [pytest.mark.redis, pytest.mark.promise, pytest.mark.xdist_group("shards")]
+pytestmark = [
+    pytest.mark.redis,
+    pytest.mark.promise,
+    pytest.mark.xdist_group("shards"),
+    pytest.mark.costly,
+]
 
 STATES = ["sending", "waiting", "waiting!", "dead", "unknown!", "sent"]
 COMPACTED = [f"old:n:{n}" for n in range(150)]

@@ -1,11 +1,13 @@
 """``ops/test --quick`` has a test of every guarantee, scope and signature."""
 
 import re
-import subprocess
+import shlex
 from importlib import import_module
 from pathlib import Path
 
 import pytest
+
+from tests.support.forking import run_python
 
 ROOT = Path(__file__).parents[2]
 GUARANTEES = {
@@ -38,6 +40,7 @@ GUARANTEES = {
 }
 """The first words of each guarantee, with a test's file and the first words of its name."""
 OTHERS = {
+    "the ledger's state machine": ("stores/ledger/test_sequences", "any_sequence"),
     "changes during a wait": ("workflows/changes/test_matrix", "a_change_has_one_result"),
     "a lost store": ("operations/recovery/test_endings", "only_a_notification"),
     "scopes": ("interfaces/web/test_scopes", "a_route_needs_its_scope"),
@@ -51,6 +54,29 @@ OTHERS = {
     "links": ("config/test_link_tokens", "a_changed_token"),
     "callbacks": ("interfaces/light_client/test_without_notify", "a_forged_old"),
 }
+SAMPLES = {
+    "test_single.py": """
+def test_cheap(): ...
+@pytest.mark.slow
+def test_slow(): ...
+def test_server(postgres): ...
+@pytest.mark.hypothesis
+def test_generated(): ...
+@pytest.mark.quick
+@pytest.mark.parametrize("kind", ["sqlite", "postgresql", "django-postgresql"])
+def test_archive(kind): ...
+""",
+    "test_whole_file.py": """
+pytestmark = [pytest.mark.redis, pytest.mark.broker]
+def test_worker(): ...
+@pytest.mark.quick
+def test_guarantee(): ...
+""",
+    "test_not_imported.py": "pytestmark = pytest.mark.costly\nraise ImportError",
+    "tool/__init__.py": "pytestmark = pytest.mark.peripheral",
+    "tool/test_not_imported.py": "raise ImportError",
+    "tool/test_tool.py": "def test_tool(): ...\n@pytest.mark.quick\ndef test_tool_guarantee(): ...",
+}
 
 
 def test_every_guarantee_names_a_test():
@@ -60,19 +86,24 @@ def test_every_guarantee_names_a_test():
     assert [next(filter(row.startswith, GUARANTEES), row) for row in rows] == [*GUARANTEES]
 
 
-@pytest.fixture(scope="module")
-def arguments():
-    array = re.search(r"(?ms)^quick=\(.*?^\)", (ROOT / "ops/test").read_text())[0]
-    script = array + '; printf "%s\\n" "${quick[@]}"'
-    return subprocess.check_output(["bash", "-c", script], text=True).splitlines()
-
-
 @pytest.mark.parametrize("subject", GUARANTEES | OTHERS)
-def test_the_quick_run_selects_the_test(subject, arguments):
+def test_the_test_is_marked_quick(subject):
     path, start = (GUARANTEES | OTHERS)[subject]
     module = import_module(f"tests.{path.replace('/', '.')}")
     (test,) = (value for name, value in vars(module).items() if name.startswith(f"test_{start}"))
     marks = [getattr(each, "pytestmark", []) for each in (module, test)]
     assert "quick" in {m.name for own in marks for m in (own if isinstance(own, list) else [own])}
-    assert arguments[arguments.index("-m") + 1].startswith("quick or ")
-    assert not f"--ignore=tests/{path}.py".startswith(tuple(arguments))
+    assert "mark.quick" in Path(module.__file__).read_text(), "--leave-out may skip its file"
+
+
+def test_the_quick_run_selects_by_markers(tmp_path):
+    for name, text in SAMPLES.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(f"import pytest\n{text}\n")
+    quick = re.search(r"(?m)^quick=\((.*)\)$", (ROOT / "ops/test").read_text())[1]
+    plugins = "--disable-plugin-autoload", "-p", "tests.support.plugins.selecting"
+    options = "--collect-only", "-q", f"--rootdir={tmp_path}", *shlex.split(quick)
+    done = run_python("-m", "pytest", *plugins, *options, str(tmp_path))
+    assert done.returncode == 0, done.stdout + done.stderr
+    selected = re.findall(r"(?m)::test_(.*)$", done.stdout)
+    assert sorted(selected) == ["archive[sqlite]", "cheap", "guarantee", "tool_guarantee"]

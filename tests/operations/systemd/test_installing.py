@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -12,26 +13,40 @@ ROOT = Path(__file__).parents[3]
 _CONFIGURE = """
 source ops/install
 root=$1 rabbitmq=$2 yes=yes
-source=$PWD
+source=$3
 configure
 make_secrets
 """
 
 
-@pytest.fixture
-def configure(tmp_path: Path) -> Callable[..., str]:
-    def run(rabbitmq: str = "elsewhere") -> str:
-        ended = subprocess.run(
-            ["bash", "-c", _CONFIGURE, "configure", str(tmp_path), rabbitmq],
-            cwd=ROOT,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        assert ended.returncode == 0, ended.stderr
-        return ended.stdout
+def configure_from(source: Path, root: Path, rabbitmq: str = "elsewhere") -> str:
+    command = ["bash", "-c", _CONFIGURE, "configure", root, rabbitmq, source]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout
 
-    return run
+
+@pytest.fixture
+def configure(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> Callable[..., str]:
+    """Installs only a few of the shipped files, because each one takes some twenty processes."""
+    source = tmp_path_factory.mktemp("source")
+    names = "config/notify.toml", "config/channels/sms.toml", "systemd/default"
+    subprocess.run(["cp", "--parents", *names, source], cwd=ROOT, check=True)
+    return partial(configure_from, source, tmp_path)
+
+
+@pytest.fixture(scope="module")
+def first_installation(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    root = tmp_path_factory.mktemp("installed")
+    assert "install /etc/notify/channels/sms.toml" in configure_from(ROOT, root)
+    return root
+
+
+@pytest.fixture
+def configure_again(first_installation: Path, tmp_path: Path) -> Callable[..., str]:
+    """Installs all shipped files, over a copy of their first installation."""
+    shutil.copytree(first_installation, tmp_path, dirs_exist_ok=True)
+    return partial(configure_from, ROOT, tmp_path)
 
 
 def last_shipped(tmp_path: Path, text: str, name: str = "sms.toml") -> None:
@@ -41,9 +56,8 @@ def last_shipped(tmp_path: Path, text: str, name: str = "sms.toml") -> None:
     path.write_text(text)
 
 
-def test_the_second_time_nothing_is_done(configure: Callable[..., str]) -> None:
-    assert "install /etc/notify/channels/sms.toml" in configure()
-    assert configure() == ""
+def test_the_second_time_nothing_is_done(configure_again: Callable[..., str]) -> None:
+    assert configure_again() == ""
 
 
 def test_what_was_edited_stays_and_news_are_put_beside(
@@ -86,15 +100,14 @@ def test_what_was_removed_stays_away(configure: Callable[..., str], tmp_path: Pa
         ("_shared/letter.html", Path.unlink, {"welcome"}),
     ],
 )
-def test_only_an_unchanged_template_gains_html(configure, tmp_path, path, change, with_html):
-    configure()
+def test_only_an_unchanged_template_gains_html(configure_again, tmp_path, path, change, with_html):
     templates = tmp_path / "etc/notify/templates"
     for folder in (templates, tmp_path / "opt/notify/.shipped/templates"):
         for name in ("comments", "newsletter"):
             (folder / name / "html.html").unlink()
     change(templates / path)
-    assert "leaving out the new" in configure()
-    assert configure() == ""
+    assert "leaving out the new" in configure_again()
+    assert configure_again() == ""
     assert {each.parent.name for each in templates.glob("*/html.html")} == with_html
 
 
@@ -122,9 +135,8 @@ def test_a_random_secret_is_created_once(configure, tmp_path, name):
     assert path.read_text() == secret and len(secret) > 40
 
 
-def test_nobody_else_may_read_it(configure: Callable[..., str], tmp_path: Path) -> None:
-    configure()
-    for path in (tmp_path / "etc/notify").rglob("*"):
+def test_nobody_else_may_read_it(first_installation: Path) -> None:
+    for path in (first_installation / "etc/notify").rglob("*"):
         assert path.stat().st_mode & 0o007 == 0, path
 
 

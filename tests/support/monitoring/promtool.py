@@ -99,19 +99,32 @@ def as_tests(cases: Sequence[Case], directory: Path, *, annotated: bool = False)
     """Files for ``promtool test rules``: JSON, which is YAML.
 
     Each group of rules has its own, because promtool evaluates all rules of a file for every case.
-    With ``annotated`` every case expects silence, so that promtool shows what fires instead.
+    With ``annotated`` every case expects silence, so that promtool shows what fires instead. Each
+    alert then has its own file, since only its texts are of interest.
     """
     text, paths = RULES.read_text(encoding="utf-8"), []
-    for number, group in enumerate(re.split(r"(?m)^(?=  - name: )", text)[1:]):
+    groups = re.split(r"(?m)^(?=  - name: )", text)[1:]
+    if annotated:
+        groups = [each for group in groups for each in _group_for_each_alert(group)]
+    for number, group in enumerate(groups):
         rules, path = directory / f"rules-{number}.yml", directory / f"tests-{number}.yml"
         # A rule about other alerts needs them all.
         rules.write_text(text if "ALERTS" in group else f"groups:\n{group}", encoding="utf-8")
-        own = [case for case in cases if case.alert in conditions_of(group)]
+        conditions = conditions_of(group)
+        own = [case for case in cases if case.alert in conditions]
         tests = [_annotated(case) if annotated else _as_test(case) for case in own]
         content = {"rule_files": [str(rules)], "evaluation_interval": "1m", "tests": tests}
         path.write_text(json.dumps(content))
         paths.append(str(path))
     return paths
+
+
+def _group_for_each_alert(group: str) -> list[str]:
+    head, *rules = re.split(r"(?m)^(?=      - alert: )", group)
+    return [
+        head + "".join(rule for rule in rules if name in alerts_of(rule))
+        for name in alerts_of(group)
+    ]
 
 
 def _series(case: Case) -> dict[str, Any]:

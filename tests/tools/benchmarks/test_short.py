@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from benching.registry import SCENARIOS
+from tests.support.forking import run_python
 
 ROOT = Path(__file__).parents[3]
 # A few that share servers, so that several processes can run them side by side.
@@ -84,4 +85,4 @@ def test_the_list_names_all() -> None:
 
 @pytest.mark.parametrize("arguments", [["--only", "nothing"], ["--rounds", "0"]])
 def test_what_there_is_not_to_measure(arguments: list[str]) -> None:
-    assert bench(*arguments).returncode == 2
+    assert run_python("-m", "benching", *arguments).returncode == 2

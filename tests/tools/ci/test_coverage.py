@@ -1,8 +1,10 @@
 """The stages of ``.ci/run`` and ``.ci/release`` together leave out no test."""
 
+import argparse
 import ast
 import json
 import os
+from collections import defaultdict
 from pathlib import Path
 
 import pytest
@@ -20,14 +22,28 @@ def calls(scripts):
     return scripts.calls()
 
 
-def collect(call, file: Path) -> dict[str, list[str]]:
-    """Asks the real pytest what it selects with the arguments and variables of a stage."""
+def merged(calls):
+    """Yields arguments and variables. Calls that differ only in ``-m`` share one collection."""
+    parser = argparse.ArgumentParser(allow_abbrev=False)
+    for option in ("-m", "-n", "--durations"):  # The last two do not affect the selection.
+        parser.add_argument(option)
+    expressions = defaultdict(list)
+    for call in calls:
+        known, others = parser.parse_known_args(call.arguments)
+        expressions[tuple(others), frozenset(call.environ.items())].append(known.m)
+    for (others, environ), own in expressions.items():
+        union = " or ".join(f"({each})" for each in own) if all(own) else ""
+        yield [*others, "-m", union], dict(environ)
+
+
+def collect(arguments, environ, file: Path) -> dict[str, list[str]]:
+    """Asks the real pytest what it selects with these arguments and variables."""
     options = "--collect-only", "-qqq", "-p", "tests.tools.ci.selection", "-p", "no:cacheprovider"
-    environ, log = call.environ | {"SELECTION_FILE": str(file)}, file.with_suffix(".log")
+    environ, log = environ | {"SELECTION_FILE": str(file)}, file.with_suffix(".log")
     # A fork has imported some plugins before pytest could rewrite their assertions.
-    arguments = "-m", "pytest", *call.arguments, *options, "--assert=plain"
-    code = Fork(arguments, environ, stdout=log, stderr=log).wait()
-    assert code == 0, f"{call.arguments}\n{log.read_text()}"
+    command = "-m", "pytest", *arguments, *options, "--assert=plain"
+    code = Fork(command, environ, stdout=log, stderr=log).wait()
+    assert code == 0, f"{arguments}\n{log.read_text()}"
     return json.loads(file.read_text())
 
 
@@ -45,12 +61,12 @@ def written_functions() -> set[tuple[str, str]]:
 @pytest.mark.skipif(os.geteuid() != 0, reason="the stages run as root, and others skip some tests")
 def test_every_test_belongs_to_a_stage(calls, tmp_path: Path) -> None:
     found, selected = set(), set()
-    for call in calls:
-        # Another RabbitMQ only repeats tests.
-        if call.program.endswith("pytest") and "NOTIFY_RABBITMQ_SERVER" not in call.environ:
-            result = collect(call, tmp_path / "selection.json")
-            found.update(result["found"])
-            selected.update(result["selected"])
+    # Another RabbitMQ only repeats tests.
+    own = (each for each in calls if "NOTIFY_RABBITMQ_SERVER" not in each.environ)
+    for arguments, environ in merged(each for each in own if each.program.endswith("pytest")):
+        result = collect(arguments, environ, tmp_path / "selection.json")
+        found.update(result["found"])
+        selected.update(result["selected"])
     assert found - selected == set()
     functions = {tuple(name.partition("[")[0].split("::")) for name in selected}
     assert written_functions() - functions == set()

@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -17,14 +17,15 @@ from hypothesis import settings
 # ruff: noqa: E402
 pytest.register_assert_rewrite("tests")
 
+from notify.broker.topology import Topology
 from notify.core.clock import SITE_CLOCK, SiteClock
-from notify.local.servers import Servers
 from notify.loop.runner import EventLoop
 from notify.testing.sandbox import Sandbox
 from tests.support.archive.postgres import PostgresServer
 from tests.support.deployment import Deployment, new_archive
 from tests.support.looping import closing_transfers
-from tests.support.rabbitmq.vhosts import ReusedVhost, Vhost, new_vhost
+from tests.support.rabbitmq.vhost_pool import VhostPool
+from tests.support.rabbitmq.vhosts import Vhost, new_vhost
 
 pytest_plugins = [
     "tests.support.plugins.budgets",
@@ -38,6 +39,7 @@ pytest_plugins = [
     "tests.support.plugins.selecting",
     "tests.support.plugins.servers",
 ]
+_POOL = pytest.StashKey[VhostPool]()
 
 # A shell ignores SIGINT and SIGQUIT for what it starts in the background, and nohup ignores SIGHUP.
 # Our processes would inherit that, but no handler. With an empty one, pytest still survives these.
@@ -84,24 +86,27 @@ def logging_as_before() -> Iterator[None]:
             logger.setLevel(level)
 
 
-@pytest.fixture(scope="module")
-def _reused_vhost(servers: Servers) -> Iterator[ReusedVhost]:
-    with closing(ReusedVhost(servers)) as reused:
-        yield reused
-
-
 @pytest.fixture
 def vhost(request: pytest.FixtureRequest) -> Iterator[Vhost]:
-    """An empty virtual host, which is on the private node if the test uses ``restartable``."""
+    """A new virtual host, which is on the private node if the test uses ``restartable``."""
     if "restartable" in request.fixturenames:
         node, servers = request.getfixturevalue("private_broker")
         opening = new_vhost(servers, node)
-    elif request.node.get_closest_marker("reuses_queues"):
-        opening = request.getfixturevalue("_reused_vhost").lend()
     else:
         opening = new_vhost(request.getfixturevalue("servers"))
     with opening as opened:
         yield opened
+
+
+@pytest.fixture(scope="session")
+def _vhost_pool(pytestconfig: pytest.Config) -> Iterator[VhostPool]:
+    with closing(VhostPool()) as pytestconfig.stash[_POOL]:
+        yield pytestconfig.stash[_POOL]
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if pool := item.config.stash.get(_POOL, None):
+        pool.delete_idle()
 
 
 @pytest.fixture(scope="session")
@@ -138,29 +143,47 @@ def sandbox() -> Iterator[Sandbox]:
 
 @pytest.fixture
 def deploy(
-    tmp_path: Path, sandbox: Sandbox, vhost: Vhost, cluster_url: str | None
+    request: pytest.FixtureRequest, tmp_path: Path, sandbox: Sandbox, cluster_url: str | None
 ) -> Iterator[Callable[..., Deployment]]:
-    """Makes a deployment with options for its configuration."""
+    """Makes a deployment with options for its configuration.
+
+    A test's deployments share a virtual host. It comes from the pool, unless the test also uses
+    ``vhost`` or ``restartable``.
+    """
+    if {"vhost", "restartable"}.isdisjoint(request.fixturenames):
+        vhost, pool = None, request.getfixturevalue("_vhost_pool")
+    else:
+        vhost, pool = request.getfixturevalue("vhost"), None
+    servers = vhost.servers if vhost else request.getfixturevalue("servers")
     made: list[Deployment] = []
+    loan = None
+
+    def borrow(topology: Topology) -> str:
+        nonlocal vhost, loan
+        loan = resources.enter_context(pool.lend(servers, topology))
+        vhost = loan.vhost
+        return vhost.url
 
     def make(**options: Any) -> Deployment:
-        made.append(
-            Deployment(
-                directory=tmp_path / f"deployment-{len(made)}",
-                sandbox=sandbox,
-                servers=options.pop("servers", vhost.servers),
-                vhost_url=vhost.url,
-                prefix=f"t{uuid4().hex[:8]}",
-                cluster_url=options.pop("cluster_url", cluster_url),
-                options=options,
-            )
+        deployment = Deployment(
+            directory=tmp_path / f"deployment-{len(made)}",
+            sandbox=sandbox,
+            servers=options.pop("servers", servers),
+            vhost_url=vhost.url if vhost else servers.broker_urls[0],
+            choose_vhost=None if vhost else borrow,
+            prefix=f"t{uuid4().hex[:8]}",
+            cluster_url=options.pop("cluster_url", cluster_url),
+            options=options,
         )
-        vhost.deployments.append(made[-1])
-        return made[-1]
+        made.append(deployment)
+        if loan:
+            loan.note_declared()
+        return deployment
 
-    yield make
-    for deployment in made:
-        deployment.close()
+    with ExitStack() as resources:
+        yield make
+        for deployment in made:
+            deployment.close()
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from notify.core import deadletter
 from tests.support.release_data import DATABASES, RELEASES, load, notification_in
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis, pytest.mark.reuses_queues]
+pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis]
 
 RELEASE = "fb34684"
 # What the release has printed for these is no command's output.

@@ -6,7 +6,7 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, redirect_stderr, redirect_stdout
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -23,7 +23,7 @@ import requests
 from notify.archive import DeadLetterStore
 from notify.broker import Publisher
 from notify.broker.management import Management
-from notify.broker.topology import direct_to_queue, work_queue
+from notify.broker.topology import Topology, direct_to_queue, work_queue
 from notify.cli import main
 from notify.client import Client
 from notify.config import BrokerSettings, Settings, load_settings
@@ -162,6 +162,8 @@ class Deployment:
     processes: list[Process] = field(default_factory=list)
     fork: bool = True
     """False makes each process a new interpreter, for tests of its imports or its memory."""
+    choose_vhost: Callable[[Topology], str] | None = None
+    """Returns the URL that replaces ``vhost_url``, once the configuration's topology is known."""
 
     def __post_init__(self) -> None:
         values: dict[str, Any] = {
@@ -190,6 +192,10 @@ class Deployment:
         if self.cluster_url:
             self.environ["NOTIFY_REDIS_CLUSTER_URL"] = self.cluster_url
         self.settings: Settings = load_settings(environ=self.environ)
+        if self.choose_vhost:
+            self.vhost_url = self.choose_vhost(provision.wanted(self.settings))
+            self.environ["NOTIFY_BROKER_URLS"] = self.vhost_url
+            self.settings = load_settings(environ=self.environ)
         self.declare()
         redis = self.settings.redis
         self.ledger = Ledger(cluster.connect(redis), prefix=redis.prefix)

@@ -14,7 +14,7 @@ from tests.intake.batches.sending import BULK, started, until_sent
 from tests.support.rabbitmq.topology import Rabbit
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.reuses_queues]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 ROWS = 80
 DECLARATION = 'description = "Hi"\nvariables.name = { type = "line", sample = "Bo" }\n'

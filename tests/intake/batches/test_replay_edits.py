@@ -22,7 +22,7 @@ from tests.support.waiting import eventually
 
 __all__ = ["shell"]
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.reuses_queues]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 NEW = "+491709999999"
 

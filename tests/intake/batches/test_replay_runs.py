@@ -18,7 +18,7 @@ from tests.support.archive.replayable import dead_letter, deliver, text
 from tests.support.deployment import Deployment
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.reuses_queues]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 
 def results(replays: Replays, name: str) -> dict[str, str | None]:

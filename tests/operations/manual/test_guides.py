@@ -76,7 +76,6 @@ def shell(
 
 @pytest.mark.broker
 @pytest.mark.redis
-@pytest.mark.reuses_queues
 @pytest.mark.parametrize(
     "page", [page for page in GUIDES if page not in WITHOUT_COMMANDS], ids=lambda path: path.stem
 )

@@ -16,7 +16,7 @@ from tests.support.cli.running import Ran, shell_of
 from tests.support.deployment import Deployment
 from tests.support.manual import ALL, PAGES, ROOT, Command, commands
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.reuses_queues]
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 PROVIDER = (
     '[[providers]]\nname = "{name}"\ntype = "profile"\n'

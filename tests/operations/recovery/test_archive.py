@@ -21,7 +21,7 @@ from tests.support.directory.store_contents import everything
 from tests.support.redis.ledger_values import cancellation
 
 __all__ = ["site"]
-pytestmark = [pytest.mark.broker, pytest.mark.reuses_queues]
+pytestmark = pytest.mark.broker
 either_order = pytest.mark.parametrize(
     ("archive_url", "archiver_first"),
     [("sqlite", False), ("sqlite", True), ("postgresql", False)],

@@ -22,7 +22,7 @@ from tests.support.ports import first_of, port_of
 from tests.support.waiting import eventually
 
 __all__ = ["site"]
-pytestmark = [pytest.mark.broker, pytest.mark.reuses_queues]
+pytestmark = pytest.mark.broker
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from tests.support.directory.erasing import NUMBER
 from tests.support.directory.store_contents import everything
 
 __all__ = ["site"]
-pytestmark = [pytest.mark.broker, pytest.mark.reuses_queues]
+pytestmark = pytest.mark.broker
 KEY = hash_recipient("sms", NUMBER)
 
 

@@ -25,7 +25,7 @@ from tests.support.deployment import sms
 from tests.support.redis.replicas import answers
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.reuses_queues, pytest.mark.promise]
+pytestmark = [pytest.mark.broker, pytest.mark.promise]
 REMEDY = "notify recover --yes"
 
 
@@ -99,8 +99,8 @@ class Site(Stores):
 
 
 @pytest.fixture
-def site(server, deploy, vhost, archive_url):
-    own = replace(vhost.servers, redis_url=f"redis://127.0.0.1:{server.port}/0")
+def site(server, deploy, servers, archive_url):
+    own = replace(servers, redis_url=f"redis://127.0.0.1:{server.port}/0")
     deployment = deploy(servers=own)
     deployment.environ["NOTIFY_ARCHIVE_URL"] = archive_url
     with Site(load_settings(environ=deployment.environ)) as opened:

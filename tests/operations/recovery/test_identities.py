@@ -28,7 +28,6 @@ from tests.support.waiting import eventually
 
 __all__ = ["site"]
 pytestmark = [pytest.mark.broker, pytest.mark.promise, pytest.mark.one_redis]
-reuses_queues = pytest.mark.reuses_queues
 
 
 def mark(site):
@@ -50,7 +49,6 @@ def suppressed(site):
     return [each for each in (NUMBER, OTHER) if each in listed]
 
 
-@reuses_queues
 @pytest.mark.parametrize(
     ("archive_url", "earlier_release", "archiver"),
     [("sqlite", False, True), ("sqlite", True, False), ("postgresql", False, False)],
@@ -86,7 +84,6 @@ def test_an_archive_that_comes_back_late_gives_its_oldest_opt_outs(site, earlier
         site.restore_redis({})
 
 
-@reuses_queues
 @on_sqlite
 def test_an_empty_archive_in_between_undoes_no_change(site):
     empty = site.dump()
@@ -104,7 +101,6 @@ def test_an_empty_archive_in_between_undoes_no_change(site):
     assert suppressed(site) == [OTHER] and not site.ledger.restore.state().waiting
 
 
-@reuses_queues
 def test_a_recovered_archive_has_the_results_for_a_loss_of_redis(site, deployment):
     site.archive()
     dump, worker = site.dump(), deployment.worker()
@@ -124,7 +120,6 @@ def test_a_recovered_archive_has_the_results_for_a_loss_of_redis(site, deploymen
     assert site.ledger.record(sent.id).state == "sent" and advised(site) == []
 
 
-@reuses_queues
 def test_a_recovered_redis_has_the_erasures_for_a_loss_of_the_archive(site):
     site.shop.put("ada", sms=NUMBER)
     site.records.add([record("private", "sms", NUMBER), record("other", "sms", OTHER)])
@@ -183,7 +178,6 @@ def test_a_whole_host_ends_as_unknown_in_any_order(site, deployment):
     assert outcome("queues declare", "recover --yes") == "unknown"
 
 
-@reuses_queues
 @on_sqlite
 def test_a_counter_that_a_crash_takes_back_never_reaches_the_archive(site, monkeypatch):
     site.records.add([record("first", "sms", NUMBER)])
@@ -196,7 +190,6 @@ def test_a_counter_that_a_crash_takes_back_never_reaches_the_archive(site, monke
     assert read_meta(site.database)[COUNTER] == stored and not is_held_at_a_start(site)
 
 
-@reuses_queues
 @on_sqlite
 def test_only_its_own_recovery_ends_a_hold(site):
     watch = site.ledger.restore
@@ -220,7 +213,6 @@ def test_only_its_own_recovery_ends_a_hold(site):
     assert not watch.check()
 
 
-@reuses_queues
 @on_sqlite
 def test_the_advice_for_a_batch_of_a_restored_host_works(site, deployment, tmp_path):
     (rows := tmp_path / "rows.csv").write_text(f"recipient,body\n{NUMBER},Hi\n{OTHER},Hi\n")
@@ -232,7 +224,6 @@ def test_the_advice_for_a_batch_of_a_restored_host_works(site, deployment, tmp_p
     assert (len(listed.out.splitlines()), deployment.ready(priority="bulk")) == (3, 2)
 
 
-@reuses_queues
 @on_sqlite
 def test_a_batch_is_not_published_from_its_start_during_a_hold(site, deployment, tmp_path):
     (tmp_path / "rows.csv").write_text(f"channel,recipient,body\nsms,{NUMBER},Hello\n")
@@ -243,7 +234,6 @@ def test_a_batch_is_not_published_from_its_start_during_a_hold(site, deployment,
     assert refused.code == 2 and "older than a loss of Redis" in refused.err
 
 
-@reuses_queues
 @pytest.mark.parametrize("earlier_release", [False, True])
 def test_one_recovery_is_enough_for_an_archive_without_people(site, earlier_release):
     if earlier_release:

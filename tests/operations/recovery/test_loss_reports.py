@@ -22,7 +22,7 @@ from tests.support.deployment import sms
 from tests.support.directory.erasing import NUMBER
 
 __all__ = ["site"]
-pytestmark = [pytest.mark.broker, pytest.mark.reuses_queues]
+pytestmark = pytest.mark.broker
 
 
 def claim(worker, queued=None):

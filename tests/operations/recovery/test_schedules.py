@@ -19,7 +19,7 @@ from tests.support.directory.erasing import EMAIL, NUMBER
 from tests.support.intake.schedule_rig import HOUR, rig
 
 __all__ = ["rig", "schedules", "site"]
-pytestmark = [pytest.mark.broker, pytest.mark.reuses_queues]
+pytestmark = pytest.mark.broker
 STOPPED = ["by-id", "by-label", "cancelled", "erased", "removed"]
 
 

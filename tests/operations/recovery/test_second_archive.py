@@ -36,7 +36,6 @@ from tests.support.waiting import eventually
 
 __all__ = ["site"]
 pytestmark = [pytest.mark.broker, pytest.mark.promise, pytest.mark.one_redis]
-reuses_queues = pytest.mark.reuses_queues
 every_kind = pytest.mark.parametrize("kind", ["empty", "used", "copy"])
 WAITS = "another archive, wh"
 
@@ -150,7 +149,6 @@ def test_a_second_archiver_waits_and_sending_continues(deploy, tmp_path):
     assert "notify_archive_up 1" in get("metrics").text
 
 
-@reuses_queues
 @on_sqlite
 @every_kind
 def test_only_recover_ends_the_wait(hosts, site, deployment, kind):
@@ -177,7 +175,6 @@ def test_only_recover_ends_the_wait(hosts, site, deployment, kind):
     hosts.waiting(site)
 
 
-@reuses_queues
 @on_sqlite
 @every_kind
 @pytest.mark.parametrize("release", ["current", "0.6"])
@@ -205,7 +202,6 @@ def test_nothing_on_the_second_host_adopts_or_holds(hosts, site, deployment, kin
     assert hosts.start(site).look() == ""
 
 
-@reuses_queues
 @on_sqlite
 def test_the_doctor_names_the_cause_first_on_both_hosts(hosts, site):
     def critical(host):
@@ -222,7 +218,6 @@ def test_the_doctor_names_the_cause_first_on_both_hosts(hosts, site):
     assert {*critical(site)} == unrelated
 
 
-@reuses_queues
 @on_sqlite
 @pytest.mark.parametrize("from_earlier_release", [False, True])
 def test_of_two_that_start_at_once_only_one_works(hosts, site, monkeypatch, from_earlier_release):
@@ -234,7 +229,6 @@ def test_of_two_that_start_at_once_only_one_works(hosts, site, monkeypatch, from
     assert other.look() == LOOKING and WAITS in other.look() and one.check() == ""
 
 
-@reuses_queues
 @on_sqlite
 @pytest.mark.parametrize("unknown", [["location"], ["location", "archive"]], ids=["0.6", "0.5"])
 def test_after_an_upgrade_the_right_archiver_may_start_second(hosts, site, unknown):
@@ -244,7 +238,6 @@ def test_after_an_upgrade_the_right_archiver_may_start_second(hosts, site, unkno
     assert wrong.look() == LOOKING and hosts.start(site).look() == "" and WAITS in wrong.look()
 
 
-@reuses_queues
 def test_archivers_at_one_location_never_wait_for_each_other(hosts, site):
     empty = site.dump()
     killed = [hosts.working(), hosts.working()]
@@ -261,14 +254,12 @@ def test_archivers_at_one_location_never_wait_for_each_other(hosts, site):
     assert site.ledger.restore.state().is_held
 
 
-@reuses_queues
 @on_sqlite
 def test_a_moved_archive_is_used_at_once(hosts):
     hosts.working().close()
     assert hosts.start(hosts.second("copy")).look() == ""
 
 
-@reuses_queues
 @on_sqlite
 def test_a_silent_archiver_is_replaced_and_stops_if_it_returns(hosts, monkeypatch):
     frozen, second = hosts.working(), hosts.second("empty")
@@ -285,7 +276,6 @@ def test_a_silent_archiver_is_replaced_and_stops_if_it_returns(hosts, monkeypatc
         frozen.jobs(threading.Event())["standing"](lambda: None)
 
 
-@reuses_queues
 @on_sqlite
 @pytest.mark.parametrize("kind", ["used", "copy"])
 def test_without_redis_only_a_used_archive_that_never_waited_starts(hosts, monkeypatch, kind):
@@ -306,7 +296,6 @@ def test_without_redis_only_a_used_archive_that_never_waited_starts(hosts, monke
     assert WAITS in used.check()
 
 
-@reuses_queues
 @on_sqlite
 def test_a_copy_gives_a_silent_archiver_time_to_return(hosts):
     hosts.kill(silent := hosts.working())

@@ -13,20 +13,32 @@ from notify.broker import Publisher, QueueDepth, consumers, reach
 from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, BrokerUntrusted
+from notify.local.servers import Servers
 from notify.operations.doctor.rabbitmq import certificate_errors
 from tests.support.rabbitmq.tls_clients import WAYS, archive, settings, try_it
 from tests.support.rabbitmq.tls_fronts import Fronts
 from tests.support.rabbitmq.topology import QUEUE, Rabbit, message
+from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.reuses_queues]
+pytestmark = pytest.mark.broker
 CA = certifi.where()
+
+
+@pytest.fixture(scope="module")
+def rabbit(servers: Servers) -> Iterator[Rabbit]:
+    with new_vhost(servers) as vhost:
+        rabbit = Rabbit(vhost.url)
+        rabbit.declare()
+        yield rabbit
 
 
 @pytest.fixture
 def front(rabbit: Rabbit, tmp_path: Path) -> Iterator[Fronts]:
     with Fronts(tmp_path, rabbit.url) as front:
         yield front
+    with rabbit.channel() as channel:
+        channel.queue_purge(QUEUE)
 
 
 EACH = pytest.mark.parametrize("way", WAYS.values(), ids=WAYS)

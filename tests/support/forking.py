@@ -20,6 +20,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from notify.archive.erasing import _SCRYPT_COST
+
 ROOT = Path(__file__).parents[2]
 
 _FORK_SERVER = multiprocessing.get_context("forkserver")
@@ -45,9 +47,8 @@ class Fork:
         for path in filter(None, (stdout, stderr)):
             path.touch()
         self.args = list(arguments)
-        self._process = _FORK_SERVER.Process(
-            target=_become, args=(self.args, dict(environ), (stdin, stdout, stderr)), daemon=True
-        )
+        inherited = self.args, dict(environ), (stdin, stdout, stderr), _SCRYPT_COST
+        self._process = _FORK_SERVER.Process(target=_become, args=inherited, daemon=True)
         self._process.start()
         assert self._process.pid
         self.pid = self._process.pid
@@ -90,8 +91,14 @@ def run_python(
         return subprocess.CompletedProcess(arguments, code, *output)
 
 
-def _become(arguments: list[str], environ: dict[str, str], files: Sequence[Path | None]) -> None:
+def _become(
+    arguments: list[str],
+    environ: dict[str, str],
+    files: Sequence[Path | None],
+    proof_cost: dict[str, int],
+) -> None:
     """Does in the fork what an interpreter does at its start and at its end."""
+    _SCRYPT_COST.update(proof_cost)  # See plugins/proofs.py.
     for stream, path in zip((sys.stdin, sys.stdout, sys.stderr), files, strict=True):
         if path is not None:
             with path.open("rb" if stream is sys.stdin else "ab") as file:

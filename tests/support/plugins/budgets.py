@@ -8,14 +8,14 @@ import os
 
 import pytest
 
-_ENFORCED = bool(os.environ.get("NOTIFY_TEST_BUDGETS"))
+ENFORCED = bool(os.environ.get("NOTIFY_TEST_BUDGETS"))
 _running: list[pytest.Item] = []
 
 
 def check_budget(used: float, limit: float) -> None:
     """Asserts that a measured time or amount of memory is below its limit, if budgets apply."""
     assert _running[0].get_closest_marker("budgeted"), "the test needs the marker budgeted"
-    if _ENFORCED:
+    if ENFORCED:
         assert used < limit
 
 

@@ -46,8 +46,7 @@ def due_site(request, release):
 
 def publish(site, *ids):
     messages = {each["headers"].get("notify-id"): each for each in site.messages()}
-    for id in ids:
-        site.publish(messages[id])
+    site.publish(*(messages[id] for id in ids))
 
 
 def until_received(site, ids):
@@ -79,9 +78,8 @@ def test_every_command_and_route_shows_what_the_release_showed(site, release):
 
 def test_the_runs_and_notifications_that_waited_finish_once(due_site, release):
     site = due_site
-    for message in site.messages():
-        if "notify.broadcast" not in message["body"]:  # Broadcasts and events have their own tests.
-            site.publish(message)
+    # Broadcasts and events have their own tests.
+    site.publish(*(each for each in site.messages() if "notify.broadcast" not in each["body"]))
     site.execute("UPDATE batches SET rate = 0")
     site.run("batch resume winter")
     site.deployment.archiver()

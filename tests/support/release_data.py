@@ -9,25 +9,29 @@ import time
 from base64 import urlsafe_b64encode
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import chdir, closing, contextmanager
+from contextlib import ExitStack, chdir, closing, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import pika
 import psycopg
 import pytest
 import requests
 from cryptography.fernet import Fernet
+from pika.adapters.blocking_connection import BlockingChannel
 from redis import Redis
 from sqlalchemy import text
 
 from notify import Notification, load_settings
 from notify.archive import DeadLetterStore
-from notify.broker.topology import RETURN_EXCHANGE
+from notify.broker.topology import RETURN_EXCHANGE, Topology, work_queue
+from notify.stores import provision
 from notify.testing.sandbox import Received
 from tests.support.deployment import Deployment, Process
+from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
 RELEASES = Path(__file__).parents[1] / "compat/releases"
@@ -131,10 +135,15 @@ class Site:
         Their delays are over. Their webhooks, and those of schedules, go to this test's sandbox.
         """
         self._redirect_schedules()
-        for message in self.messages():
-            self.publish(self._redirected(message))
+        self.publish(*map(self._redirected, self.messages()))
 
-    def publish(self, message: dict[str, Any]) -> None:
+    def publish(self, *messages: dict[str, Any]) -> None:
+        with _channel(self.deployment.vhost_url) as channel:
+            channel.confirm_delivery()
+            for message in messages:
+                self._publish(channel, message)
+
+    def _publish(self, channel: BlockingChannel, message: dict[str, Any]) -> None:
         delayed = message["queue"].startswith("notify.delay.")
         exchange = RETURN_EXCHANGE if delayed else message["exchange"]
         headers, properties = dict(message["headers"]), dict(message["properties"])
@@ -143,16 +152,13 @@ class Site:
             properties["timestamp"] = int(time.time())
         if "notify-first-queued" in headers and not self.shift:
             headers["notify-first-queued"] = datetime.now(UTC).isoformat()
-        with pika.BlockingConnection(pika.URLParameters(self.deployment.vhost_url)) as connection:
-            channel = connection.channel()
-            channel.confirm_delivery()
-            channel.basic_publish(
-                exchange,
-                message["routing_key"],
-                message["body"].encode(),
-                pika.BasicProperties(headers=headers, **properties),
-                mandatory=True,
-            )
+        channel.basic_publish(
+            exchange,
+            message["routing_key"],
+            message["body"].encode(),
+            pika.BasicProperties(headers=headers, **properties),
+            mandatory=True,
+        )
 
     def _redirected(self, message: dict[str, Any]) -> dict[str, Any]:
         """Another recipient means another digest, which the ledger has to know too."""
@@ -198,19 +204,28 @@ class Site:
 
         eventually(reached, f"{id} is {' or '.join(states)}", 40)
 
-    def work_off(self) -> None:
-        """Runs a worker until it has dealt with all in the normal and bulk queues."""
+    def work_off(self, quiet: float = 0.5) -> None:
+        """Runs a worker until it has dealt with all in the normal and bulk queues.
+
+        A queue is also empty once the worker has prefetched its messages, which a stop would give
+        back. So the worker is stopped only when it has logged nothing for ``quiet`` seconds.
+        """
         worker = self.start_worker()
-        queues = [pair for pair in self.deployment.settings.queues() if pair[1] != "urgent"]
+        pairs = self.deployment.settings.queues()
+        queues = [work_queue(*pair) for pair in pairs if pair[1] != "urgent"]
 
         def empty() -> bool:
-            return not any(self.deployment.ready(*pair) for pair in queues)
+            with _channel(self.deployment.vhost_url) as channel:
+                return not any(_counts(channel, name).message_count for name in queues)
 
-        eventually(empty, "the queues are empty")
+        def finished() -> bool:
+            return time.time() - worker.log.stat().st_mtime > quiet and empty()
+
+        eventually(finished, "the queues are empty")
         assert worker.stop() == 0
-        # A worker that stops gives back what it had not begun.
+        # On a busy machine, a worker can be silent although it has not finished.
         if not empty():
-            self.work_off()
+            self.work_off(min(2 * quiet, 2))
 
 
 def given(release: str) -> dict[str, Any]:
@@ -249,9 +264,92 @@ def missing(expected: Any, found: Any, where: str) -> Iterator[str]:
 def load(
     request: pytest.FixtureRequest, release: str, database: str, *, now: float | None = None
 ) -> Iterator[Site]:
+    """Loads a sample into a new deployment, whose queues the tests of a file share.
+
+    Declaring and deleting a sample's queues costs more than most of its tests, so each test gets
+    them emptied. A test that changes the topology calls ``load_into`` instead.
+    """
+    queues = _SharedQueues.of(request)
+    deployment = _Undeclared(
+        directory=request.getfixturevalue("tmp_path") / "deployment",
+        sandbox=request.getfixturevalue("sandbox"),
+        servers=request.getfixturevalue("servers"),
+        vhost_url=queues.url,
+        prefix=f"t{uuid4().hex[:8]}",
+        cluster_url=request.getfixturevalue("cluster_url"),
+    )
+    with closing(deployment), load_into(deployment, request, release, database, now=now) as site:
+        # Declaring has given RabbitMQ the time to route what the previous test published last.
+        queues.empty(provision.wanted(deployment.settings))
+        yield site
+
+
+class _Undeclared(Deployment):
+    """A deployment that declares no queues of its own, because it gets a sample's configuration."""
+
+    def declare(self) -> None:
+        pass
+
+
+class _SharedQueues:
+    """The virtual host of a test file, and the queues that its samples have declared."""
+
+    _KEY = pytest.StashKey["_SharedQueues"]()
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self._names: dict[str, None] = {}
+
+    @classmethod
+    def of(cls, request: pytest.FixtureRequest) -> "_SharedQueues":
+        file = request.node.getparent(pytest.Module)
+        if cls._KEY not in file.stash:
+            stack = ExitStack()
+            vhost = stack.enter_context(new_vhost(request.getfixturevalue("servers")))
+            file.stash[cls._KEY] = cls(vhost.url)
+            stack.callback(file.stash.__delitem__, cls._KEY)
+            file.addfinalizer(stack.close)
+        return file.stash[cls._KEY]
+
+    def empty(self, declared: Topology) -> None:
+        """Purges until a whole round finds no message, and no consumer that could return one."""
+        self._names |= dict.fromkeys(queue.name for queue in declared.queues)
+
+        def idle() -> bool:
+            found = 0
+            # Messages move from the last queues of a topology to the first.
+            for name in reversed(self._names):
+                counts = _counts(channel, name)
+                if counts.message_count:
+                    channel.queue_purge(name)
+                found += counts.message_count + counts.consumer_count
+            return not found
+
+        with _channel(self.url) as channel:
+            eventually(idle, "the previous test's messages and consumers are gone")
+
+
+@contextmanager
+def _channel(url: str) -> Iterator[BlockingChannel]:
+    with pika.BlockingConnection(pika.URLParameters(url)) as connection:
+        yield connection.channel()
+
+
+def _counts(channel: BlockingChannel, queue: str) -> pika.spec.Queue.DeclareOk:
+    return channel.queue_declare(queue, passive=True).method
+
+
+@contextmanager
+def load_into(
+    deployment: Deployment,
+    request: pytest.FixtureRequest,
+    release: str,
+    database: str,
+    *,
+    now: float | None = None,
+) -> Iterator[Site]:
     """``now`` is the moment in the sample's own time that becomes the present."""
     shift = 0 if now is None else int(time.time()) - int(now)
-    deployment: Deployment = request.getfixturevalue("deployment")
     directory, url = deployment.directory, deployment.environ["NOTIFY_REDIS_URL"]
     with closing(Redis.from_url(url, decode_responses=True)) as redis:
         site = Site(deployment, RELEASES / release / database, redis, shift)

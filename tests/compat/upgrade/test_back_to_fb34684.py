@@ -19,7 +19,7 @@ from notify.core.replies import Reply, encode_reply
 from notify.drills.site import to_toml
 from notify.local.servers.ports import choose
 from tests.compat.upgrade.releases import TODAY, feed, logged_errors, release
-from tests.support.release_data import RELEASES, load
+from tests.support.release_data import RELEASES, load_into
 from tests.support.waiting import eventually
 
 pytestmark = [
@@ -41,8 +41,8 @@ def old():
 
 
 @pytest.fixture
-def site(request):
-    with load(request, "f1eb9325", "sqlite", now=GIVEN["made"]) as loaded:
+def site(request, deployment):
+    with load_into(deployment, request, "f1eb9325", "sqlite", now=GIVEN["made"]) as loaded:
         yield loaded
 
 

@@ -5,11 +5,14 @@ wants a password, and sorts by the rules of English, not by bytes: whatever reli
 order is found. A database is a copy of one whose tables were made once.
 """
 
+import hashlib
+import hmac
 import os
 import shutil
 import signal
 import subprocess
 import tempfile
+from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -54,10 +57,23 @@ def _run(command: list[str]) -> None:
     assert done.returncode == 0, done.stderr
 
 
-class PostgresServer:
-    """One server in a temporary directory, or in one that is ``kept`` for the next time."""
+def _cheap_verifier(password: str) -> str:
+    """A SCRAM verifier with one iteration. The usual 4,096 are a third of a connection's cost."""
+    salt = os.urandom(16)
+    salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, 1)
+    stored = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
+    server = hmac.digest(salted, b"Server Key", "sha256")
+    parts = (b64encode(each).decode() for each in (salt, stored, server))
+    return "SCRAM-SHA-256$1:{}${}:{}".format(*parts)
 
-    def __init__(self, kept: Path | None = None) -> None:
+
+class PostgresServer:
+    """One server in a temporary directory, or in one that is ``kept`` for the next time.
+
+    ``cheap_logins`` is for tests. A benchmark must pay for a connection as a real site does.
+    """
+
+    def __init__(self, kept: Path | None = None, *, cheap_logins: bool = False) -> None:
         self._kept = kept
         self.directory = kept or Path(tempfile.mkdtemp(prefix="notify-postgres-"))
         self.directory.mkdir(0o700, exist_ok=True)
@@ -66,6 +82,8 @@ class PostgresServer:
         if not self.data.exists():
             self._initialise()
         self.start()
+        if cheap_logins:
+            self.execute("postgres", f"ALTER ROLE {USER} PASSWORD '{_cheap_verifier(PASSWORD)}'")
 
     def _initialise(self) -> None:
         if os.geteuid() == 0:

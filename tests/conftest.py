@@ -112,7 +112,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session")
 def postgres() -> Iterator[PostgresServer]:
-    with closing(PostgresServer()) as started:
+    with closing(PostgresServer(cheap_logins=True)) as started:
         yield started
 
 

@@ -4,10 +4,15 @@ This affects only pytest's own processes, and none that a test starts.
 """
 
 import hashlib
-from functools import cache
+import tomllib
+from contextlib import suppress
+from copy import deepcopy
+from functools import cache, lru_cache
 
 from sqlalchemy import Connection, Engine, event
 from sqlalchemy.util import LRUCache
+
+_SHORT_TEXT = 1000
 
 
 class CompiledStatements:
@@ -27,7 +32,21 @@ class CompiledStatements:
         connection.execution_options(compiled_cache=self)
 
 
+def remembering(loads):
+    """Wraps ``tomllib.loads``. Each command in a test parses the same long files again."""
+    remembered = lru_cache(500)(loads)
+
+    def parse(text, /, *, parse_float=float):
+        if parse_float is float and isinstance(text, str) and len(text) > _SHORT_TEXT:
+            with suppress(RecursionError):
+                return deepcopy(remembered(text))
+        return loads(text, parse_float=parse_float)
+
+    return parse
+
+
 def pytest_configure() -> None:
     event.listen(Engine, "engine_connect", CompiledStatements().use_on)
     # scrypt is slow on purpose, and tests look up the same erasures and passwords repeatedly.
     hashlib.scrypt = cache(hashlib.scrypt)
+    tomllib.loads = remembering(tomllib.loads)

@@ -19,6 +19,7 @@ from notify.ledger import Cancellation
 from notify.ledger.claims import ClaimTerms, OnHold
 from notify.recipients import hash_recipient
 from notify.stores import Stores
+from tests.support.archive.databases import postgresql_in_release
 from tests.support.deployment import sms
 
 pytestmark = pytest.mark.redis
@@ -105,6 +106,7 @@ def test_a_cancellation_is_restored_before_anything_older_is_sent(site, release)
 
 
 @pytest.mark.parametrize("lifted", [False, True])
+@postgresql_in_release
 def test_a_snapshot_gets_the_later_changes(site, lifted):
     site.ledger.cancel(replace(site.cancellation, before=site.now - DAY / 2))
     site.archive()
@@ -153,6 +155,7 @@ def test_it_is_purged_once_it_has_expired_and_no_older_letter_exists(site, has_l
 
 
 @pytest.mark.parametrize("kind", ["application", "recipient"])
+@postgresql_in_release
 def test_that_of_an_application_or_a_recipient_is_restored_and_lifted(site, kind):
     queued = sms(id="shop:1")
     site.envelope = site.envelope.evolve(notification=queued)

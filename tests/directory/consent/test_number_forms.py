@@ -11,6 +11,7 @@ from notify.directory.people import PersonUpdate
 from notify.operations.directory.privacy import PersonalData
 from notify.operations.directory.subject import parse_person
 from notify.recipients import hash_recipient, other_forms
+from tests.support.archive.databases import postgresql_in_release
 from tests.support.archive.dead_letters import record_sent, sms
 
 pytestmark = pytest.mark.redis
@@ -97,6 +98,7 @@ def test_removing_a_failure_keeps_the_other_forms_opt_out(site):
 
 
 @pytest.mark.parametrize("named", [*PAIRS[0], "person:ada"])
+@postgresql_in_release
 def test_erasure(site, named):
     forms = PAIRS[0]
     key = store(site, "ada", forms[0])
@@ -109,6 +111,7 @@ def test_erasure(site, named):
     assert len(site.erasures.times({hash_recipient("sms", each) for each in forms})) == 2
 
 
+@postgresql_in_release
 def test_people_with_different_forms_share_the_number(site):
     one, other = PAIRS[2]
     store(site, "ada", one)

@@ -16,6 +16,7 @@ from notify.core.person import person_key
 from notify.operations.directory.consent import erase_history
 from notify.recipients import hash_recipient
 from notify.schedules.store import Schedules
+from tests.support.archive.databases import postgresql_in_release
 from tests.support.directory.erasing import (
     DEVICE,
     EMAIL,
@@ -66,6 +67,7 @@ def is_dropped(stores, notification):
     return standing.reply.erased
 
 
+@postgresql_in_release
 def test_a_shared_address_and_a_webhook_are_spared(stores, people, schedules, erase_id):
     people.put("a", sms=NUMBER, webhook=URL)
     people.put("b", sms=NUMBER)
@@ -97,6 +99,7 @@ def test_a_shared_address_and_a_webhook_are_spared(stores, people, schedules, er
     assert (is_dropped(stores, waiting[0]), schedules.scheduled("for-b")) == (True, None)
 
 
+@postgresql_in_release
 def test_a_person_whom_an_earlier_release_has_just_stored_is_spared(stores, people, erase_id):
     people.put("a", sms=NUMBER)
     stores.people.index.repair_all()
@@ -106,6 +109,7 @@ def test_a_person_whom_an_earlier_release_has_just_stored_is_spared(stores, peop
     assert not is_dropped(stores, waiting)
 
 
+@postgresql_in_release
 def test_the_stores_keep_the_hash_of_an_erased_address_only_for_a_time(stores, people):
     people.put("a", sms=NUMBER)
     people.erase("a")
@@ -119,6 +123,7 @@ def test_the_stores_keep_the_hash_of_an_erased_address_only_for_a_time(stores, p
     assert hash_recipient("sms", NUMBER) not in everything(stores)
 
 
+@postgresql_in_release
 def test_a_schedule_that_the_index_lacked_is_removed_by_its_repair(people, schedules):
     def schedule_as_earlier_release(id):
         schedule(schedules, sms(id))
@@ -170,6 +175,7 @@ def test_a_later_dead_letter_loses_an_erased_copy(stores, people):
     assert stores.dead_letters.get("e")[0].letter.recipient == "bo@example.com"
 
 
+@postgresql_in_release
 def test_letters_are_not_passed_while_redis_lacks_an_erasure(stores, people):
     people.put("a", sms=NUMBER)
     earlier = sms("run:sms", labels={"notify.person": person_key("a")})
@@ -183,6 +189,7 @@ def test_letters_are_not_passed_while_redis_lacks_an_erasure(stores, people):
     assert "secret" not in everything(stores)
 
 
+@postgresql_in_release
 def test_erasing_over_http_reads_only_the_persons_schedules(people, schedules, monkeypatch):
     people.put("a", sms=NUMBER)
     values = {"channel": "sms", "body": "x", "cron": "0 9 * * *", "zone": "UTC"}
@@ -207,6 +214,7 @@ def own_redis(restartable_redis, stores):
     redis.config_set("rdbcompression", "yes")
 
 
+@postgresql_in_release
 def test_the_command_rewrites_the_append_only_file_or_says_why_not(
     own_redis, people, data, settings
 ):

@@ -25,7 +25,7 @@ from notify.schedules.entry import QUARANTINED
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import Schedules
 from tests.directory.privacy.values import NUMBER, claim
-from tests.support.archive.databases import on_postgresql
+from tests.support.archive.databases import on_postgresql, postgresql_in_release
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw, sms
 from tests.support.archive.postgres import PostgresServer
 from tests.support.waiting import eventually
@@ -101,6 +101,7 @@ def test_a_stub_stays_for_statistics(store: DeadLetterStore, run: Erase) -> None
         assert trace not in everything_in(store)
 
 
+@postgresql_in_release
 def test_once_more_changes_nothing(store: DeadLetterStore, run: Erase, data: PersonalData) -> None:
     store.add([theirs()])
     assert run().counts["letters"] == 1
@@ -110,6 +111,7 @@ def test_once_more_changes_nothing(store: DeadLetterStore, run: Erase, data: Per
     assert len(data.archive.erasures(person=parse_person(NUMBER).key)) == 1
 
 
+@postgresql_in_release
 def test_a_copy_of_an_erased_letter_does_not_bring_it_back(
     store: DeadLetterStore, run: Erase
 ) -> None:
@@ -189,6 +191,7 @@ def test_messages_that_nobody_could_read(
     assert store.count(DeadLetterFilter(state="erased")) == 4
 
 
+@postgresql_in_release
 def test_letters_to_others_are_left_unless_told(store: DeadLetterStore, run: Erase) -> None:
     store.add([other("b", "call 0151 12345678, please"), other("c")])
     done = run()
@@ -258,6 +261,7 @@ def test_texts_beside_the_letters(
     assert "12345678" not in everything_in(store)
 
 
+@postgresql_in_release
 def test_the_ledger_forgets_with_the_archive(
     store: DeadLetterStore, run: Erase, ledger: Ledger
 ) -> None:
@@ -266,6 +270,7 @@ def test_the_ledger_forgets_with_the_archive(
     assert run().counts["records"] == 1
 
 
+@postgresql_in_release
 def test_whether_somebody_was_erased(
     store: DeadLetterStore, run: Erase, data: PersonalData
 ) -> None:
@@ -319,6 +324,7 @@ def test_the_files_cannot_be_written_anew(tmp_path: Path) -> None:
         assert privacy.vacuum()
 
 
+@postgresql_in_release
 def test_what_is_known_is_shown_and_exported(
     store: DeadLetterStore, data: PersonalData, ledger: Ledger
 ) -> None:
@@ -343,6 +349,7 @@ SCHEDULES = {
 }
 
 
+@postgresql_in_release
 def test_schedules(settings: Settings, data: PersonalData, run: Erase) -> None:
     """Those to nobody else go; what a file or a text has is for a person to change."""
     with Schedules(settings) as schedules:

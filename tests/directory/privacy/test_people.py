@@ -14,6 +14,7 @@ from notify.operations.directory.consent import erase_history, history
 from notify.operations.directory.restore import restore
 from notify.operations.directory.subject import parse_person
 from notify.recipients import hash_recipient
+from tests.support.archive.databases import postgresql_in_release
 from tests.support.archive.dead_letters import dead
 from tests.support.directory.erasing import (
     DEVICE,
@@ -166,6 +167,7 @@ def test_an_inline_address_leads_to_a_person_who_is_not_stored(data, stores):
 
 
 @pytest.mark.usefixtures("filled")
+@postgresql_in_release
 def test_an_address_that_a_stored_person_does_not_have_leaves_that_person(data, stores, people):
     before = people.get("ada-42")
     assert erase(data, INLINE).left == []
@@ -180,6 +182,7 @@ def test_an_address_that_a_stored_person_does_not_have_leaves_that_person(data, 
     ("ids", "channel", "address"),
     [(["u1", "u2"], "email", EMAIL), (["u1"], "webhook", "https://example.com/team")],
 )
+@postgresql_in_release
 def test_people_who_share_an_address_lose_only_that(data, stores, people, ids, channel, address):
     for id in ids:
         people.put(id, sms=OTHER, **{channel: address})
@@ -195,6 +198,7 @@ def test_people_who_share_an_address_lose_only_that(data, stores, people, ids, c
 
 
 @pytest.mark.parametrize("recipient", ["person:u1", NUMBER])
+@postgresql_in_release
 def test_erasing_a_person_leaves_an_address_that_another_has_too(data, stores, people, recipient):
     people.put("u1", sms=NUMBER, email=EMAIL)
     people.put("u2", email=EMAIL)

@@ -12,7 +12,7 @@ import pytest
 
 from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.core.outcomes import Reason
-from tests.support.archive.databases import on_sqlite
+from tests.support.archive.databases import on_sqlite, postgresql_in_release
 from tests.support.archive.dead_letters import ATTEMPT, dead, raw, replayed, sms
 from tests.support.archive.postgres import PASSWORD, QUOTED, PostgresServer
 from tests.support.cli.running import Ran
@@ -91,6 +91,7 @@ def test_list(
     assert ids(offline("dead", "list", *options, "--json")) == found
 
 
+@postgresql_in_release
 def test_a_table_is_masked_and_says_how_to_go_on(store: DeadLetterStore, offline: Shell) -> None:
     ran = offline("dead", "list", "--limit", "2")
     assert ran.out.endswith("2 of 4\nmore: --after 3\n")
@@ -120,6 +121,7 @@ def test_counts(store: DeadLetterStore, offline: Shell) -> None:
     assert "(none)" in offline("dead", "count", "--by", "code").out
 
 
+@postgresql_in_release
 def test_a_story_for_people(store: DeadLetterStore, offline: Shell) -> None:
     history = offline("dead", "show", "mail").out
     for part in (
@@ -145,6 +147,7 @@ def test_a_story_for_people(store: DeadLetterStore, offline: Shell) -> None:
     assert [each.what for each in store.reveals(9)] == ["dead show 2"]
 
 
+@postgresql_in_release
 def test_json_keeps_its_released_sentences(store: DeadLetterStore, offline: Shell) -> None:
     (facts,) = json.loads(offline("dead", "show", "mail", "--json").out)
     assert facts["means"] == "the provider says that this recipient does not exist or takes nothing"
@@ -153,6 +156,7 @@ def test_json_keeps_its_released_sentences(store: DeadLetterStore, offline: Shel
     assert facts["advice"]["command"] == "notify dead replay mail"
 
 
+@postgresql_in_release
 def test_a_story_with_replays(store: DeadLetterStore, offline: Shell) -> None:
     history = offline("dead", "show", "1").out
     assert "sent again by ann" in history

@@ -157,10 +157,10 @@ class Archiver(Process):
         receipts = ReceiptArchive(stores.records, stores.ledger, stores.suppressions, metrics)
         relay = CallbackRelay(stores.database, stores.publisher, metrics)
         change_jobs(stores.change_sync, stores.database, self, _ignore)
-        del self._jobs[1:]  # They only matter after an upgrade or a restore of the archive.
+        del self._jobs[1]  # The copies only matter after an upgrade or a restore of the archive.
         jobs = restore_jobs(stores, lambda *_: restore_redis(stores, _ignore), self, _ignore)
         jobs["restores"](_ignore)  # It turns to the poller only when it starts.
-        moving(stores.stream, stores.database, self, _ignore)
+        moving(stores.stream, stores.database, self, _ignore, sync=stores.change_sync)
         judging(stores.database, settings.archive.keep_sent, self)
         self.job(receipts.carry_out, lambda poll: poll.archive.has_due_receipts)
         self.job(lambda: relay.publish(settings.callbacks), lambda poll: poll.archive.has_callbacks)

@@ -1,7 +1,9 @@
 """Reads and writes the rows that ``core.archive_meta`` names."""
 
 import secrets
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from sqlalchemy import Connection, delete, insert, select, text
@@ -9,12 +11,18 @@ from sqlalchemy import Connection, delete, insert, select, text
 from notify.archive.database import Database
 from notify.archive.schema import META
 from notify.core.archive_meta import CHECKPOINT, EARLIER_ARCHIVE, IDENTITY, LAST_CHANGE
+from notify.core.times import micros
 
 _ROWS: Final = select(META)
 # SQLAlchemy would compile its own form of an upsert anew for each call.
 _RAISE: Final = text(
     "INSERT INTO meta (name, value) VALUES (:name, :value)"
     " ON CONFLICT (name) DO UPDATE SET value = excluded.value WHERE meta.value < excluded.value"
+)
+# A lease that ends too far ahead is from a wrong clock, and counts as expired.
+_LEASE: Final = text(
+    "INSERT INTO meta (name, value) VALUES (:name, :until) ON CONFLICT (name)"
+    " DO UPDATE SET value = excluded.value WHERE meta.value NOT BETWEEN :now AND :latest"
 )
 
 
@@ -36,6 +44,27 @@ def raise_meta(archive: Database, values: Mapping[str, int]) -> None:
 def delete_meta(archive: Database, name: str) -> None:
     with archive.writing() as connection:
         connection.execute(delete(META).where(META.c.name == name))
+
+
+@contextmanager
+def leasing(archive: Database, names: Iterable[str], duration: timedelta) -> Iterator[str | None]:
+    """Holds the first of these leases that is free, and yields its name, or None if none is.
+
+    A lease occupies no connection, and expires if its holder dies or is slow. It can therefore only
+    save work, and must protect nothing.
+    """
+    times = (micros(datetime.now(UTC) + count * duration) for count in range(3))
+    lease = dict(zip(("now", "until", "latest"), times, strict=True))
+    with archive.writing() as connection:
+        free = (
+            e for e in sorted(names) if connection.execute(_LEASE, lease | {"name": e}).rowcount
+        )
+        name = next(free, None)
+    try:
+        yield name
+    finally:
+        if name is not None:
+            delete_meta(archive, name)
 
 
 def identify(connection: Connection) -> dict[str, int]:

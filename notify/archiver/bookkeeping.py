@@ -13,7 +13,7 @@ from notify.archive.records.results import skip_plain_changes
 from notify.directory.restore.sync import ChangeSync
 from notify.errors import Unavailable
 
-# Beside a larger batch, the jobs' commits are negligible, and its lock should not last longer.
+# For a larger batch, two more commits cost little, and other writers wait for its lock.
 SMALL_BATCH: Final = 200
 
 
@@ -22,11 +22,15 @@ class Bookkeeping:
 
     def __init__(self, redis: ChangeSync) -> None:
         self._redis = redis
-        self._known = redis.records_checkpoint()
+        self._known: int | None = None
         self._checkpoint: int | None = None
+        with suppress(Unavailable):  # A cluster's records also move while this Redis is down.
+            self._known = redis.records_checkpoint()
 
     def write(self, connection: Connection, before: int) -> None:
-        """Follows the batch's changes. ``before`` is what its first ``lock_records`` returned."""
+        """Moves both past the batch. ``before`` is the number of the change that precedes it."""
+        if self._known is None:
+            return
         self._checkpoint = move_checkpoint_within(connection, self._known)
         if self._checkpoint is not None:
             skip_plain_changes(connection, before, self._checkpoint)

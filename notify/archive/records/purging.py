@@ -1,9 +1,9 @@
 """Deletes expired records, a page at a time, beside the archive's other writers.
 
-With several writers on PostgreSQL, the records are divided into as many *shares* by their numbers.
-A purge locks a share for each page, so simultaneous purges never work on the same records. A purge
-that runs alone takes all shares in turn, and a single batch is not divided.
-Functions raise ``StoreUnavailable``.
+A page takes one transaction for each writer. On PostgreSQL, a large backlog is divided into shares,
+by ``seq`` modulo the number of writers. A purge leases a share for each page, so simultaneous
+purges do not repeat each other's work, and one that runs alone takes all shares. If a purge dies,
+its share may wait for the next one. Functions raise ``StoreUnavailable``.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -15,10 +15,11 @@ from typing import Any, Final
 from sqlalchemy import Connection, Select, bindparam, func, select
 
 from notify.archive.database import Database
+from notify.archive.meta import leasing
 from notify.archive.records.digest_items import has_no_needed_link
 from notify.archive.records.rows import STATES
 from notify.archive.records.sums import purge_sums
-from notify.archive.records.turns import purge_share, write_in_turns
+from notify.archive.records.turns import write_in_turns
 from notify.archive.records.writing import delete_records
 from notify.archive.schema import DEAD_LETTERS, NOTIFICATIONS
 from notify.core.channels import CHANNELS
@@ -30,6 +31,7 @@ from notify.core.times import micros
 PURGE_BATCH: Final = 5000
 # How much longer an item is kept while it waits for its digest.
 _PENDING_ITEMS: Final = timedelta(days=31)
+_LEASE: Final = timedelta(minutes=2)
 _RECORDS: Final = NOTIFICATIONS.c
 # The index of the lists begins with the state and the channel, so each pair is purged separately.
 _OLD: Final = (
@@ -54,14 +56,7 @@ def purge_records(
         purge_sums(connection, before)
     writers, deleted = writers if archive.dialect == "postgresql" else 1, 0
     for state, channel in product(STATES, CHANNELS):
-        pair = {"state": state, "channel": channel, "before": micros(before)}
-        with archive.reading() as connection:
-            oldest, backlog = connection.execute(_BACKLOG, pair | {"most": PURGE_BATCH + 1}).one()
-        if not backlog:
-            continue
-        positions = dict.fromkeys(range(writers if backlog > PURGE_BATCH else 1), oldest)
-        expired = _expired(before).params(pair)
-        for count in _delete_pages(archive, expired, positions, before, writers):
+        for count in _delete_pages(archive, state, channel, before, writers):
             deleted += count
             if stop():
                 return deleted
@@ -80,34 +75,39 @@ def _expired(before: datetime) -> Select[Any]:
 
 
 def _delete_pages(
-    archive: Database,
-    expired: Select[Any],
-    positions: dict[int, int],
-    before: datetime,
-    writers: int,
+    archive: Database, state: str, channel: str, before: datetime, writers: int
 ) -> Iterator[int]:
-    """Yields how many records each page has deleted. Each share continues from its position.
+    """Yields how many records each page has deleted, while it holds no lease.
 
-    It ends when every share is empty, or is locked by another purge, which will then finish it.
+    It ends when every share is empty, or is leased to another purge, which then finishes it.
     """
-    size = PURGE_BATCH * writers  # A page is divided among so many transactions.
-    shares = len(positions)
+    pair = {"state": state, "channel": channel, "before": micros(before)}
+    with archive.reading() as connection:
+        oldest, backlog = connection.execute(_BACKLOG, pair | {"most": PURGE_BATCH + 1}).one()
+    if not backlog:
+        return
+    size, shares = PURGE_BATCH * writers, writers if backlog > PURGE_BATCH else 1
+    leases = {f"purge {state} {channel} {each}": each for each in range(shares)}
+    expired, positions = _expired(before).params(pair).limit(size), dict.fromkeys(leases, oldest)
     while positions:
-        with purge_share(archive, positions) if shares > 1 else nullcontext(0) as share:
-            if share is None:
+        with leasing(archive, positions, _LEASE) if shares > 1 else nullcontext(*leases) as name:
+            if name is None:
                 return
-            page = expired.where(_RECORDS.created_at >= positions.pop(share)).limit(size)
-            if shares > 1:
-                # For an equality, PostgreSQL would expect few rows, and sort all instead of paging.
-                page = page.where((_RECORDS.seq + (shares - share)) % shares < 1)
-            with archive.reading() as connection:
-                rows = connection.execute(page).all()
-            if not rows:
+            own = _RECORDS.seq % shares == leases[name], _RECORDS.created_at >= positions.pop(name)
+            if not (rows := _read_page(archive, expired.where(*own))):
                 continue
             deleted = _delete_unchanged(archive, [row.id for row in rows], before, writers)
         if len(rows) == size:
-            positions[share] = rows[-1].created_at
+            positions[name] = rows[-1].created_at
         yield deleted
+
+
+def _read_page(archive: Database, page: Select[Any]) -> Sequence[Any]:
+    with archive.reading() as connection:
+        if archive.dialect == "postgresql":
+            # It expects few rows to meet the conditions, and would sort the backlog for each page.
+            connection.exec_driver_sql("SELECT set_config('enable_sort', 'off', true)")
+        return connection.execute(page).all()
 
 
 def _delete_unchanged(archive: Database, ids: Sequence[str], before: datetime, writers: int) -> int:

@@ -35,7 +35,7 @@ _BLOCK: Final = 10_000
 _NO_BLOCK: Final = (-1, 0)
 _INFO: Final = "notify_turn"
 # An advisory lock has two numbers. The first tells archives in one database apart. The second is -1
-# for the gate, below that for a partition and then for a share of the purge, and otherwise a block.
+# for the gate, below that for a partition, and otherwise a block.
 _ARCHIVE: Final = "CAST(CAST(CAST('meta' AS regclass) AS oid) AS integer)"
 _CLOSE_GATE: Final = text(f"SELECT pg_advisory_xact_lock({_ARCHIVE}, -1)")
 _SHARE_GATE: Final = text(f"SELECT pg_advisory_xact_lock_shared({_ARCHIVE}, -1)")
@@ -136,19 +136,6 @@ def write_in_turns(
                 result = work(connection, own)
         left = [each for each in left if each not in own]
         yield result
-
-
-@contextmanager
-def purge_share(archive: Database, wanted: Collection[int]) -> Iterator[int | None]:
-    """Locks one of these shares of the purge, or yields None if other purges have them all.
-
-    The lock only avoids wasted work. It has a write transaction of its own, which touches no table,
-    so the server also releases it if this process dies or freezes.
-    """
-    numbers = [PARTITIONS + each for each in wanted]
-    with archive.writing() as connection:
-        locked = connection.scalar(_TRY_PARTITIONS, {"numbers": numbers, "most": 1})
-        yield None if locked is None else locked - PARTITIONS
 
 
 def _lock_partitions(connection: Connection, wanted: list[int], most: int) -> list[int]:

@@ -93,13 +93,15 @@ def test_new_records_do_not_hide_that_the_archive_was_restored(stores):
     assert is_archive_restored(stores)
 
 
-def test_records_move_although_redis_refuses_the_checkpoint(stores, monkeypatch):
-    def refuse(_number):
-        raise LedgerUnavailable("Redis is full")
+@pytest.mark.parametrize("failing", ["records_checkpoint", "note_records_checkpoint"])
+def test_records_move_although_the_checkpoint_in_redis_fails(stores, monkeypatch, failing):
+    def refuse(*_):
+        raise LedgerUnavailable("Redis is down or full")
 
     with monkeypatch.context() as patched:
-        patched.setattr(stores.change_sync, "note_records_checkpoint", refuse)
+        patched.setattr(stores.change_sync, failing, refuse)
         move(stores, sms("a"))
-    assert (len(stores.stream), jobs_with_work(stores)) == (0, {"checkpoints"})
+    assert len(stores.stream) == 0
+    assert "checkpoints" in jobs_with_work(stores)
     run_jobs(stores)
     assert jobs_with_work(stores) == set()

@@ -11,16 +11,18 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
-from notify.archive import DeadLetterFilter, DeadLetterStore, psycopg_internals
+from notify.archive import DeadLetterFilter, DeadLetterStore, RecordStore, psycopg_internals
 from notify.archive.copying import copy_archive
 from notify.archive.database import Database, time_limit
+from notify.archive.records import purging
 from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.errors import StoreUnavailable
 from notify.local.servers import ports, programs
 from notify.local.servers.process import GuardedProcess
-from tests.support.archive.dead_letters import dead
+from tests.support.archive.dead_letters import NOW, dead
 from tests.support.archive.postgres import ACCOUNT, PASSWORD, USER, as_account
+from tests.support.archive.records import DAY, sent
 from tests.support.rabbitmq.proxy import Proxy
 from tests.support.waiting import eventually
 
@@ -67,6 +69,14 @@ def url(postgres, pgbouncer):
     """An empty database, reached through PgBouncer."""
     with postgres.database(empty=True) as direct:
         yield direct.replace(f":{urlsplit(direct).port}/", f":{pgbouncer}/")
+
+
+def test_a_divided_purge_needs_one_connection(url, monkeypatch):
+    monkeypatch.setattr(purging, "PURGE_BATCH", 3)
+    with closing(RecordStore(url)) as records:
+        records.create()
+        records.add(sent(f"n-{n}") for n in range(20))
+        assert records.purge(NOW + DAY, writers=2) == 20
 
 
 def test_several_processes_migrate_write_and_read(url):

@@ -11,7 +11,7 @@ from itertools import count
 import pytest
 
 from notify.archive import RecordFilter, RecordStore
-from notify.archive.records import purging, turns
+from notify.archive.records import turns
 from notify.archive.records.turns import write_in_turns
 from notify.archive.records.writing import delete_records, save_records
 from notify.core.partitions import partition_of
@@ -189,33 +189,3 @@ def test_the_purge_deletes_beside_a_writer_and_spares_what_that_has_changed(arch
         until_one_waits(archive)
         assert [bool(archive.get(id_in(n))) for n in range(3)] == [True, False, False]
     assert (purging.result(60), changes(archive, "0")[0]) == (2, [id_in(0)])
-
-
-def add_expired(archive, number, monkeypatch, batch=30):
-    """They all have the same time, which a purge's position must not skip."""
-    monkeypatch.setattr(purging, "PURGE_BATCH", batch)
-    long_ago = dict.fromkeys(("created_at", "changed_at", "sent_at"), NOW - timedelta(days=9))
-    archive.add([*(replace(record(f"old-{n}"), **long_ago) for n in range(number)), record("new")])
-
-
-@pytest.mark.parametrize("purges", [(1,), (3,), (16,), (4, 4, 4, 4), (1, 2, 8)], ids=str)
-def test_any_purges_together_delete_each_expired_record_once(archive, pool, purges, monkeypatch):
-    add_expired(archive, 150, monkeypatch, batch=3)
-    running = [pool.submit(archive.purge, NOW - timedelta(days=7), writers=n) for n in purges]
-    assert (sum(each.result(60) for each in running), changes(archive, "0")[0]) == (150, ["new"])
-
-
-def test_a_purge_leaves_out_the_share_of_another_until_that_has_ended(archive, monkeypatch):
-    add_expired(archive, 40, monkeypatch)
-    with turns.purge_share(archive, [2]):
-        assert archive.purge(NOW - timedelta(days=7), writers=4) == 30
-    assert archive.purge(NOW - timedelta(days=7), writers=4) == 10
-
-
-def test_a_purge_holds_no_share_while_it_pauses(archive, monkeypatch):
-    def pause():
-        return archive.purge(NOW - timedelta(days=7), writers=4) == 30
-
-    add_expired(archive, 40, monkeypatch)
-    assert archive.purge(NOW - timedelta(days=7), pause, writers=4) == 10
-    assert changes(archive, "0")[0] == ["new"]

@@ -9,12 +9,15 @@ from contextlib import closing, suppress
 from dataclasses import asdict, dataclass, field
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from notify.config.platform import sqlite_file
 from notify.core.archive_meta import LAST_CHANGE
 from notify.directory.restore.sync import PAGE
 from notify.errors import NotifyError
+
+if TYPE_CHECKING:
+    import sqlite3
 
 # Sending does not depend on the archive, so that delays a start by no more than this.
 _TIMEOUT: Final = 5.0
@@ -83,11 +86,8 @@ class ArchiveProbe:
             return _MISSING
         import sqlite3
 
-        # Without "immutable", reading a closed database would have to create its WAL files.
-        mode = "mode=ro" if Path(f"{file}-wal").exists() else "mode=ro&immutable=1"
-        uri = f"{file.absolute().as_uri()}?{mode}"
         try:
-            with closing(sqlite3.connect(uri, uri=True, timeout=1)) as archive:
+            with closing(open_read_only(file)) as archive:
                 exists = "SELECT count(*) FROM sqlite_master WHERE name = 'meta'"
                 return _query(archive.execute, exists)
         except sqlite3.Error as error:
@@ -106,6 +106,15 @@ class ArchiveProbe:
         if child.returncode:
             raise subprocess.CalledProcessError(child.returncode, "python")
         return ArchiveProgress(**json.loads(output))
+
+
+def open_read_only(file: Path) -> "sqlite3.Connection":
+    """Opens an SQLite archive without SQLAlchemy. Raises ``sqlite3.Error``."""
+    import sqlite3
+
+    # Without "immutable", reading a closed database would have to create its WAL files.
+    mode = "mode=ro" if Path(f"{file}-wal").exists() else "mode=ro&immutable=1"
+    return sqlite3.connect(f"{file.absolute().as_uri()}?{mode}", uri=True, timeout=1)
 
 
 def print_progress() -> None:

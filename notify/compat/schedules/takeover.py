@@ -6,6 +6,7 @@ schedule, from which it restored Redis. ``moving`` brings that into today's entr
 """
 
 import logging
+import sqlite3
 import threading
 import time
 from contextlib import closing, suppress
@@ -14,9 +15,11 @@ from typing import Final
 
 from notify.compat.ledger import BOOKKEEPING
 from notify.config import Settings
+from notify.config.platform import sqlite_file
 from notify.errors import LedgerUnavailable, NotifyError
 from notify.redis_client.connection import translated
 from notify.schedules.store import Schedules
+from notify.stores.archive_probe import open_read_only
 from notify.telemetry.logs import event, safe_traceback
 
 log = logging.getLogger(__name__)
@@ -77,11 +80,11 @@ class BeatTakeover:
 
 
 def _attempt(settings: Settings) -> None:
-    kind, _, path = settings.archive.url.partition(":///")
-    has_archive = kind != "sqlite" or Path(path.partition("?")[0]).exists()
+    file = sqlite_file(settings.archive.url)
+    has_archive = file is None or file.exists()
     try:
         with closing(Schedules(settings)) as schedules:
-            if has_archive or is_pending(schedules):
+            if (has_archive and _may_have_schedules(file)) or is_pending(schedules):
                 # Imported late: it brings in the archive's database, which a beat does not need.
                 from notify.compat.schedules.moving import move_schedules
 
@@ -90,3 +93,12 @@ def _attempt(settings: Settings) -> None:
         log.warning("could not look for schedules of 4202b41", extra=event(why=str(error)))
     except Exception as error:  # the schedules in Redis can still be read and fired
         log.error("schedules of 4202b41 not taken over", extra=event(error=safe_traceback(error)))
+
+
+def _may_have_schedules(file: Path | None) -> bool:
+    """False for an SQLite archive without that release's table. That saves a new beat 18 MB."""
+    if file is not None:
+        with suppress(sqlite3.Error), closing(open_read_only(file)) as archive:
+            table = archive.execute("SELECT 1 FROM sqlite_master WHERE name = 'schedules'")
+            return table.fetchone() is not None
+    return True

@@ -43,6 +43,8 @@ _TARGETS: Final = {
     }
 }
 _SECONDS: Final = 60.0
+# The idle site is watched so many times as long, to cover one whole interval of the heartbeats.
+_IDLE_FACTOR: Final = 4
 
 
 class _RunningSite:
@@ -79,7 +81,7 @@ def run(stage: Stage, against: Stage | None = None) -> Findings:
         sites = [_RunningSite(stage, "", stack)]
         if against is not None:
             sites.append(_RunningSite(against, f" at {against.checkout.name}", stack))
-        for rate in _RATES.values():  # This warm-up outlasts the archiver's first purge.
+        for rate in filter(None, _RATES.values()):  # This warm-up outlasts the archiver's first purge.
             _measure(stage, sites, rate)
         for number in range(1, stage.sizes.rounds + 1):
             sites.reverse()
@@ -92,8 +94,8 @@ def run(stage: Stage, against: Stage | None = None) -> Findings:
 
 def _measure(stage: Stage, sites: Sequence[_RunningSite], rate: int) -> list[Run]:
     """Posts at even intervals, every second SMS as urgent. Each must arrive once, with a record."""
-    seconds, watch = stage.sizes.steady_seconds, stage.gateway.begin()
-    ids: list[str] = []
+    seconds = stage.sizes.steady_seconds * (1 if rate else _IDLE_FACTOR)
+    watch, ids = stage.gateway.begin(), list[str]()
     urgent: list[dict[str, float]] = [{} for _ in sites]
     before, begun = [each.cpu() for each in sites], time.monotonic()
     for number in range(round(rate * seconds)):

@@ -47,7 +47,7 @@ MUTANTS = {
         "notify.workflows.router", "self._publish_step(evaluation, each)", "pass"
     ),
     "stream-is-trimmed-before-the-commit": Mutant(
-        "notify.archiver.mover", "return self.remove(saved)", "    return self.remove(saved)"
+        "notify.archiver.mover", "removed = self.remove(saved)", "    removed = self.remove(saved)"
     ),
 }
 SCHEDULE_MUTANTS = {

@@ -81,7 +81,8 @@ def run(stage: Stage, against: Stage | None = None) -> Findings:
         sites = [_RunningSite(stage, "", stack)]
         if against is not None:
             sites.append(_RunningSite(against, f" at {against.checkout.name}", stack))
-        for rate in filter(None, _RATES.values()):  # This warm-up outlasts the archiver's first purge.
+        # This warm-up outlasts the archiver's first purge.
+        for rate in filter(None, _RATES.values()):
             _measure(stage, sites, rate)
         for number in range(1, stage.sizes.rounds + 1):
             sites.reverse()

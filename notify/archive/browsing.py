@@ -6,20 +6,15 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, tzinfo
-from typing import Final
 
 from sqlalchemy import Connection, func, select
 
-from notify.archive.database import Database
+from notify.archive.database import Database, avoid_sorting
 from notify.archive.records.rows import QUARTER_HOUR
 from notify.archive.schema import DEAD_LETTERS
 from notify.archive.search import DeadLetterFilter, Search
 from notify.core.kinds import Kind, kind_from_labels
 from notify.core.times import instant
-
-_IN_INDEX_ORDER: Final = """
-SELECT set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true)
-"""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -118,6 +113,6 @@ def _search(connection: Connection, wanted: DeadLetterFilter) -> Search:
     PostgreSQL takes no hints, but ``FACETS`` is the only index that needs no sorting.
     """
     search = Search(connection, wanted)
-    if search.covered and connection.dialect.name == "postgresql":
-        connection.exec_driver_sql(_IN_INDEX_ORDER)
+    if search.covered:
+        avoid_sorting(connection)
     return search

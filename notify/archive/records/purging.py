@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Select, bindparam, func, select
 
-from notify.archive.database import Database
+from notify.archive.database import Database, avoid_sorting
 from notify.archive.meta import leasing
 from notify.archive.records.digest_items import has_no_needed_link
 from notify.archive.records.rows import STATES
@@ -104,9 +104,8 @@ def _delete_pages(
 
 def _read_page(archive: Database, page: Select[Any]) -> Sequence[Any]:
     with archive.reading() as connection:
-        if archive.dialect == "postgresql":
-            # It expects few rows to meet the conditions, and would sort the backlog for each page.
-            connection.exec_driver_sql("SELECT set_config('enable_sort', 'off', true)")
+        # PostgreSQL expects few rows to match, and would sort the backlog for each page.
+        avoid_sorting(connection)
         return connection.execute(page).all()
 
 

@@ -244,8 +244,9 @@ def test_an_item_is_taken_out_of_a_closed_digest_that_has_rendered_nothing(site)
     assert look_up(who.run, site.stores, site.schedules).state == "cancelled"
 
 
-def test_an_item_follows_the_part_of_a_split_digest_that_has_it(site):
-    who, workflow = someone(site), write_digest(site, 'wait = "1h"')
+def items_of_two_versions(site, who):
+    """Returns an item from before a template's edit, one from after it, and their digest."""
+    workflow = write_digest(site, 'wait = "1h"')
     (old,), digest = items(site, who, workflow, 1, "b")
     folder, new = site.config / "templates" / workflow, f"{who.run}-new"
     variables = 'number = { type = "integer", sample = 1 }\nwho = { type = "line", sample = "b" }'
@@ -255,6 +256,19 @@ def test_an_item_follows_the_part_of_a_split_digest_that_has_it(site):
     labels = {"notify.application": "shop"}
     site.client.send_to(who.id, workflow, {"number": 4, "who": "Bo"}, id=new, labels=labels)
     site.until_archived(new, "routed")
+    return old, new, digest
+
+
+def forget_move(site, digest, item):
+    """An earlier release did not note which items it had moved to another part of a digest."""
+    record = site.until_archived(digest, "routed")
+    history = tuple(e | {"code": ""} if e["code"] == item else e for e in record.attempts)
+    site.stores.records.add([replace(record, attempts=history, changed_at=datetime.now(UTC))])
+
+
+def test_an_item_follows_the_part_of_a_split_digest_that_has_it(site):
+    who = someone(site)
+    old, new, digest = items_of_two_versions(site, who)
     site.sandbox.script(who.email, then=REFUSED)
     make_due(site, digest)
 
@@ -268,12 +282,23 @@ def test_an_item_follows_the_part_of_a_split_digest_that_has_it(site):
     found = status(site, old, f"its digest {part} has finished")
     assert found.http["failed"] == [f"{part}:email"]
 
-    # An earlier release did not note which items it had moved.
-    record = site.until_archived(digest, "routed")
-    history = tuple(e | {"code": ""} if e["code"] == old else e for e in record.attempts)
-    site.stores.records.add([replace(record, attempts=history, changed_at=datetime.now(UTC))])
+    forget_move(site, digest, old)
     found = status(site, old, "its digest was split, and one of these has it")
     assert found.http["failed"] == [f"{digest}:email", f"{part}:email"]
+    assert found.facts["result"] == "missed"
+
+
+def test_an_item_has_no_result_if_the_parts_that_may_have_it_differ(site):
+    who = someone(site)
+    old, _, digest = items_of_two_versions(site, who)
+    site.sandbox.script(who.email, REFUSED)
+    make_due(site, digest)
+    site.until_archived(f"{digest}-1", "routed")
+    site.stores.redis.client.delete(f"{site.settings.redis.prefix}:digest-of:{old}")
+    forget_move(site, digest, old)
+
+    found = status(site, old, "one of these has it", ":email: failed", ":email: sent")
+    assert (found.facts["result"], len(found.http["failed"])) == (None, 1)
 
 
 def test_a_held_message_is_no_attempt_and_no_retry(site, tmp_path):

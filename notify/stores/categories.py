@@ -58,7 +58,10 @@ class Categories(Mapping[str, Category]):
         found, problems = load_categories(self._directory)
         if problems:
             log.error("invalid categories ignored", extra=recurring(problems=problems))
-        self._known = {**self._known, **found} if problems or not content else found
+        known = {**self._known, **found} if problems or not content else found
+        # The API keeps comparing them with its settings, which is cheap for the same objects.
+        if [*known.items()] != [*self._known.items()]:
+            self._known = known
         self._content = content
 
 

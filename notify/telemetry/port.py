@@ -76,7 +76,8 @@ def _listen(address: str, port: int) -> MetricsPort | None:
         why = (error.strerror or "").partition(" (while")[0]
         log.warning("no metrics", extra=event(port=port, why=why))
         return None
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    # The server ends with its process, so it need not poll for a request to shut down.
+    threading.Thread(target=server.serve_forever, args=(None,), daemon=True).start()
     return server
 
 

@@ -14,6 +14,8 @@ from notify.telemetry.systemd import tell_reloading
 
 log = logging.getLogger(__name__)
 
+# A unit has only the secrets that were named when it started, and a link that was signed with
+# another secret would never work.
 _NEED_RESTART: Final = ("broker", "redis", "archive", "metrics", "links", "encryption", "allowlist")
 
 

@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Mapping
-from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 from fastapi import FastAPI
@@ -37,8 +37,6 @@ from notify.web.uvicorn_internals import WebServer
 log = logging.getLogger(__name__)
 
 _APPLICATIONS: Final = {"api": build_api, "console": build_console}
-# A unit has only the secrets that were named when it started, and a link that was signed with
-# another secret would never work.
 # While a thread checks a large body, another request waits so many seconds for the interpreter's
 # lock after each of its system calls. Python's default of 5 ms adds up to more than a second.
 _SWITCH_INTERVAL: Final = 0.0005
@@ -102,7 +100,8 @@ def run_api(settings: Settings, extend_console: Callable[[FastAPI], None] | None
                 running = [pool.submit(servers[name].run, [sockets[name]]) for name in servers]
                 log.info("ready", extra=event(what="api", **addresses))
                 reporter.status(", ".join(f"{name} at {at}" for name, at in addresses.items()))
-                while not stop.is_set() and not wait(running, 0.2, FIRST_COMPLETED).done:
+                while not stop.is_set() and not any(each.done() for each in running):
+                    time.sleep(0.2)
                     last_tick = min(each.last_tick for each in servers.values())
                     if time.monotonic() - last_tick < 1 and jobs.alive():
                         reporter.alive()

@@ -206,10 +206,11 @@ def _name(number: int, what: str) -> str:
 def run(stage: Stage) -> Findings:
     tune_garbage_collector()
     with closing(PostgresServer()) as server:
+        # Each writer gets this many. With fewer, the fixed cost of its hourly purge would dominate.
         count = 2 * stage.sizes.delivered
         methods = {_name(n, "shard"): partial(_measure_shards, stage, n) for n in _SHARDS}
         methods |= {
-            _name(n, "writer"): partial(_measure_writers, server, count, n) for n in _WRITERS
+            _name(n, "writer"): partial(_measure_writers, server, n * count, n) for n in _WRITERS
         }
         contestants = [Contestant(name=k, run=v, compared=False) for k, v in methods.items()]
         return Findings(runs=alternate(contestants, stage.sizes.rounds), aims=AIMS)

@@ -95,15 +95,13 @@ def _spent(
 
 
 class _Writer(RecordStore):
-    """One of ``writers``, for one thread. It adds up its CPU time and that of its connections."""
+    """One of ``writers``, for one thread. It adds up its CPU time and that of its connection."""
 
     def __init__(self, url: str, writers: int) -> None:
         super().__init__(url)
         self._writers = writers
-        # A purge uses two connections at once.
-        with self.reading() as one, self.reading() as other:
-            query = "SELECT pg_backend_pid()"
-            self._servers = [each.exec_driver_sql(query).scalar_one() for each in (one, other)]
+        with self.reading() as connection:
+            self._server = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one()
         self._serial = 0.0
         self.purged = 0
 
@@ -153,7 +151,7 @@ class _Writer(RecordStore):
         save_records(to, (each for number in own for each in grouped[number]), self.subscriptions)
 
     def _cpu(self) -> float:
-        return time.thread_time() + precise_cpu_seconds(self._servers)
+        return time.thread_time() + precise_cpu_seconds([self._server])
 
 
 def _measure_writers(server: PostgresServer, count: int, number: int, _round: int) -> Run:

@@ -1,7 +1,7 @@
 """Reads and writes the rows that ``core.archive_meta`` names."""
 
 import secrets
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -47,24 +47,30 @@ def delete_meta(archive: Database, name: str) -> None:
 
 
 @contextmanager
-def leasing(archive: Database, names: Iterable[str], duration: timedelta) -> Iterator[str | None]:
+def leasing(archive: Database, names: Sequence[str], duration: timedelta) -> Iterator[str | None]:
     """Holds the first of these leases that is free, and yields its name, or None if none is.
 
     A lease occupies no connection, and expires if its holder dies or is slow. It can therefore only
     save work, and must protect nothing.
     """
-    times = (micros(datetime.now(UTC) + count * duration) for count in range(3))
-    lease = dict(zip(("now", "until", "latest"), times, strict=True))
-    with archive.writing() as connection:
-        free = (
-            e for e in sorted(names) if connection.execute(_LEASE, lease | {"name": e}).rowcount
-        )
-        name = next(free, None)
+    name = _take_lease(archive, names, duration)
     try:
         yield name
     finally:
         if name is not None:
             delete_meta(archive, name)
+
+
+def _take_lease(archive: Database, names: Sequence[str], duration: timedelta) -> str | None:
+    """Tries one lease in each transaction: a refusal locks its row too, so two could deadlock."""
+    while True:
+        now, until, latest = (micros(datetime.now(UTC) + count * duration) for count in range(3))
+        with archive.writing() as connection:
+            held = {name for name, end in meta_rows(connection).items() if now <= end <= latest}
+            name = next((each for each in names if each not in held), None)
+            lease = {"name": name, "now": now, "until": until, "latest": latest}
+            if name is None or connection.execute(_LEASE, lease).rowcount:
+                return name
 
 
 def identify(connection: Connection) -> dict[str, int]:

@@ -243,8 +243,9 @@ class ArchiveSettings(Strict):
     keep_open: Age = 30 * _DAY
     """Open dead letters are kept at least this long, regardless of keep and keep_most."""
     writers: Whole = Field(default=1, ge=1, le=16)
-    """How many archivers may write receipts at the same time, and with redis.cluster_url also
-    records. Set it to the number of archivers if one cannot keep up. SQLite has one writer."""
+    """How many archivers may write receipts and purge at the same time. With redis.cluster_url,
+    they also write records in parallel. Set it to the number of archivers if one cannot keep up.
+    SQLite has one writer."""
     keep_sent: AgeOrZero = 7 * _DAY
     """How long the record of a sent notification is kept. With 0, workers write no such records:
     only dead letters can be found by recipient, and receipts cannot be used. The records of a

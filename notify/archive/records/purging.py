@@ -82,15 +82,18 @@ def _delete_pages(
     It ends when every share is empty, or is leased to another purge, which then finishes it.
     """
     pair = {"state": state, "channel": channel, "before": micros(before)}
+    size = PURGE_BATCH * writers
     with archive.reading() as connection:
-        oldest, backlog = connection.execute(_BACKLOG, pair | {"most": PURGE_BATCH + 1}).one()
+        oldest, backlog = connection.execute(_BACKLOG, pair | {"most": size + 1}).one()
     if not backlog:
         return
-    size, shares = PURGE_BATCH * writers, writers if backlog > PURGE_BATCH else 1
+    shares = writers if backlog > size else 1
     leases = {f"purge {state} {channel} {each}": each for each in range(shares)}
     expired, positions = _expired(before).params(pair).limit(size), dict.fromkeys(leases, oldest)
     while positions:
-        with leasing(archive, positions, _LEASE) if shares > 1 else nullcontext(*leases) as name:
+        # The shares have the same disk blocks, so they advance together while those are cached.
+        names = sorted(positions, key=positions.__getitem__)
+        with leasing(archive, names, _LEASE) if shares > 1 else nullcontext(*leases) as name:
             if name is None:
                 return
             own = _RECORDS.seq % shares == leases[name], _RECORDS.created_at >= positions.pop(name)

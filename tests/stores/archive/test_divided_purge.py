@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from itertools import count
 
 import pytest
 from sqlalchemy import event
@@ -25,7 +26,7 @@ SHARE = "purge sent sms 2"
 def add_expired(records, monkeypatch):
     """All have the same time, so a purge's position must not skip what shares its time."""
 
-    def add(number, batch=30, channel="sms"):
+    def add(number, batch=5, channel="sms"):
         monkeypatch.setattr(purging, "PURGE_BATCH", batch)
         records.add(sent(f"{channel}-{n}", channel=channel) for n in range(number))
 
@@ -75,6 +76,23 @@ def test_a_purge_has_no_lease_while_it_pauses(records, add_expired):
     add_expired(80)
     assert records.purge(BEFORE, pause, writers=4) == 20
     assert remaining(records) == set()
+
+
+def test_a_lone_purge_passes_over_the_backlog_once(records, monkeypatch):
+    monkeypatch.setattr(purging, "PURGE_BATCH", 2)
+    for day in range(3):
+        records.add(sent(f"{day}-{n}", day=day) for n in range(32))
+    pages = count(1)
+    assert records.purge(NOW + 4 * DAY, lambda: next(pages) == 8, writers=4) == 64
+    assert remaining(records) == {f"2-{n}" for n in range(32)}
+
+
+@pytest.mark.parametrize(("expired", "in_first_page"), [(20, 20), (24, 6)])
+def test_only_a_backlog_of_more_than_a_page_is_divided(
+    records, add_expired, expired, in_first_page
+):
+    add_expired(expired)
+    assert records.purge(BEFORE, lambda: True, writers=4) == in_first_page
 
 
 def test_a_page_does_not_sort_the_backlog(records, add_expired):

@@ -5,7 +5,7 @@ from html.parser import HTMLParser
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from markupsafe import Markup
 
@@ -161,15 +161,18 @@ def test_texts_have_the_value_as_it_is_and_a_subject_one_line(
 
 
 @given(text=st.text(max_size=300))
+@example(text="example.com")
 def test_any_text_is_taken_whole_or_refused_without_being_quoted(
     template: Template, text: str
 ) -> None:
+    # This fixed message quotes nothing, although a text can be a part of it.
+    no_url = "variables.link: must be a URL like https://example.com/path, percent-encoded"
     for name in ("who", "title", "note", "link", "coupon"):
         try:
             rendered = template.render("sms", {**template.samples, name: text})
         except InvalidNotification as error:
             assert error.field == f"variables.{name}"
-            assert len(text) < 9 or text not in str(error)
+            assert len(text) < 9 or text not in str(error) or str(error) == no_url
         else:
             kept = as_one_line(text) if name == "title" else text
             assert name not in ("title", "note") or kept in (rendered.body or "")

@@ -224,7 +224,7 @@ def test_usable_urls(recipient: str) -> None:
 
 
 @pytest.mark.parametrize("field", ["recipient", "subject", "body", "html"])
-@given(text=st.text(min_size=12))
+@given(text=st.text(min_size=11).map(lambda text: f"{text}~"))  # no fixed message has a tilde
 def test_an_error_never_quotes_what_was_given(field: str, text: str) -> None:
     """Errors are logged and shown to others; a recipient or a text must not be in them."""
     value = f"{text}\x00{text}"

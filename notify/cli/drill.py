@@ -129,6 +129,7 @@ def drill(
     gateway-outage and provider-outage give SMS and email a second provider with its own sandbox. No
     SMS or email may be archived because the first provider is down. provider-outage stops the first
     provider once, for the duration of --outage, and allows no duplicates or unknown outcomes.
+    Draining its connections takes up to eight seconds, even if --outage is shorter.
 
     noisy-receiver makes a tenth of the webhook endpoints ask for backoff, never respond, respond
     very slowly or disconnect. With a count of 720 or more, it also sends bursts to 30 URLs of one

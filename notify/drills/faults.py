@@ -31,6 +31,7 @@ from notify.local.application import SampleApplication
 from notify.local.processes import Supervisor
 from notify.local.servers import PrivateServers
 from notify.local.servers.ports import LOOPBACK
+from notify.providers.http.client import MAX_IDLE
 from notify.testing.sandbox import ACCEPT, EVERYONE, Answer, Received, Sandbox
 
 API: Final = "api"
@@ -41,6 +42,8 @@ BEATS: Final = ("beat-1", "beat-2")
 _RECOVERY_SECONDS: Final = 3.0
 # Longer than any answer of the gateways takes, on a busy machine too.
 _DRAIN_SECONDS: Final = 2.0
+# Longer than a worker reuses an idle connection. libcurl may round its age down to whole seconds.
+_GRACE_SECONDS: Final = MAX_IDLE + 2.0
 # A gateway's script repeats this many random delays this often: more answers than a drill needs
 # between two outages.
 _DELAYS: Final = 200
@@ -263,8 +266,11 @@ class DrillGateways:
             self.sandbox.__exit__()
 
     def drain(self) -> None:
-        """As ``close``, but whoever waits for an answer over HTTP gets it."""
-        self.sandbox.drain()
+        """As ``close``, but an HTTP connection stays open while a worker may still use it.
+
+        A request that crossed the hang-up would have an unknown outcome.
+        """
+        self.sandbox.drain(grace=_GRACE_SECONDS)
         self.close()
 
     def reopen(self) -> None:

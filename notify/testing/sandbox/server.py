@@ -55,9 +55,12 @@ class Sandbox:
     def __exit__(self, *_: object) -> None:
         self._running.close()
 
-    def drain(self) -> None:
-        """Takes no further HTTP request; returns when all that had come are answered."""
-        self._gateway.drain()
+    def drain(self, *, grace: float = 0.0) -> None:
+        """Takes no further HTTP connection; returns when all requests are answered.
+
+        An open connection is closed after its next notification, or after ``grace`` seconds.
+        """
+        self._gateway.drain(grace)
 
     def script(self, recipient: str, *answers: Answer, then: Answer = ACCEPT) -> None:
         """Answers a recipient's requests with these, one after the other, ``then`` with the last.

@@ -50,7 +50,7 @@ def test_nothing_is_lost_when_everything_happens_at_once(tmp_path: Path) -> None
 @drill
 @on_given_servers
 def test_a_second_provider_delivers_while_the_first_is_away(tmp_path: Path) -> None:
-    facts = run("provider-outage", tmp_path, "--count", str(COUNT), "--outage", "8")
+    facts = run("provider-outage", tmp_path, "--count", str(COUNT), "--outage", "14")
     account, archived = facts["account"], facts["account"]["archived"]
     assert (account["published"], account["lost"], account["unknown"]) == (COUNT, 0, 0)
     assert account["sent more than once"] == 0
@@ -58,7 +58,7 @@ def test_a_second_provider_delivers_while_the_first_is_away(tmp_path: Path) -> N
     assert account["sent once"] == COUNT - sum(archived.values())
     assert min(account[f"sent by the spare, {name}"] for name in ("sms", "email")) > 0
     (fault,) = facts["faults"]
-    assert fault["lasted"] >= 8
+    assert fault["lasted"] >= 14
 
 
 @drill

@@ -1,6 +1,7 @@
 """The gateways of a drill, from outside: busy, cutting connections, closed, open again."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from itertools import repeat
 from pathlib import Path
 
@@ -10,6 +11,7 @@ import requests
 from notify.drills.faults import DrillGateways
 from notify.drills.traffic import Fate, TrafficItem
 from notify.testing.sandbox import read_record
+from tests.support.waiting import eventually
 
 
 def item(number: int, fate: Fate = "accepted", channel: str = "webhook") -> TrafficItem:
@@ -120,6 +122,30 @@ def test_a_gateway_that_will_go_takes_nothing_from_anybody(gateways: DrillGatewa
     gateways.drain()
     gateways.reopen()
     assert [post(gateways, each) for each in ITEMS] == [200, 410, 200, 400]
+
+
+def refuses_connections(url: str) -> bool:
+    try:
+        requests.get(f"{url}/_sandbox/health", headers={"connection": "close"}, timeout=5)
+    except requests.ConnectionError:
+        return True
+    return False
+
+
+def test_a_draining_gateway_answers_a_last_request_on_an_idle_connection(
+    gateways: DrillGateways,
+) -> None:
+    url = gateways.sandbox.http_url
+    gateways.take_nothing()
+    with ThreadPoolExecutor() as pool, requests.Session() as session:
+        assert "connection" not in session.post(f"{url}/hook/a", json={}, timeout=5).headers
+        drained = pool.submit(gateways.drain)
+        eventually(lambda: refuses_connections(url), "new connections are refused")
+        with pytest.raises(TimeoutError):
+            drained.result(timeout=0.3)
+        last = session.post(f"{url}/hook/a", json={}, timeout=5)
+        assert (last.status_code, last.headers["connection"]) == (503, "close")
+        drained.result()
 
 
 def test_without_a_spare_there_is_one_record(gateways: DrillGateways, record: Path) -> None:

@@ -139,7 +139,8 @@ def test_leaving_the_sandbox_does_not_wait_for_a_delay() -> None:
             check_budget(time.monotonic() - started, 30)
 
 
-def test_draining_answers_what_was_asked_and_takes_nothing_more() -> None:
+@pytest.mark.parametrize("options", [{}, {"grace": 0.1}])
+def test_draining_answers_what_was_asked_and_takes_nothing_more(options) -> None:
     with Sandbox() as sandbox:
         sandbox.script("+1", Answer(delay=0.3))
         with (
@@ -150,7 +151,7 @@ def test_draining_answers_what_was_asked_and_takes_nothing_more() -> None:
             assert idle.until(b"\r\n") == b"HTTP/1.1 200 OK\r\n"
             asking.post("/sms", sms_body("+1"))
             sandbox.wait_for(2, timeout=5)
-            sandbox.drain()
+            sandbox.drain(**options)
             assert asking.until(b"\r\n") == b"HTTP/1.1 200 OK\r\n"
             assert (asking.ending(), idle.ending()) == ("closed", "closed")
         with pytest.raises(ConnectionRefusedError):

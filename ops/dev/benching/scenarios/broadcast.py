@@ -36,7 +36,7 @@ _BULK: Final = ("notify.person.bulk", "notify.sms.bulk")
 # The slowest rate, per second, at which runs are expected to be evaluated.
 _SLOWEST: Final = 50
 _TIMED_PER_SECOND: Final = 10
-# A round takes about ten minutes, so there are a third as many as in other scenarios.
+# A round takes about 25 minutes, so there are a third as many as in other scenarios.
 _FEWER_ROUNDS: Final = 3
 
 

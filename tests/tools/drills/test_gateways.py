@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import repeat
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 import requests
@@ -11,6 +12,7 @@ import requests
 from notify.drills.faults import DrillGateways
 from notify.drills.traffic import Fate, TrafficItem
 from notify.testing.sandbox import read_record
+from tests.support.ports import is_listening
 from tests.support.waiting import eventually
 
 
@@ -124,14 +126,6 @@ def test_a_gateway_that_will_go_takes_nothing_from_anybody(gateways: DrillGatewa
     assert [post(gateways, each) for each in ITEMS] == [200, 410, 200, 400]
 
 
-def refuses_connections(url: str) -> bool:
-    try:
-        requests.get(f"{url}/_sandbox/health", headers={"connection": "close"}, timeout=5)
-    except requests.ConnectionError:
-        return True
-    return False
-
-
 def test_a_draining_gateway_answers_a_last_request_on_an_idle_connection(
     gateways: DrillGateways,
 ) -> None:
@@ -140,7 +134,7 @@ def test_a_draining_gateway_answers_a_last_request_on_an_idle_connection(
     with ThreadPoolExecutor() as pool, requests.Session() as session:
         assert "connection" not in session.post(f"{url}/hook/a", json={}, timeout=5).headers
         drained = pool.submit(gateways.drain)
-        eventually(lambda: refuses_connections(url), "new connections are refused")
+        eventually(lambda: not is_listening(urlsplit(url).port), "new connections are refused")
         with pytest.raises(TimeoutError):
             drained.result(timeout=0.3)
         last = session.post(f"{url}/hook/a", json={}, timeout=5)

@@ -82,7 +82,10 @@ class RecentPending:
         archive.on_write(self._expire)
 
     def read(self) -> Pending:
-        """Raises ``StoreUnavailable``, and then reads the archive again at the next call."""
+        """Returns the pending work, from a short-lived cache.
+
+        Raises ``StoreUnavailable``; a failure is not cached.
+        """
         if self._last is None or self._clock() >= self._valid_until:
             # Before the query, so that a commit during the query expires its result.
             self._last, self._valid_until = None, self._clock() + _REREAD_AFTER

@@ -25,7 +25,7 @@ class ReceiptScope(NamedTuple):
     generation: str = ""
 
     def token(self, secret: SecretStr) -> str:
-        """Returns 128 bits as hexadecimal digits."""
+        """Returns the token that authenticates this scope's receipts: 128 bits, in hexadecimal."""
         text = "\n".join(self).encode(errors="replace")
         return hmac.digest(secret.get_secret_value().encode(), text, "sha256")[:16].hex()
 

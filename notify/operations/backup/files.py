@@ -68,7 +68,7 @@ class SiteFiles:
         return hashlib.sha256(b"\0".join(sorted(self._keys))).hexdigest()[:12]
 
     def pack(self, output: BinaryIO) -> None:
-        """Writes everything but the keys."""
+        """Writes the files as a tar archive, with the encryption keys removed."""
         with tarfile.open(fileobj=output, mode="w", dereference=True) as tar:
             for path in self._paths:
                 content = b"" if path.is_dir() else path.read_bytes()

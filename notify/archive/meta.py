@@ -8,6 +8,7 @@ from typing import Final
 
 from sqlalchemy import Connection, delete, insert, select, text
 
+from notify.archive.changes import last_change
 from notify.archive.database import Database
 from notify.archive.schema import META
 from notify.core.archive_meta import CHECKPOINT, EARLIER_ARCHIVE, IDENTITY, LAST_CHANGE
@@ -71,6 +72,19 @@ def _take_lease(archive: Database, names: Sequence[str], duration: timedelta) ->
             lease = {"name": name, "now": now, "until": until, "latest": latest}
             if name is None or connection.execute(_LEASE, lease).rowcount:
                 return name
+
+
+def ensure_identity(archive: Database) -> dict[str, int]:
+    """Returns the rows of ``meta``, after committing an identity if there was none.
+
+    Redis must only learn a committed identity. One that is rolled back would make this archive
+    look like another.
+    """
+    if IDENTITY in (rows := read_meta(archive)):
+        return rows
+    with archive.writing() as connection:
+        last_change(connection, lock=True)
+        return identify(connection)
 
 
 def identify(connection: Connection) -> dict[str, int]:

@@ -20,7 +20,7 @@ from notify.archive.changes import (
     subjects_after,
 )
 from notify.archive.database import Database
-from notify.archive.meta import identify, read_meta
+from notify.archive.meta import ensure_identity, identify
 from notify.archive.records.counter import move_checkpoint
 from notify.archiver.poller import Poll, Poller
 from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CHANGE, LAST_RECORD
@@ -55,7 +55,7 @@ class ChangeKeeper:
 
     def step(self) -> bool:
         """Archives a page of changes and restores a page of subjects. Returns whether to go on."""
-        if not self.has_work(self._redis.read(limit=1), read_meta(self._archive)):
+        if not self.has_work(self._redis.read(limit=1), ensure_identity(self._archive)):
             return False
         with self._archive.writing() as connection:
             # Reading under the lock keeps us from saving what was erased since we read it.
@@ -104,6 +104,7 @@ class ChangeKeeper:
 
 def adopt_archive(redis: ChangeSync, archive: Database) -> None:
     """Makes Redis refer to this archive, as the keeper's next step would."""
+    ensure_identity(archive)
     with archive.writing() as connection:
         last_change(connection, lock=True)
         redis.adopt_archive(identify(connection))

@@ -8,8 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from notify.archive.changes import last_change
-from notify.archive.meta import delete_meta, identify, raise_meta, read_meta
+from notify.archive.meta import delete_meta, ensure_identity, raise_meta
 from notify.archiver.health import ArchiveHealth
 from notify.archiver.wrong_archive import describe_conflict
 from notify.core.archive_meta import IDENTITY, LAST_CHANGE, WAITED_FOR
@@ -75,7 +74,7 @@ class ArchiverStanding:
         stores, own = self._stores, self._working
         if stores.change_sync.read(limit=1).archive in (None, own.identity):
             return ""
-        self._working = own = self._describe(self._read_meta())
+        self._working = own = self._describe(ensure_identity(self._stores.database))
         owners = stores.archivers.read().owners(own.identity, own.location)
         return describe_conflict(owners) if owners else ""
 
@@ -123,7 +122,7 @@ class ArchiverStanding:
             self._working = replace(own, location=self._location())
 
     def _admit(self) -> str:
-        stores, meta = self._stores, self._read_meta()
+        stores, meta = self._stores, ensure_identity(self._stores.database)
         if WAITED_FOR in meta:  # This holds even if Redis does not answer.
             self._reason = self._reason or describe_conflict(())
         elif not has_history(meta):
@@ -166,13 +165,6 @@ class ArchiverStanding:
             return roll.identity != own.identity or roll.has_silent or self._has_seen_outage
         state = self._stores.change_sync.read(limit=1)
         return meta[LAST_CHANGE] < state.position or (state.lost and not has_history(meta))
-
-    def _read_meta(self) -> dict[str, int]:
-        if IDENTITY in (meta := read_meta(self._stores.database)):
-            return meta
-        with self._stores.database.writing() as connection:
-            last_change(connection, lock=True)
-            return identify(connection)
 
     def _describe(self, meta: Mapping[str, int]) -> ArchiverNote:
         return ArchiverNote(

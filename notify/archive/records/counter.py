@@ -13,13 +13,12 @@ from typing import Final
 
 from sqlalchemy import Connection, bindparam, func, select, update
 
-from notify.archive.changes import last_change
 from notify.archive.database import Database, update_rows
-from notify.archive.meta import identify, raise_meta, read_meta
+from notify.archive.meta import ensure_identity, raise_meta, read_meta
 from notify.archive.records.rows import CHANGES
 from notify.archive.records.writing import lock_records
 from notify.archive.schema import META, NOTIFICATIONS
-from notify.core.archive_meta import CHECKPOINT, IDENTITY, LAST_RECORD
+from notify.core.archive_meta import CHECKPOINT, LAST_RECORD
 from notify.core.times import micros
 
 _PAGE: Final = 1000
@@ -90,8 +89,5 @@ def advance_counter(archive: Database, known: int, since: datetime | None) -> It
 
 
 def _raise_checkpoint(archive: Database, number: int) -> None:
-    if IDENTITY not in read_meta(archive):  # Afterwards it would pass for an earlier release's.
-        with archive.writing() as connection:
-            last_change(connection, lock=True)
-            identify(connection)
+    ensure_identity(archive)  # Afterwards it would pass for an earlier release's.
     raise_meta(archive, {CHECKPOINT: number})

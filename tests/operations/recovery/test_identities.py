@@ -6,7 +6,8 @@ from datetime import UTC, datetime
 import pytest
 
 from notify.archive.meta import raise_meta, read_meta
-from notify.archiver.changes import note_checkpoint
+from notify.archiver.changes import adopt_archive, note_checkpoint
+from notify.archiver.health import is_archive_restored
 from notify.archiver.mover import move_waiting
 from notify.archiver.restores import advance_counters
 from notify.core.archive_meta import CHECKPOINT, COUNTER, EARLIER_ARCHIVE, IDENTITY, LAST_RECORD
@@ -21,6 +22,7 @@ from notify.stores.loss_check import compare_with_archive
 from notify.testing.sandbox import Answer
 from tests.operations.recovery.backed_up_site import site
 from tests.support.archive.databases import on_sqlite
+from tests.support.archive.dead_letters import record_sent
 from tests.support.deployment import sms
 from tests.support.directory.erasing import NUMBER, OTHER, record
 from tests.support.rabbitmq.topology import Rabbit
@@ -251,3 +253,29 @@ def test_one_recovery_is_enough_for_an_archive_without_people(site, earlier_rele
     assert not is_held_at_a_start(site) and advised(site) == []
     # A backup is refused if this has changed.
     assert (read_meta(site.database)[IDENTITY] == identity) == earlier_release
+
+
+@pytest.mark.parametrize(
+    "meet",
+    [lambda site: site.archive(), lambda site: adopt_archive(site.change_sync, site.database)],
+    ids=["archiver", "command"],
+)
+def test_a_failed_first_transaction_does_not_look_like_another_archive(site, monkeypatch, meet):
+    adopt = site.change_sync.adopt_archive
+
+    def lose_the_reply(archived):
+        adopt(archived)
+        raise LedgerUnavailable("the reply was lost")
+
+    with monkeypatch.context() as patched:
+        patched.setattr(site.change_sync, "adopt_archive", lose_the_reply)
+        with pytest.raises(LedgerUnavailable):
+            meet(site)
+
+    record_sent(site.ledger, sms("first"))
+    move_waiting(site.stream, site.database)
+    advance_counters(site)
+    assert read_meta(site.database)[COUNTER]
+    site.archive()
+    assert not is_archive_restored(site)
+    assert not is_held_at_a_start(site)

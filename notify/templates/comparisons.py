@@ -66,7 +66,7 @@ def _ordering(comparison: _Comparison) -> _Comparison:
 
     def apply(left: Any, right: Any) -> bool:
         pair = for_ordering([left, right])
-        if all(isinstance(each, str) for each in pair) and would_be_misordered(left, right):
+        if all(isinstance(each, str) for each in pair) and would_be_misordered(comparison, *pair):
             raise TemplateRuntimeError(
                 f"a number with separators or a unit has no order {_CONVERT}"
             )

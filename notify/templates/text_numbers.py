@@ -3,6 +3,7 @@
 import operator
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from typing import Any, Final
 
@@ -21,6 +22,8 @@ _GROUPED: Final = {
     for point, group in (".,", ",.")
 }
 _WITH_UNIT: Final = re.compile(r"(?P<before>\D*)(?P<whole>\d+)(?:[.,]\d+)?(?P<after>\D*)")
+# A separator directly before the first digit belongs to the number, as in ".5".
+_AROUND_DIGITS: Final = re.compile(r"^(?![.,]\d)\D+?(?=[.,]?\d)|\D+$")
 _UNITS: Final = "$€£¥₹% \u00a0\u202f"
 
 
@@ -75,7 +78,18 @@ def add(left: Any, right: Any) -> Any:
     return _JoinedNumbers(result) if is_mistakable else result
 
 
-def would_be_misordered(left: str, right: str) -> bool:
+def would_be_misordered(comparison: Callable[[Any, Any], bool], left: str, right: str) -> bool:
+    """Whether comparing two texts alphabetically may contradict the numbers in them."""
+    if not _need_numeric_check(left, right):
+        return False
+    results = set()
+    for point in _GROUPED:
+        with suppress(TemplateRuntimeError):
+            results.add(comparison(*(to_number(_without_unit(e), point) for e in (left, right))))
+    return results != {comparison(unmark(left), unmark(right))}
+
+
+def _need_numeric_check(left: str, right: str) -> bool:
     """Whether two texts have numbers that their alphabetical order may not reflect."""
     if resembles_number(left) and resembles_number(right):
         return True
@@ -83,6 +97,12 @@ def would_be_misordered(left: str, right: str) -> bool:
     if not (one and other) or one.group("before", "after") != other.group("before", "after"):
         return False
     return len(one["whole"]) != len(other["whole"]) or one["before"].startswith("-")
+
+
+def _without_unit(text: str) -> str:
+    """Returns the sign, digits and separators: "-5,50" for "-€5,50"."""
+    text = _cleaned(text).strip(_UNITS)
+    return ("-" if text.startswith("-") else "") + _AROUND_DIGITS.sub("", text)
 
 
 def _cleaned(text: str) -> str:

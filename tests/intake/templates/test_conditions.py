@@ -65,7 +65,20 @@ def templates_with(directory, workflow, files=FILES):
         ("$site > 5", "text cannot be compared with a number,"),
         ("$site|to_number", "to_number: the value is not a number"),
         ("day|date('%Y-%m-%d') >= '2027' and '09:30' < '10:00' and '9' < 'a'", "true"),
-        *((f"'{e}' < '999'", "a number with separators") for e in ("1,000", "99,90", "€ 5", "5%")),
+        *((f"'{e}' < '999'", "a number with separators") for e in ("1,000", "1000,90", "€ 5")),
+        # The alphabetical result stands only where the numbers confirm it.
+        ("'10%' < '20%' and '5%' < '999' and '85%' >= '80' and '80%' >= '80%'", "true"),
+        ("'99,90' < '999' and '1,000' < '2,000' and '1.234,50 €' > '1.200,00 €'", "true"),
+        ("'€5' < '€7.50' and '-5%' < '3%' and '1 GB' < '16 GB' and 'P1' < 'P10'", "true"),
+        ("'2027' + '03' >= '202701' and 'Fr. 1' < 'Fr. 10'", "true"),
+        ("'20%' < '10%' or '80%' > '80%' or '2,000' <= '1,000' or '16 GB' < '1 GB'", "false"),
+        *(
+            (e, "a number with")
+            for e in (
+                *("'100%' >= '80%'", "'9%' < '10%'", "'80%' > '80'", "'5,000' > '400'"),
+                *("'-5%' < '-3%'", "'€-5' < '€-3'", "'9,50' > '9,5'", "'.5' < '0,25'"),
+            )
+        ),
         *((e, "a boolean cannot be") for e in ("'1' == true", "'Yes' != true", "$paid == 'no'")),
         ("'1' == false", "false"),
         *((e, "text cannot be compared") for e in ("$zip + $zip > 99", "$zip + '1.5' + $zip > 1")),

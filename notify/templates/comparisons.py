@@ -68,7 +68,7 @@ def _ordering(comparison: _Comparison) -> _Comparison:
         pair = for_ordering([left, right])
         if all(isinstance(each, str) for each in pair) and would_be_misordered(comparison, *pair):
             raise TemplateRuntimeError(
-                f"a number with separators or a unit has no order {_CONVERT}"
+                f"a number with separators or a unit has no reliable order {_CONVERT}"
             )
         return checked(*pair)
 

@@ -22,8 +22,8 @@ _GROUPED: Final = {
     for point, group in (".,", ",.")
 }
 _WITH_UNIT: Final = re.compile(r"(?P<before>\D*)(?P<whole>\d+)(?:[.,]\d+)?(?P<after>\D*)")
-# A separator directly before the first digit belongs to the number, as in ".5".
-_AROUND_DIGITS: Final = re.compile(r"^(?![.,]\d)\D+?(?=[.,]?\d)|\D+$")
+# The point in "Rs.5" belongs to the unit. The dash in "A-5" may be a sign, so that does not match.
+_AMOUNT: Final = re.compile(r"(-?)[^-\u2010-\u2015\d]*?((?<!\w)[.,])?(\d(?:.*\d)?)\D*")
 _UNITS: Final = "$€£¥₹% \u00a0\u202f"
 
 
@@ -100,9 +100,12 @@ def _need_numeric_check(left: str, right: str) -> bool:
 
 
 def _without_unit(text: str) -> str:
-    """Returns the sign, digits and separators: "-5,50" for "-€5,50"."""
-    text = _cleaned(text).strip(_UNITS)
-    return ("-" if text.startswith("-") else "") + _AROUND_DIGITS.sub("", text)
+    """Returns "-5,50" for "-€5,50", and "" if the text may mean another number."""
+    match = _AMOUNT.fullmatch(_cleaned(text).strip(_UNITS))
+    if not match or isinstance(text, _JoinedNumbers):
+        return ""
+    sign, point, digits = match.groups()
+    return f"{sign}0{point}{digits}" if point else sign + digits
 
 
 def _cleaned(text: str) -> str:

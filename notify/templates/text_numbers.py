@@ -82,15 +82,16 @@ def would_be_misordered(comparison: Callable[[Any, Any], bool], left: str, right
     """Whether comparing two texts alphabetically may contradict the numbers in them."""
     if not _need_numeric_check(left, right):
         return False
+    one, other = _without_unit(left), _without_unit(right)
     results = set()
     for point in _GROUPED:
         with suppress(TemplateRuntimeError):
-            results.add(comparison(*(to_number(_without_unit(e), point) for e in (left, right))))
+            results.add(comparison(to_number(one, point), to_number(other, point)))
     return results != {comparison(unmark(left), unmark(right))}
 
 
 def _need_numeric_check(left: str, right: str) -> bool:
-    """Whether two texts have numbers that their alphabetical order may not reflect."""
+    """Whether two texts resemble numbers, or share a unit and are negative or differ in length."""
     if resembles_number(left) and resembles_number(right):
         return True
     one, other = (_WITH_UNIT.fullmatch(_cleaned(each)) for each in (left, right))
@@ -100,7 +101,7 @@ def _need_numeric_check(left: str, right: str) -> bool:
 
 
 def _without_unit(text: str) -> str:
-    """Returns "-5,50" for "-€5,50", and "" if the text may mean another number."""
+    """Removes the unit: "-€5,50" becomes "-5,50". Returns "" if the number is ambiguous."""
     match = _AMOUNT.fullmatch(_cleaned(text).strip(_UNITS))
     if not match or isinstance(text, _JoinedNumbers):
         return ""

@@ -33,14 +33,24 @@ def caller_id() -> int:
     return id(getcurrent())
 
 
+def _loop_greenlet() -> LoopGreenlet | None:
+    """Returns the calling greenlet of an event loop, or None in an ordinary thread.
+
+    No variable may hold a thread's own main greenlet, because a traceback can keep that variable.
+    When the thread ends, greenlet frees the object unless ``gc.get_referrers`` finds its holder
+    (``~ThreadState`` in TThreadState.hpp). That search misses a traceback that is frozen or being
+    collected, and the process then crashes.
+    """
+    return getcurrent() if on_loop() else None
+
+
 class Wakeup:
     """One wait of the greenlet or thread that created this object. Any thread may end it."""
 
     __slots__ = ("_greenlet", "_lock", "_parked", "_woken")
 
     def __init__(self) -> None:
-        current = getcurrent()
-        self._greenlet = current if isinstance(current, LoopGreenlet) else None
+        self._greenlet = _loop_greenlet()
         self._parked = self._woken = False
         if self._greenlet is None:
             self._lock = threading.Lock()
@@ -76,8 +86,8 @@ class Wakeup:
 
 def in_thread(call: Callable[_P, _T], *args: _P.args, **options: _P.kwargs) -> _T:
     """Makes a blocking call: a greenlet parks while a thread makes it, and a thread just calls."""
-    current = getcurrent()
-    if not isinstance(current, LoopGreenlet):
+    current = _loop_greenlet()
+    if current is None:
         return call(*args, **options)
     results: list[_T] = []
     errors: list[BaseException] = []

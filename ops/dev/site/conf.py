@@ -10,6 +10,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from sphinx.search.en import SearchEnglish
+
 _ROOT: Final = Path(__file__).parents[3]
 _MANUAL: Final = "ops/guides/README"
 _RUNBOOKS: Final = "ops/runbooks/README"
@@ -78,7 +80,27 @@ def _add_front_page(app: Any, _error: Exception | None) -> None:
     Path(app.outdir, "index.html").write_bytes(Path(app.outdir, f"{root_doc}.html").read_bytes())
 
 
+class _EnglishWithCodes(SearchEnglish):
+    """Also indexes numbers of three or more digits: statuses, vendors' error codes and ports."""
+
+    def word_filter(self, word: str) -> bool:
+        return len(word) >= 3 if word.isdigit() else bool(super().word_filter(word))
+
+
+def _keep_codes_in_queries(app: Any, error: Exception | None) -> None:
+    """Edits Sphinx's search script, which drops all numbers from a query and has no setting."""
+    if error:
+        return
+    script = Path(app.outdir, "_static", "searchtools.js")
+    before, found, after = script.read_text(encoding="utf-8").partition(r"match(/^\d+$/)")
+    if not found:
+        raise RuntimeError(f"{script.name} has changed: check that a search finds 429")
+    script.write_text(before + r"match(/^\d{1,2}$/)" + after, encoding="utf-8")
+
+
 def setup(app: Any) -> None:
+    app.add_search_language(_EnglishWithCodes)
     app.connect("source-read", _add_navigation)
     app.connect("source-read", _show_file_names)
     app.connect("build-finished", _add_front_page)
+    app.connect("build-finished", _keep_codes_in_queries)

@@ -7,6 +7,7 @@ and ends up connected to itself.
 
 import random
 import socket
+from collections import deque
 from collections.abc import Iterable
 from contextlib import ExitStack
 from itertools import chain
@@ -18,6 +19,9 @@ EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 _HIGHEST = 65_535
 _TRIES = 100
 
+# A chosen port looks free until its server has started, which can take seconds.
+_recent: deque[int] = deque(maxlen=1000)
+
 
 def is_free(port: int) -> bool:
     with ExitStack() as stack:
@@ -25,7 +29,7 @@ def is_free(port: int) -> bool:
 
 
 def choose(names: Iterable[str]) -> dict[str, int]:
-    """A different free port for each name."""
+    """Returns a different free port for each name, avoiding this process's recent choices."""
     try:
         allowed = range(LOWEST, int(EPHEMERAL_RANGE.read_text().split()[0]))
     except (OSError, ValueError):
@@ -35,7 +39,8 @@ def choose(names: Iterable[str]) -> dict[str, int]:
         for name in names:
             # The last resort is 0: any port that the kernel offers.
             for candidate in (*random.sample(allowed, min(50, len(allowed))), 0):
-                if port := _bind(candidate, held):
+                if candidate not in _recent and (port := _bind(candidate, held)):
+                    _recent.append(port)
                     chosen[name] = port
                     break
             else:

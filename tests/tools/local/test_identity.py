@@ -17,6 +17,11 @@ def test_ports_are_different_free_and_below_the_ephemeral_range() -> None:
     assert all(ports.LOWEST <= port < lowest_ephemeral for port in chosen.values())
 
 
+def test_a_port_whose_server_has_not_started_is_not_chosen_again() -> None:
+    chosen = [ports.choose(["server"])["server"] for _ in range(900)]
+    assert len(set(chosen)) == len(chosen)
+
+
 def test_without_a_range_the_kernel_chooses(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

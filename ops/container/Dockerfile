@@ -21,12 +21,12 @@ WORKDIR /source
 # "aws" and "otel". The two folders that are not compiled are large tables which Notify never imports.
 COPY ops/requirements-run.lock ops/
 RUN python3 -m venv /opt/notify && \
-    /opt/notify/bin/pip install --no-compile --require-hashes -r ops/requirements-run.lock && \
+    /opt/notify/bin/pip install --no-compile --no-deps --require-hashes -r ops/requirements-run.lock && \
     /opt/notify/bin/python -m compileall -q -j 0 -x 'phonenumbers/(geo|carrier)data' /opt/notify/lib
 COPY . .
 RUN chmod -R a+rX . && \
     bash -c 'here=$PWD/ops && source ops/installing && backend_lock' >backend.lock && \
-    /opt/notify/bin/pip install --require-hashes --only-binary :all: --target backend -r backend.lock && \
+    /opt/notify/bin/pip install --no-deps --require-hashes --only-binary :all: --target backend -r backend.lock && \
     PYTHONPATH=backend /opt/notify/bin/python -m hatchling build -t wheel -d dist && \
     /opt/notify/bin/pip install --no-index --no-deps dist/*.whl && \
     rm -rf /opt/notify/share && \

@@ -2,10 +2,11 @@
 
 import ast
 import re
+import subprocess
 import tomllib
 from collections.abc import Iterator
 from importlib import import_module
-from importlib.metadata import packages_distributions
+from importlib.metadata import packages_distributions, requires
 
 import pytest
 from packaging.requirements import Requirement
@@ -104,6 +105,29 @@ def test_only_libraries_with_an_adapter_are_bounded_at_the_locked_minor_version(
 @pytest.mark.parametrize("lock", ["requirements.lock", "requirements-run.lock"])
 def test_a_lock_names_no_registry(lock: str) -> None:
     assert "://" not in (ROOT / "ops" / lock).read_text()
+
+
+def test_a_lock_is_installed_without_resolving_dependencies() -> None:
+    """Older releases of pip look for ``pyjwt[crypto]`` outside the lock, and then refuse it."""
+    found = subprocess.run(
+        ["grep", "-rIh", "--exclude-dir=node_modules", "-e", "--require-hashes", ROOT / "ops"],
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert [line for line in found.stdout.splitlines() if "--no-deps" not in line] == []
+
+
+def test_the_lock_for_running_has_all_that_its_packages_require() -> None:
+    waiting, seen = [*DECLARED.values()], set()
+    while waiting:
+        wanted = waiting.pop()
+        name = canonicalize_name(wanted.name)
+        assert wanted.specifier.contains(LOCKED[name], prereleases=True), wanted
+        for extra in {"", *wanted.extras} - {extra for each, extra in seen if each == name}:
+            seen.add((name, extra))
+            needs = map(Requirement, requires(name) or ())
+            waiting += [e for e in needs if not e.marker or e.marker.evaluate({"extra": extra})]
 
 
 def test_a_library_has_one_adapter() -> None:

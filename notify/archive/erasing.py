@@ -87,6 +87,7 @@ _NOT_SCRUBBED: Final = (
     "dead_letters",
     "dead_labels",
     "notification_labels",
+    "usage_sums",
     "meta",
     "erasures",
     "erasure_keys",

@@ -175,6 +175,9 @@ NOTIFICATIONS: Final = Table(
     Column("moved", Boolean),
     # Its sender and destination, if its provider sends receipts.
     Column("route", Text),
+    # For the usage: the segments of its text, and the destination of its number.
+    Column("segments", Integer),
+    Column("country", Text),
     # Only a digest's item has these; see ``records.digest_items``. They are the digest's id, the
     # hashes of the labels of the digest's messages and of the item's broadcast, and the channels of
     # the messages that were rendered without the item.
@@ -287,6 +290,30 @@ DELIVERY_SUMS: Final = Table(
     Column("undelivered", BigInteger, nullable=False),
     Column("complaints", BigInteger, nullable=False),
     Column("rejected", BigInteger, nullable=False, server_default="0"),
+)
+
+# The usage; see ``records.usage``. ``at`` is the start of a day in UTC.
+USAGE_SUMS: Final = Table(
+    "usage_sums",
+    METADATA,
+    Column("at", BigInteger, primary_key=True),
+    *(
+        Column(name, Text, primary_key=True)
+        for name in ("application", "tenant", "channel", "provider", "country")
+    ),
+    *(Column(name, BigInteger, nullable=False) for name in ("messages", "segments", "estimated")),
+)
+USAGE_UNSENT: Final = Table(
+    "usage_unsent", METADATA, Column("seq", BigInteger, primary_key=True, autoincrement=False)
+)
+USAGE_APPLICATIONS: Final = Table(
+    "usage_applications", METADATA, Column("name", Text, primary_key=True)
+)
+USAGE_GAPS: Final = Table(
+    "usage_gaps",
+    METADATA,
+    Column("at", BigInteger, primary_key=True),
+    Column("cause", Text, primary_key=True),
 )
 
 

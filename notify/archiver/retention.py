@@ -20,10 +20,12 @@ from notify.archive.fact_purge import purge_facts
 from notify.archive.history import purge_audit_log, purge_batches
 from notify.archive.inbox import InboxStore
 from notify.archive.records import RecordStore
+from notify.archive.records.usage import purge_usage
 from notify.archive.search import DeadLetterFilter
 from notify.archive.store import DeadLetterStore, Purge
 from notify.config import ArchiveSettings, Settings, load_settings
 from notify.core.inbox import INBOX_CHANNEL
+from notify.core.months import USAGE_MONTHS, Month
 from notify.errors import ConfigError, NotifyError
 from notify.telemetry.jobs import Job
 from notify.telemetry.logs import event, safe_traceback
@@ -82,6 +84,7 @@ def purge(
     before = now - timedelta(seconds=settings.keep_sent)
     if expired := records.purge(before, stop, writers=settings.writers):
         log.info("purged", extra=event(records=expired))
+    purge_usage(store, Month.of(now).plus(-USAGE_MONTHS).start)
     if keep_inbox and (items := InboxStore(store).purge(now - timedelta(seconds=keep_inbox), stop)):
         log.info("purged", extra=event(inbox_items=items))
     if facts := purge_facts(store, now, stop):

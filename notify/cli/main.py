@@ -46,6 +46,7 @@ _SECTIONS: Final = {
         "cancel": ("cancel", "Stop notifications that have not been sent yet."),
         "retry": ("retry", "Send now what is waiting for a retry."),
         "dead": ("dead", "Find and replay notifications that were not delivered."),
+        "usage": ("usage", "Show how many messages and SMS segments were sent in a month."),
     },
     "People and tenants": {
         "person": ("person", "Manage stored people, their preferences and devices."),

@@ -16,7 +16,7 @@ People and tenants
 Workflows
     ``runs``, their ``history`` and ``results``; ``conditions``, ``broadcasts``, ``inbox``
 Time
-    ``clock``, ``times``, ``local_time``; ``lifetimes`` of connections
+    ``clock``, ``times``, ``local_time``, ``months``; ``lifetimes`` of connections
 Text and JSON
     ``exact_json``, ``untrusted_json``, ``stored_values``, ``lines``, ``normal_forms``,
     ``truth_words``, ``key_masking``

@@ -101,6 +101,8 @@ class ChannelSpec:
     raw_payload: bool = False
     """Whether ``data`` is the whole payload. A template with data then renders nothing else, and a
     notification needs only some content field, which may be empty."""
+    segmented: bool = False
+    """Whether providers split a body into segments, and charge for each."""
     title: str = ""
     """The channel's display name. By default, pages show the capitalised name."""
     position: int = 100
@@ -124,6 +126,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("body",),),
         metrics_port=5,
         extras=PROVIDER_TEMPLATE_FIELDS,
+        segmented=True,
         title="SMS",
         position=2,
     ),
@@ -212,6 +215,11 @@ def recipient_kind(channel: str) -> RecipientKind | None:
     """
     spec = CHANNEL_SPECS.get(channel)
     return spec.recipient if spec else None
+
+
+def has_segments(channel: str) -> bool:
+    spec = CHANNEL_SPECS.get(channel)
+    return spec is not None and spec.segmented
 
 
 def channel_title(channel: str) -> str:

@@ -101,6 +101,10 @@ class NotificationRecord:
     route: str | None = None
     """The sender and the destination, for the streak of receipts; see ``recipients.routes``. Only
     what a provider with receipts has accepted has one."""
+    segments: int | None = field(default=None, compare=False)
+    """The number of segments of its text, on a channel that has them. Only the usage needs it."""
+    country: str | None = field(default=None, compare=False)
+    """The destination of its phone number, such as "+49" or "+1 JM"; see ``recipients.routes``."""
     result: Result | None = field(default=None, compare=False)
     """A run's result, which the archiver adds a moment after each change; see ``results``."""
     result_cause: str | None = field(default=None, compare=False)

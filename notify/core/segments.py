@@ -92,6 +92,11 @@ def count(text: str) -> Segments:
     )
 
 
+def number_of_segments(text: str) -> int:
+    """Like ``count``, but quick for a text that fits into one segment in either encoding."""
+    return 1 if len(text) <= 70 and text.isascii() else count(text).segments
+
+
 def _utf16_units(text: str) -> int:
     return len(text.encode("utf-16-le", "surrogatepass")) // 2
 

@@ -357,6 +357,7 @@ class Pipeline(BasePipeline):
                 content_hash=notification.content_hash,
                 acceptance=attempt.outcome,
                 route=str(route) if route and self.providers.reports_on(attempt.provider) else "",
+                destination=route.destination if route else "",
             )
         else:
             entry = history_entry(claim, attempt)

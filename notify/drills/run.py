@@ -56,6 +56,7 @@ from notify.drills.traffic import (
     traffic,
     urgent_traffic,
 )
+from notify.drills.usage_account import take_usage_account
 from notify.local.application import CALLBACK_PATH, SampleApplication, callback_events
 from notify.local.processes import wait_until_consumed
 from notify.stores import Stores
@@ -290,11 +291,12 @@ class _DrillRun:
 
         records, _ = changed_records(self._records, self._plan.application, "0")
         states = [(each.id, each.state) for each in records]
+        checked = self._check_records(items, evidence, states)
         return DrillResult(
             plan=self._plan,
             broker=self._site.broker_version,
             account=take_account(evidence),
-            records=unknown_reasons(records) | self._check_records(items, evidence, states),
+            records=unknown_reasons(records) | checked | take_usage_account(self._records),
             evidence=evidence,
             begun=self._begun,
             seconds=seconds,

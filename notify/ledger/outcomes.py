@@ -8,6 +8,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
+from notify.core.channels import PHONE_NUMBER, has_segments, recipient_kind
 from notify.core.conditions import without_conditions
 from notify.core.copies import encode_copies
 from notify.core.kinds import WORKFLOW_KINDS
@@ -15,6 +16,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Accepted, Reason
 from notify.core.record import State
 from notify.core.runs import ROUTER
+from notify.core.segments import number_of_segments
 from notify.ledger import scripts
 from notify.ledger.base import LedgerBase, milliseconds
 from notify.ledger.claims import Claimed, ClaimTerms
@@ -23,6 +25,7 @@ from notify.ledger.records import HistoryEntry, NextStep
 from notify.ledger.stream import encode_entry
 from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import copy_records
+from notify.recipients.routes import calling_code
 from notify.redis_client.connection import Command
 
 _UNSAFE: Final = re.compile(r"[^ -~]|[|%]")
@@ -69,16 +72,17 @@ class OutcomeSteps(LedgerBase):
         envelope: Envelope | None = None,
         commands: Sequence[Command[Any]] = (),
         route: str = "",
+        destination: str = "",
     ) -> bool:
         """Records a delivery. Returns False if the claim is no longer the caller's.
 
         With its ``envelope``, the same step passes the notification's record on to the archiver.
+        The route's ``destination`` becomes the record's country, if the recipient is a number.
         """
         provider = provider_parts(acceptance.provider, acceptance.provider_id)
         text = _around_time(claim, content_hash, provider)
-        entry = self._stream_entry(
-            envelope, "sent", acceptance.provider, acceptance.provider_id, acceptance, route
-        )
+        names = acceptance.provider, acceptance.provider_id
+        entry = self._stream_entry(envelope, "sent", *names, acceptance, route, destination)
         return self._record(id, claim, ("sent", "", "", *text, entry), retention, commands)
 
     def record_closed(
@@ -172,6 +176,7 @@ class OutcomeSteps(LedgerBase):
         provider_id: str,
         acceptance: Accepted | None = None,
         route: str = "",
+        destination: str = "",
     ) -> str:
         """Returns the entry that ``stream`` reads, or "" for none."""
         if envelope is None or not self._max_backlog:
@@ -191,6 +196,10 @@ class OutcomeSteps(LedgerBase):
             extras["moved"] = True
         if route:
             extras["route"] = route
+        if acceptance and recipient_kind(notification.channel) is PHONE_NUMBER:
+            extras["country"] = destination or calling_code(notification.recipient)
+            if notification.body and has_segments(notification.channel):
+                extras["segments"] = number_of_segments(notification.body)
         return encode_entry(
             id=notification.id,
             generation=envelope.generation,

@@ -196,3 +196,12 @@ def country_of(number: str) -> str:
         return "unknown"
     region = phonenumbers.region_code_for_number(parsed) or ""
     return region if region.isalpha() else f"+{parsed.country_code}"
+
+
+def main_country(calling_code: str) -> str:
+    """The ISO 3166 code of the largest country with a code such as "+44", or else that code."""
+    import phonenumbers
+
+    digits = calling_code.removeprefix("+")
+    regions = phonenumbers.COUNTRY_CODE_TO_REGION_CODE.get(int(digits) if digits.isdecimal() else 0)
+    return regions[0] if regions and regions[0].isalpha() else calling_code

@@ -9,6 +9,7 @@ from notify.core.channels import EMAIL_ADDRESS, PHONE_NUMBER, recipient_kind
 from notify.core.email_fields import Mailbox
 from notify.core.notification import Notification
 from notify.recipients.identity import canonical
+from notify.recipients.phones import main_country
 
 # ITU-T E.164: no calling code begins with another one, so its first digits give its length.
 _CALLING_CODE: Final = re.compile(
@@ -56,6 +57,12 @@ def calling_code(number: str) -> str:
     """Returns the start of a number in E.164 that names its country, such as "+49"."""
     found = _CALLING_CODE.match(number)
     return found[0] if found else ""
+
+
+def country_code(destination: str) -> str:
+    """Returns the ISO 3166 code of a number's destination, or else its calling code."""
+    code, _, country = destination.partition(" ")
+    return country or (code if code in SHARED_CODES else main_country(code))
 
 
 def one_line(text: str) -> str:

@@ -1,4 +1,4 @@
-"""When each API key was last used: one hash in Redis, by the key's id."""
+"""When each API key was last used, by the key's id, and the names of the keys that were used."""
 
 import logging
 import time
@@ -20,6 +20,7 @@ class KeyUses:
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._client: Any = redis.client
         self._key = f"{prefix}:api-key-uses"
+        self._names = f"{prefix}:api-key-names"
         self._next_write: dict[str, float] = {}
 
     def is_due(self, id: str) -> bool:
@@ -30,13 +31,19 @@ class KeyUses:
         self._next_write[id] = now + _RESOLUTION
         return True
 
-    def write(self, id: str) -> None:
+    def write(self, id: str, name: str) -> None:
         """Records a use at this moment. Without Redis, it is not recorded."""
         try:
             with translated(self._client):
+                self._client.sadd(self._names, name)
                 self._client.hset(self._key, id, int(time.time()))
         except LedgerUnavailable as error:
             log.warning("an API key's use was not recorded", extra=recurring(problem=str(error)))
+
+    def names(self) -> set[str]:
+        """Returns the applications that have made a request. Raises ``LedgerUnavailable``."""
+        with translated(self._client):
+            return {*self._client.smembers(self._names)}
 
     def read(self) -> dict[str, datetime]:
         """Returns the last use of each key that has one. Raises ``LedgerUnavailable``."""

@@ -222,6 +222,48 @@ ADDITIONS: Final = (
         name="route",
         statement="ALTER TABLE notifications ADD COLUMN route TEXT",
     ),
+    *(
+        Addition(
+            number=number,
+            table=table,
+            kind="table",
+            statement=f"CREATE TABLE {table} ({columns}, PRIMARY KEY ({key}))",
+        )
+        for number, table, columns, key in (
+            (
+                27,
+                "usage_sums",
+                "at BIGINT NOT NULL, application TEXT NOT NULL, tenant TEXT NOT NULL,"
+                " channel TEXT NOT NULL, provider TEXT NOT NULL, country TEXT NOT NULL,"
+                " messages BIGINT NOT NULL, segments BIGINT NOT NULL, estimated BIGINT NOT NULL",
+                "at, application, tenant, channel, provider, country",
+            ),
+            (28, "usage_unsent", "seq BIGINT NOT NULL", "seq"),
+            (29, "usage_applications", "name TEXT NOT NULL", "name"),
+            (30, "usage_gaps", "at BIGINT NOT NULL, cause TEXT NOT NULL", "at, cause"),
+        )
+    ),
+    Addition(
+        number=31,
+        table="notifications",
+        kind="column",
+        name="segments",
+        statement="ALTER TABLE notifications ADD COLUMN segments INTEGER",
+        # None of this table's records has been counted, and earlier ones may have been purged.
+        then=(
+            "DELETE FROM usage_unsent",
+            "DELETE FROM meta WHERE name IN ('usage_followed', 'usage_checked')",
+            "INSERT INTO meta (name, value) SELECT 'usage_checked', 0 FROM meta"
+            " WHERE name = 'changes' AND value > 0",
+        ),
+    ),
+    Addition(
+        number=32,
+        table="notifications",
+        kind="column",
+        name="country",
+        statement="ALTER TABLE notifications ADD COLUMN country TEXT",
+    ),
 )
 
 

@@ -12,12 +12,13 @@ from sqlalchemy import Row
 
 from notify.archive.columns import clean
 from notify.archive.schema import META, NOTIFICATIONS
-from notify.core.channels import CHANNELS
+from notify.core.channels import CHANNELS, PHONE_NUMBER, has_segments, recipient_kind
 from notify.core.copies import CopyRecord, decode_copies, encode_copies
 from notify.core.deadletter import DeadLetter
 from notify.core.kinds import PARENT_KINDS
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, Result, State
+from notify.core.segments import number_of_segments
 from notify.core.status import (
     CLOSED_STATES,
     DEAD_STATES,
@@ -31,16 +32,17 @@ from notify.core.times import instant, micros
 from notify.core.traces import read_traceparent
 from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import stored_copies
+from notify.recipients.routes import calling_code
 
 # The states that a record can have. It only ever moves to the right: a mail can bounce after it was
 # delivered, and a copy that died says nothing against the one that was sent.
 STATES: Final = (State.WAITING, *DEAD_STATES, *CLOSED_STATES, *SENT_STATES)
 _TEXTS: Final = (
     *("id", "channel", "priority", "recipient", "recipient_key", "template", "callback"),
-    *("provider", "provider_id", "reason", "code", "trace", "route"),
+    *("provider", "provider_id", "reason", "code", "trace", "route", "country"),
 )
 _get_texts: Final = attrgetter(*_TEXTS)
-_PLAIN: Final = (*_TEXTS, "generation", "parts", "result_cause")
+_PLAIN: Final = (*_TEXTS, "generation", "parts", "segments", "result_cause")
 _ENCODED: Final = ("labels", "attempts", "copies", "state", "created_at", "changed_at", "sent_at")
 _get_plain: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _PLAIN))
 _get_encoded: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _ENCODED))
@@ -86,6 +88,7 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
         latest=latest,
         generation=record.generation,
         parts=record.parts,
+        segments=record.segments,
         moved=record.moved or None,
         copies=copies_column(record.copies),
         state=str(record.state),
@@ -171,6 +174,11 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
     texts = {name: content.get(name) for name in ("template", "callback")}
     texts |= {name: last.get(name) for name in ("provider", "code")}
     valid: dict[str, Any] = {k: v for k, v in texts.items() if v and isinstance(v, str)}
+    if attempts:  # A receipt may yet show that it was sent.
+        if has_segments(letter.channel) and isinstance(body := content.get("body"), str):
+            valid["segments"] = number_of_segments(body)
+        if recipient_kind(letter.channel) is PHONE_NUMBER:
+            valid["country"] = calling_code(letter.recipient or "") or None
     ending = Ending(
         generation=letter.generation, reason=letter.reason, attempts=attempts, kind=letter.kind
     )

@@ -117,7 +117,7 @@ class DeliveryChanges:
 
     def write(self, connection: Connection) -> None:
         """Writes in the order of the keys, so that concurrent transactions cannot deadlock."""
-        _add(connection, DELIVERY_SUMS, dict(sorted(self._rows.items())))
+        add_to_sums(connection, DELIVERY_SUMS, dict(sorted(self._rows.items())))
 
     def _row(self, record: NotificationRecord) -> list[int] | None:
         was_answered = record.state in SENT_STATES or _was_rejected(record)
@@ -154,9 +154,9 @@ def count_changes(
         )
         if colon and not is_own:
             by_prefix[at, prefix, state] += sign
-    _add(connection, ACTIVITY, totals)
+    add_to_sums(connection, ACTIVITY, totals)
     named = {key: [count] for key, count in by_prefix.items() if _APPLICATION.fullmatch(key[1])}
-    _add(connection, APPLICATION_ACTIVITY, named)
+    add_to_sums(connection, APPLICATION_ACTIVITY, named)
 
 
 def new_failures(
@@ -183,7 +183,9 @@ def new_failures(
 
 def count_failures(connection: Connection, failures: Iterable[tuple[int, str, str]]) -> None:
     """Adds results of ``new_failures``."""
-    _add(connection, PROVIDER_ERRORS, {key: [count] for key, count in Counter(failures).items()})
+    add_to_sums(
+        connection, PROVIDER_ERRORS, {key: [count] for key, count in Counter(failures).items()}
+    )
 
 
 def purge_sums(connection: Connection, before: datetime) -> None:
@@ -303,7 +305,7 @@ def _identity(attempt: Mapping[str, Any]) -> tuple[Any, ...]:
     return attempt.get("attempt"), attempt.get("provider"), attempt.get("at")
 
 
-def _add(connection: Connection, table: Table, sums: Mapping[Any, Sequence[float]]) -> None:
+def add_to_sums(connection: Connection, table: Table, sums: Mapping[Any, Sequence[float]]) -> None:
     """Adds to the rows with these primary keys. The values are those of the remaining columns."""
     if not sums:
         return

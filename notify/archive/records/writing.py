@@ -59,6 +59,7 @@ from notify.archive.records.turns import (
     delivery_changes,
     exclude_turns,
 )
+from notify.archive.records.usage import count_before_deleting
 from notify.archive.schema import DEAD_LETTERS, META, NOTIFICATION_LABELS, NOTIFICATIONS, RECEIPTS
 from notify.archive.subscriptions import Subscriptions
 from notify.core.kinds import Kind
@@ -222,7 +223,7 @@ def _merge(
         for other in [each for each in generations.values() if _is_later_use(record, each)]:
             release_receipts(connection, record)
             delete_records(connection, [other.id], columns.generation == other.generation)
-            del generations[other.generation]
+            del generations[other.generation], numbers[other.id, other.generation]
         old = generations.get(record.generation)
         if old is None or _progress(record) > _progress(old):
             generations[record.generation] = record
@@ -332,6 +333,7 @@ def delete_records(
     columns = NOTIFICATIONS.c
     query = select(columns.seq).where(among(connection, columns.id, ids), *conditions)
     seqs = connection.scalars(query).all()
+    count_before_deleting(connection, seqs)
     for table, own in ((RECEIPTS, [~RECEIPTS.c.unmatched]), *((each, []) for each in OUTBOXES)):
         same = columns.id == table.c.id, columns.generation == table.c.generation
         # PostgreSQL would turn EXISTS into a join, for which it may read all records.

@@ -341,7 +341,7 @@ def record_facts(record: NotificationRecord) -> dict[str, Any]:
         "labels": dict(without_conditions(record.labels)),
         "attempts": without_quiet_waits(record.attempts, record.channel),
     }
-    del facts["moved"], facts["route"]
+    del facts["moved"], facts["route"], facts["segments"], facts["country"]
     for each in (facts, *facts["copies"]):
         del each["recipient_key"]
     return facts

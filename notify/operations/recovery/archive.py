@@ -10,6 +10,7 @@ from typing import Final
 from notify.archive import PrivacyStore
 from notify.archive.inbox import ItemKey
 from notify.archive.records.counter import advance_counter
+from notify.archive.records.usage_gaps import note_restore
 from notify.archiver.changes import note_checkpoint
 from notify.archiver.health import is_archive_restored
 from notify.archiver.withdrawals import delete_items, unrelated_ids
@@ -57,6 +58,7 @@ def advance_change_counter(
     if restored_at is None and not is_archive_restored(stores):
         return
     if apply:
+        note_restore(stores.database, stores.ledger.now(), restored_at)
         for count in advance_counter(stores.database, known, restored_at):
             examined(count)
         note_checkpoint(stores.change_sync, stores.database)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from notify.archive.records.scanning import close_replayed_letters, latest_records
+from notify.archive.records.usage_gaps import note_restore
 from notify.archiver.health import is_archive_restored
 from notify.archiver.mover import move_waiting
 from notify.core.callbacks import callback_for, is_reported
@@ -30,6 +31,7 @@ def copy_results(stores: Stores, *, apply: bool, examined: OnExamined) -> Iterat
         return
     began = stores.ledger.now()
     if apply:
+        note_restore(stores.database, began)
         move_waiting(stores.stream, stores.database)
     for page in latest_records(stores.database, EPOCH):
         unsent = {e.id: e for e in page if e.state in (State.WAITING, *DEAD_STATES)}

@@ -123,7 +123,7 @@ def _authenticate(request: Request) -> ApiKey:
         raise ProblemError("no-key", f"The key expired at {key.expires}")
     if services.key_uses.is_due(id := token.split("_")[2]):  # notify_live_ID_SECRET
         # The request does not wait for Redis, which may be down.
-        asyncio.get_running_loop().run_in_executor(None, services.key_uses.write, id)
+        asyncio.get_running_loop().run_in_executor(None, services.key_uses.write, id, key.name)
     return key
 
 

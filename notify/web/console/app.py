@@ -46,6 +46,7 @@ from notify.web.console import (
     schedules,
     suppressions,
     tenants,
+    usage,
 )
 from notify.web.console.pages import render
 from notify.web.console.sealed_queries import SEALED, SEALER, QuerySealer
@@ -66,6 +67,7 @@ SCREENS: Final[tuple[APIRouter, ...]] = (
     login.router,
     overview.router,
     delivery.router,
+    usage.router,
     dead.router,
     replay.router,
     dismiss.router,

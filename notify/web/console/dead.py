@@ -1,17 +1,13 @@
 """Dead letters: their counts, their list, and each by its number. A filter is a URL."""
 
-import csv
-import io
 import shlex
-from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from itertools import islice
+from itertools import chain
 from typing import Annotated, Any, Final, Literal
 
 from fastapi import APIRouter, Form, HTTPException, Query, Request, Response
-from fastapi.responses import StreamingResponse
 from pydantic import BaseModel, Field, model_validator
 
 from notify.archive import DeadLetterFilter, DeadLetterStore
@@ -29,7 +25,7 @@ from notify.operations.lookup.dead_letters import (
 from notify.operations.lookup.timeline import letter_timeline
 from notify.recipients import channel_of, read_recipient
 from notify.web.console.access import Support, User, Viewer
-from notify.web.console.pages import PAGE_SIZE, record_reveal, redirect, render, url
+from notify.web.console.pages import PAGE_SIZE, csv_file, record_reveal, redirect, render, url
 from notify.web.console.times import ZONE, read_bound
 from notify.web.console.wording import reason_title
 from notify.web.services import ServicesDep
@@ -51,7 +47,6 @@ _EXACT: Final = (
     "schedule",
     "id",
 )
-_EXPORTED_AT_ONCE: Final = 500
 
 
 class LetterQuery(BaseModel):
@@ -235,18 +230,7 @@ def export_letters(
     """Streams what ``notify dead export --format csv`` writes: masked, and without content."""
     archive = services.stores.dead_letters
     rows = (csv_row(each, reveal=False) for each in archive.stream(query.to_filter(archive, user)))
-
-    def chunks(chunk: list[list[str]]) -> Iterator[str]:
-        while chunk:
-            text = io.StringIO()
-            csv.writer(text).writerows(chunk)
-            yield text.getvalue()
-            chunk = [*islice(rows, _EXPORTED_AT_ONCE)]
-
-    # The first row is read now, while a failure can still be answered with a page.
-    first = [[*CSV_COLUMNS], *islice(rows, 1)]
-    headers = {"Content-Disposition": 'attachment; filename="dead-letters.csv"'}
-    return StreamingResponse(chunks(first), headers=headers, media_type="text/csv")
+    return csv_file("dead-letters.csv", chain([CSV_COLUMNS], rows))
 
 
 @router.get("/{number}")

@@ -1,11 +1,15 @@
 """What a handler answers with: a page, or after a change a redirect with a message."""
 
+import csv
+import io
+from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import Annotated, Any, Final
 from urllib.parse import quote, unquote, urlencode
 
 from fastapi import Request, Response
 from fastapi.concurrency import run_in_threadpool
-from fastapi.responses import HTMLResponse, RedirectResponse
+from fastapi.responses import HTMLResponse, RedirectResponse, StreamingResponse
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from pydantic import Field
 
@@ -37,6 +41,7 @@ Microseconds = Annotated[int, Field(ge=0, lt=2**62)]
 """A time in a URL, counted from 1970."""
 _MESSAGE_COOKIE: Final = "notify_message"
 _MAX_MESSAGE: Final = 300
+_EXPORTED_AT_ONCE: Final = 500
 
 
 def render(request: Request, template: str, /, *, status: int = 200, **values: Any) -> Response:
@@ -60,6 +65,22 @@ def render(request: Request, template: str, /, *, status: int = 200, **values: A
     if message:
         response.delete_cookie(_MESSAGE_COOKIE)
     return response
+
+
+def csv_file(name: str, rows: Iterator[Sequence[str]]) -> Response:
+    """Streams the headings and the rows that follow them, whose cells must be escaped."""
+
+    def chunks(chunk: list[Sequence[str]]) -> Iterator[str]:
+        while chunk:
+            text = io.StringIO()
+            csv.writer(text).writerows(chunk)
+            yield text.getvalue()
+            chunk = [*islice(rows, _EXPORTED_AT_ONCE)]
+
+    # The first row is read now, while a failure can still be answered with a page.
+    first = [*islice(rows, 2)]
+    headers = {"Content-Disposition": f'attachment; filename="{name}"'}
+    return StreamingResponse(chunks(first), headers=headers, media_type="text/csv")
 
 
 def redirect(path: str, message: str = "") -> Response:

@@ -189,7 +189,7 @@ class SmtpSession(SubmissionProtocol):
         assert self.envelope is not None
         services = self._services
         if services.key_uses.is_due(id := self._token.split("_")[2]):
-            self.loop.run_in_executor(None, services.key_uses.write, id)
+            self.loop.run_in_executor(None, services.key_uses.write, id, key.name)
         email = FinishedEmail(content=content, recipients=self.envelope.rcpt_tos)
         submissions, _ = await accept_email(services, key, email)
         for each in submissions:

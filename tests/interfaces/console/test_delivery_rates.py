@@ -55,7 +55,7 @@ def test_one_page_shows_what_got_worse_and_a_click_its_messages(two_weeks, page)
     page.goto("/")
     page.get_by_role("button", name="Menu").click()
     links = page.get_by_role("navigation", name="Main").get_by_role("link")
-    expect(links).to_have_count(14)
+    expect(links).to_have_count(15)
     for link in links.all():
         expect(link).to_be_in_viewport(ratio=1)
     page.get_by_role("link", name="Delivery rates").click()

@@ -13,6 +13,7 @@ import pytest
 from notify.archive import RecordFilter, RecordStore
 from notify.archive.records import turns
 from notify.archive.records.turns import write_in_turns
+from notify.archive.records.usage import count_usage
 from notify.archive.records.writing import delete_records, save_records
 from notify.core.partitions import partition_of
 from notify.core.receipts import DeliveryReceipt, ReceiptState
@@ -184,6 +185,7 @@ def test_in_any_order_each_receipt_is_applied_once_and_no_change_is_skipped(arch
 def test_the_purge_deletes_beside_a_writer_and_spares_what_that_has_changed(archive, pool):
     long_ago = dict.fromkeys(("created_at", "changed_at", "sent_at"), NOW - timedelta(days=9))
     archive.add(replace(record(id_in(n)), **long_ago) for n in range(3))
+    count_usage(archive, (), counter=3)
     with held(archive, pool, id_in(0)):
         purging = pool.submit(archive.purge, NOW - timedelta(days=7), writers=4)
         until_one_waits(archive)

@@ -136,7 +136,7 @@ def fill_every_family(stores, driver):
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
     for name in ("pages", "incident"):
         stores.admissions.append_once(f"{name}:0a", "first", 600, limit=1)
-    stores.key_uses.write(OWNER)
+    stores.key_uses.write(OWNER, OWNER)
     stores.loaded_providers.note(OWNER, "providers")
     stores.last_backup.note_success()
     stores.process_notes.note(OWNER, "archive")

@@ -1,0 +1,53 @@
+"""The archiver's job that counts usage, and notes the days on which it is incomplete."""
+
+import math
+import time
+from collections.abc import Callable
+from datetime import UTC, datetime
+from typing import Final
+
+from notify.archive.meta import read_meta
+from notify.archive.records.usage import count_usage, has_uncounted
+from notify.archive.records.usage_gaps import note_gaps
+from notify.archiver.poller import Poller
+from notify.core.archive_meta import LAST_RECORD
+from notify.stores import Stores
+from notify.stores.key_uses import KeyUses
+from notify.telemetry.jobs import Job
+
+# Changes gather for so many seconds, so that steady traffic pays for few commits.
+_INTERVAL: Final = 10.0
+_GAP_INTERVAL: Final = 60.0
+# SQLite has no queue of writers: the others try for the lock ten times a second.
+_BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
+
+
+class UsageCounter:
+    """Several may run at once. Methods raise ``Unavailable``."""
+
+    def __init__(self, stores: Stores, clock: Callable[[], float] = time.monotonic) -> None:
+        self._stores = stores
+        self._key_uses = KeyUses(stores.redis, prefix=stores.settings.redis.prefix)
+        self._clock = clock
+        self._gaps_due = -math.inf
+
+    def step(self) -> bool:
+        """Counts a page of changes, and returns whether more remain."""
+        stores = self._stores
+        if self._clock() >= self._gaps_due:  # first, because counting hides that it had stopped
+            keep_sent = stores.settings.archive.keep_sent
+            note_gaps(stores.database, datetime.now(UTC), keep_sent, stores.stream.dropped())
+            self._gaps_due = self._clock() + _GAP_INTERVAL
+        if not has_uncounted(meta := read_meta(stores.database)):
+            return False
+        # Only the API follows the keys' file, and other containers may not have it.
+        names = self._key_uses.names().union(key.name for key in stores.settings.api_keys.values())
+        return count_usage(stores.database, names, meta[LAST_RECORD])
+
+    def job(self, poller: Poller) -> Job:
+        pause = _BACKLOG_PAUSE[self._stores.database.dialect]
+        return poller.job(
+            lambda: self.step() and not poller.stop.wait(pause),
+            lambda poll: has_uncounted(poll.archive.meta),
+            _INTERVAL,
+        )

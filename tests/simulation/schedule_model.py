@@ -100,10 +100,10 @@ class ScheduleModel:
         for local in reversed(due):
             is_replaced = rules.policy != "run-all" and bool(newer)
             is_late = now - self._due(local) > rules.grace
-            if is_replaced and self._due(local) in newer and local not in self._tried:
+            if is_replaced and self._due(local) in newer and not self._had_error(local):
                 self._skip(local, "same quiet hours")
             elif (is_late and rules.policy != "skip") or (
-                (is_late or is_replaced) and local in self._tried
+                (is_late or is_replaced) and self._had_error(local)
             ):
                 self.failed.add(self._end(local))
             elif is_late or is_replaced:
@@ -112,7 +112,7 @@ class ScheduleModel:
                 planned = self._end(local)
                 self.sent[planned, self.recipient], self.codes[planned] = now, self.code
             elif not must_wait:
-                self._tried.add(local)
+                self._tried.add(self._instant(local))
             newer.append(self._due(local))
 
     def has_unseen_failure(self, now):
@@ -137,6 +137,10 @@ class ScheduleModel:
             if each not in self._ended and self._instant(each) <= now
             if each in self._kept or (self._instant(each) > self._since and each >= (last or each))
         ]
+
+    def _had_error(self, local):
+        """An error covers what was due by then, also if only a later change of zone made it so."""
+        return any(self._instant(local) <= each for each in self._tried)
 
     def _instant(self, local):
         return instant(local, self.zone)
@@ -195,8 +199,8 @@ class TopicModel(ScheduleModel):
     def tick(self, now, has_template):
         for local in self._pending(now):
             if now - instant(local, LAST_ZONE) <= self.rules.grace:
-                self._publish(local, now) if has_template else self._tried.add(local)
-            elif self.rules.policy == "skip" and local not in self._tried:
+                self._publish(local, now) if has_template else self._tried.add(self._instant(local))
+            elif self.rules.policy == "skip" and not self._had_error(local):
                 self._skip(local, "misfire")
             else:
                 self.failed.add(self._end(local))

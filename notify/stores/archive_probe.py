@@ -6,7 +6,7 @@ import sys
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -39,6 +39,10 @@ class ArchiveProgress:
     problem: str = ""
     is_missing: bool = False
     """Whether the problem is that no archive has been created there."""
+    has_schedules: bool = False
+    """Whether it has the table in which release 0.1 kept its schedules."""
+    identity: str = ""
+    """What tells a PostgreSQL database from all others."""
 
 
 _SILENT: Final = ArchiveProgress(problem=f"the archive did not answer within {_TIMEOUT:g} s")
@@ -50,20 +54,21 @@ class ArchiveProbe:
 
     The constructor waits for a few seconds. A later answer still replaces ``result``.
 
-    ``in_child`` keeps PostgreSQL's libraries out of this process's memory. The beat must not use
-    it: it probes whenever it has taken its lock, which a child's start can outlast on a busy host.
+    ``in_child`` keeps PostgreSQL's libraries out of this process's memory. On a busy host the
+    child's start takes long, so ``meanwhile`` is called every second of the wait, to renew a lock.
     """
 
-    def __init__(self, url: str, *, in_child: bool = False) -> None:
+    def __init__(
+        self, url: str, *, in_child: bool = False, meanwhile: Callable[[], object] = lambda: None
+    ) -> None:
         self.url = url
         self._in_child = in_child
         self.result = _SILENT
-        self._connecting = threading.Event()
-        reader = threading.Thread(target=self._read, name="archive probe", daemon=True)
-        reader.start()
+        self._connecting, self._done = threading.Event(), threading.Event()
+        threading.Thread(target=self._read, name="archive probe", daemon=True).start()
         # On a busy host, the imports alone take longer than the timeout.
-        self._connecting.wait(_CHILD_TIMEOUT)
-        reader.join(_TIMEOUT)
+        _wait(self._connecting, _CHILD_TIMEOUT, meanwhile)
+        _wait(self._done, _TIMEOUT, meanwhile)
 
     def _read(self) -> None:
         try:
@@ -79,6 +84,7 @@ class ArchiveProbe:
             self.result = ArchiveProgress(problem=f"the archive cannot be read: {error}")
         finally:
             self._connecting.set()
+            self._done.set()
 
     def _read_sqlite(self, file: Path) -> ArchiveProgress:
         self._connecting.set()
@@ -87,8 +93,8 @@ class ArchiveProbe:
         import sqlite3
 
         try:
-            with closing(open_read_only(file)) as archive:
-                exists = "SELECT count(*) FROM sqlite_master WHERE name = 'meta'"
+            with closing(_open_read_only(file)) as archive:
+                exists = "SELECT count(*) FROM sqlite_master WHERE name = '{}'"
                 return _query(archive.execute, exists)
         except sqlite3.Error as error:
             return ArchiveProgress(problem=f"{file}: {error}")
@@ -105,10 +111,15 @@ class ArchiveProbe:
                 child.kill()
         if child.returncode:
             raise subprocess.CalledProcessError(child.returncode, "python")
-        return ArchiveProgress(**json.loads(output))
+        return ArchiveProgress(**json.loads(output.partition(b"\n")[0]))
 
 
-def open_read_only(file: Path) -> "sqlite3.Connection":
+def _wait(event: threading.Event, seconds: float, meanwhile: Callable[[], object]) -> None:
+    while not event.wait(min(seconds, 1.0)) and (seconds := seconds - 1) > 0:
+        meanwhile()
+
+
+def _open_read_only(file: Path) -> "sqlite3.Connection":
     """Opens an SQLite archive without SQLAlchemy. Raises ``sqlite3.Error``."""
     import sqlite3
 
@@ -122,7 +133,8 @@ def print_progress() -> None:
     _load_libraries()
     sys.stdout.write("loaded\n")
     sys.stdout.flush()
-    json.dump(asdict(_read_postgresql(sys.stdin.buffer.read().decode())), sys.stdout)
+    progress = _read_postgresql(sys.stdin.buffer.read().decode())
+    sys.stdout.write(json.dumps(asdict(progress)) + "\n")
 
 
 def _load_libraries() -> None:
@@ -135,15 +147,22 @@ def _read_postgresql(url: str) -> ArchiveProgress:
     from notify.archive.database import Database
 
     try:
-        with closing(Database(url)) as archive, archive.reading() as connection:
-            return _query(connection.exec_driver_sql, "SELECT count(to_regclass('meta'))")
+        with closing(Database(url)) as archive:
+            with archive.reading() as connection:
+                found = _query(connection.exec_driver_sql, "SELECT count(to_regclass('{}'))")
+            return replace(found, identity=archive.postgresql_identity())
     except NotifyError as error:
         return ArchiveProgress(problem=str(error))
 
 
 def _query(execute: Callable[[str], Any], exists: str) -> ArchiveProgress:
-    if not execute(exists).fetchall()[0][0]:
-        return _MISSING
+    has_meta, has_schedules = (
+        bool(execute(exists.format(table)).fetchall()[0][0]) for table in ("meta", "schedules")
+    )
+    if not has_meta:
+        return replace(_MISSING, has_schedules=has_schedules)
     meta = dict(execute(_META).fetchall())
     changes = execute(_NEWEST).fetchall() if meta.get(LAST_CHANGE) else ()
-    return ArchiveProgress(meta=meta, changes=[tuple(row) for row in changes])
+    return ArchiveProgress(
+        meta=meta, changes=[tuple(row) for row in changes], has_schedules=has_schedules
+    )

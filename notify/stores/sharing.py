@@ -12,6 +12,7 @@ from notify.config import Settings
 from notify.config.platform import in_container, sqlite_file
 from notify.errors import Unavailable
 from notify.redis_client.connection import SharedRedis
+from notify.stores.archive_probe import ArchiveProbe
 from notify.stores.process_notes import NOTE_EVERY, ProcessNotes
 from notify.telemetry.jobs import Jobs
 
@@ -56,9 +57,24 @@ def _hash(facts: str) -> str:
 
 
 @contextmanager
-def announcing_archive(settings: Settings, process: str) -> Iterator[None]:
-    """Renews this process's note in a thread, and removes it at the end. Outages are ignored."""
-    name, stop = process_name(process), threading.Event()
+def announcing_archive(
+    settings: Settings, process: str, *, in_child: bool = False
+) -> Iterator[None]:
+    """Renews this process's note in a thread, and removes it at the end. Outages are ignored.
+
+    ``in_child`` keeps PostgreSQL's libraries out of this process's memory. Starting a child is
+    costly, so its answer is used for as long as the other processes agree with it.
+    """
+    name, stop, url = process_name(process), threading.Event(), settings.archive.url
+
+    def locate(uses: ProcessNotes) -> str:
+        if not in_child or sqlite_file(url):
+            return archive_location(url)
+        others = uses.read()
+        if (own := others.pop(name, "")) and {*others.values()} == {own}:
+            return own
+        identity = ArchiveProbe(url, in_child=True).result.identity
+        return identity and _hash(identity)
 
     def announce(_: object) -> None:
         with closing(SharedRedis(settings.redis.url, settings.redis.timeout)) as redis:
@@ -66,7 +82,8 @@ def announcing_archive(settings: Settings, process: str) -> Iterator[None]:
             while not stop.wait(pause):
                 pause = _RETRY_AFTER
                 with suppress(Unavailable):
-                    uses.note(name, archive_location(settings.archive.url))
+                    if location := locate(uses):
+                        uses.note(name, location)
                     pause = NOTE_EVERY
             with suppress(Unavailable):
                 uses.forget(name)

@@ -114,8 +114,8 @@ class BeatSite(Site):
     def _threads(self):
         """These threads matter only after a restore or an upgrade."""
         return super()._threads() | {
-            "notify.schedules.storage.entry_store.ArchiveProbe": _ignore,
-            "notify.schedules.storage.entry_store.notice_loss": _ignore,
+            "notify.schedules.beat.scheduler.ArchiveProbe": _ignore,
+            "notify.schedules.storage.entry_store.EntryStore.notice_loss": _ignore,
             "notify.compat.schedules.takeover.BeatTakeover.is_due": False,
         }
 

@@ -6,11 +6,9 @@ schedule, from which it restored Redis. ``moving`` brings that into today's entr
 """
 
 import logging
-import sqlite3
 import threading
 import time
 from contextlib import closing, suppress
-from pathlib import Path
 from typing import Final
 
 from notify.compat.ledger import BOOKKEEPING
@@ -19,7 +17,7 @@ from notify.config.platform import sqlite_file
 from notify.errors import LedgerUnavailable, NotifyError
 from notify.redis_client.connection import translated
 from notify.schedules.store import Schedules
-from notify.stores.archive_probe import open_read_only
+from notify.stores.archive_probe import ArchiveProbe
 from notify.telemetry.logs import event, safe_traceback
 
 log = logging.getLogger(__name__)
@@ -72,19 +70,19 @@ class BeatTakeover:
             first = schedules.redis.set(schedules.prefix + _LOOKED, 1, nx=True)
         if first or is_pending(schedules):
             self._thread = threading.Thread(
-                target=_attempt, args=(schedules.settings,), name="takeover", daemon=True
+                target=_attempt, args=(schedules.settings, True), name="takeover", daemon=True
             )
             self._thread.start()
             self._thread.join(_PATIENCE)
         self._look_at = time.monotonic() + _LOOK_EVERY
 
 
-def _attempt(settings: Settings) -> None:
+def _attempt(settings: Settings, in_child: bool = False) -> None:
     file = sqlite_file(settings.archive.url)
     has_archive = file is None or file.exists()
     try:
         with closing(Schedules(settings)) as schedules:
-            if (has_archive and _may_have_schedules(file)) or is_pending(schedules):
+            if is_pending(schedules) or _may_have_schedules(settings.archive.url, in_child):
                 # Imported late: it brings in the archive's database, which a beat does not need.
                 from notify.compat.schedules.moving import move_schedules
 
@@ -95,10 +93,7 @@ def _attempt(settings: Settings) -> None:
         log.error("schedules of 0.1 not taken over", extra=event(error=safe_traceback(error)))
 
 
-def _may_have_schedules(file: Path | None) -> bool:
-    """False for an SQLite archive without that release's table. That saves a new beat 18 MB."""
-    if file is not None:
-        with suppress(sqlite3.Error), closing(open_read_only(file)) as archive:
-            table = archive.execute("SELECT 1 FROM sqlite_master WHERE name = 'schedules'")
-            return table.fetchone() is not None
-    return True
+def _may_have_schedules(url: str, in_child: bool) -> bool:
+    """False for an archive without that release's table. That saves a new beat 18 MB."""
+    found = ArchiveProbe(url, in_child=in_child).result
+    return found.has_schedules or bool(found.problem and not found.is_missing)

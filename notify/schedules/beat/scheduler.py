@@ -41,6 +41,7 @@ from notify.schedules.snapshots import delete_abandoned
 from notify.schedules.storage.entry_store import CHUNK, DueEntries
 from notify.schedules.storage.upcoming import Overtaking
 from notify.schedules.store import Schedules
+from notify.stores.archive_probe import ArchiveProbe
 from notify.stores.clock import set_clock
 from notify.stores.redis_check import check_redis
 from notify.stores.sharing import announcing_archive
@@ -107,7 +108,7 @@ def run_beat(settings: Settings) -> int:
     tune_garbage_collector()
     log.info("ready", extra=event(what="beat", host=socket.gethostname()))
     try:
-        with announcing_archive(settings, "beat"):
+        with announcing_archive(settings, "beat", in_child=True):
             service.start()
     finally:
         tell_stopping("stopped")
@@ -238,13 +239,18 @@ class Scheduler(SelfLockingScheduler):
         SITE_CLOCK.measure(redis_time)
         return due.reply if renewed.reply else None
 
+    def _check_for_loss(self) -> None:
+        """Keeps the lock meanwhile, because taking it again would repeat the check."""
+        url = self._schedules.settings.archive.url
+        self._schedules.notice_loss(ArchiveProbe(url, in_child=True, meanwhile=self._lead))
+
     def _fire_due(self) -> float:
         """Fires chunk after chunk until nothing is due; returns the seconds until the next tick."""
         # Applications come first, or one with thousands of small tenants would delay the others.
         lanes = [Overtaking(self._schedules, by_tenant=each) for each in (False, True)]
         while not self.stopping.is_set():
             if not self._loss_checked:
-                self._schedules.notice_loss()
+                self._check_for_loss()
                 self._loss_checked = True
                 self._housekeeping.restart()
             if (settings := self.settings) is not self._schedules.settings:

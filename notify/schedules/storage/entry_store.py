@@ -383,11 +383,12 @@ class EntryStore:
                 )
         self.write(entries)
 
-    def notice_loss(self) -> None:
+    def notice_loss(self, probe: ArchiveProbe | None = None) -> None:
         """Makes older schedules wait for the restore, if the archive shows that Redis needs one."""
         redis = ChangeSync(self._shared, prefix=self.settings.redis.prefix)
         archivers = ArchiverNotes(self._shared, prefix=self.settings.redis.prefix)
-        notice_loss(ArchiveProbe(self.settings.archive.url), redis, self.ledger, archivers)
+        probe = probe or ArchiveProbe(self.settings.archive.url)
+        notice_loss(probe, redis, self.ledger, archivers)
 
     def leader(self) -> str:
         """Returns the host of the beat that fires the schedules, or "" if there is none."""

@@ -6,7 +6,11 @@ from pathlib import Path
 import pytest
 
 from notify.core.notification import Notification
+from notify.stores import Stores
+from notify.stores.process_notes import ProcessNotes
+from notify.stores.sharing import archive_location
 from tests.support.deployment import Deployment, Process, sms
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
@@ -82,10 +86,15 @@ def test_an_exporter_loads_no_archive(telling: Deployment) -> None:
     assert found & {"alembic", "celery", "jinja2", "phonenumbers", "rich", "sqlalchemy"} == set()
 
 
-def test_beat_loads_no_http_client(telling: Deployment) -> None:
+def test_beat_loads_no_http_client_and_no_archive(telling: Deployment, empty_url: str) -> None:
+    """Also when it has compared Redis with the archive, and noted which one it uses."""
+    telling.environ["NOTIFY_ARCHIVE_URL"] = empty_url
     beat = telling.start("beat")
-    telling.until_logged(beat, '"event":"ready"')
+    telling.until_logged(beat, "no archive has been created yet")
+    with Stores(telling.settings) as stores:
+        uses = eventually(ProcessNotes(stores.redis, prefix=telling.prefix).read, "its note")
+    assert [*uses.values()] == [archive_location(empty_url)]
     assert beat.stop() == 0
     found = loaded(beat)
     assert "redbeat" in found
-    assert found & {"pycurl", "requests"} == set()
+    assert found & {"psycopg", "pycurl", "requests", "sqlalchemy"} == set()

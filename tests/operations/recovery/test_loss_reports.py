@@ -2,6 +2,7 @@
 
 import json
 import logging
+import threading
 from contextlib import closing
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -13,7 +14,7 @@ from notify.core.message import Envelope
 from notify.ledger import ClaimTerms
 from notify.operations.exporter import Sampler
 from notify.stores import Stores
-from notify.stores.archive_probe import ArchiveProbe
+from notify.stores.archive_probe import ArchiveProbe, ArchiveProgress
 from notify.stores.loss_check import notice_loss
 from notify.telemetry.metrics import ExporterMetrics
 from tests.operations.recovery.backed_up_site import site
@@ -77,6 +78,12 @@ def test_a_worker_that_was_idle_does_not_report_a_recovered_loss_again(site, ala
     site.cli("recover --yes")
     claim(site)
     assert alarms() == {False}
+
+
+def test_a_slow_look_at_the_archive_lets_its_caller_renew_a_lock(tmp_path, monkeypatch):
+    renewed, found = threading.Event(), ArchiveProgress(meta={"counter": 1})
+    monkeypatch.setattr(ArchiveProbe, "_read_sqlite", lambda *_: renewed.wait(60) and found)
+    assert ArchiveProbe(f"sqlite:///{tmp_path}/archive", meanwhile=renewed.set).result == found
 
 
 def start(site, url):

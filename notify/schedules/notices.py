@@ -10,10 +10,10 @@ from typing import Final
 
 from notify.core.clock import site_now
 from notify.core.runs import PERSON
-from notify.directory.suppressions import SuppressionList
+from notify.directory.suppressions import Suppression, SuppressionList
 from notify.errors import NotifyError
 from notify.ledger.cancellations import AcceptedAs, selectors
-from notify.schedules.schedule import notification, occurrence_id
+from notify.schedules.schedule import firing_labels, notification, occurrence_id
 from notify.schedules.storage.entry import Entry
 from notify.schedules.store import Schedules
 
@@ -48,19 +48,23 @@ def begun_notices(schedules: Schedules, entries: Sequence[Entry]) -> dict[str, l
     """Returns each entry's latest ``MOST_BEGUN``, oldest first. At most one round trip."""
     now = site_now()
     begun = [
-        (entry.name, occurrence_id(entry.name, each.planned), each)
+        (entry, occurrence_id(entry.name, each.planned), each)
         for entry in entries
         for each in entry.begun(now)[-MOST_BEGUN:]
     ]
-    own = {id: selectors(id, None, {"schedule": name}) for name, id, _ in begun}
+    own = {
+        id: selectors(id, schedule.template, firing_labels(schedule, each.planned))
+        for entry, id, each in begun
+        if (schedule := entry.schedule)
+    }
     wanted = {selector for each in own.values() for selector in each}
     in_force = schedules.ledger.cancellations(*wanted) if wanted else {}
     notices: dict[str, list[BegunNotice]] = {each.name: [] for each in entries}
-    for name, id, each in begun:
+    for entry, id, each in begun:
         accepted = AcceptedAs.queued(id, None, each.at)
         found = filter(None, map(in_force.get, own[id]))
         is_cancelled = any(cancellation.covers_accepted(accepted) for cancellation in found)
-        notices[name].append(
+        notices[entry.name].append(
             BegunNotice(id=id, day=each.day, local_time=each.local_time, is_cancelled=is_cancelled)
         )
     return notices
@@ -76,24 +80,29 @@ def with_suppressions(
     addressed = {
         each.name: (schedule.channel, schedule.recipient)
         for each in entries
-        if (schedule := each.schedule) and each.state == "active" and not each.error
+        if (schedule := each.schedule) and each.state == "active"
         if schedule.channel and schedule.channel != PERSON and schedule.recipient
     }
     found = suppressions.get_many([*addressed.values()]) if addressed else []
-    suppressed = {name for name, each in zip(addressed, found, strict=True) if each}
+    suppressed = {name: each for name, each in zip(addressed, found, strict=True) if each}
     return [
-        _with_suppression(schedules, suppressions, each) if each.name in suppressed else each
+        _with_suppression(schedules, suppressions, each, suppression)
+        if (suppression := suppressed.get(each.name))
+        else each
         for each in entries
     ]
 
 
-def _with_suppression(schedules: Schedules, suppressions: SuppressionList, entry: Entry) -> Entry:
+def _with_suppression(
+    schedules: Schedules, suppressions: SuppressionList, entry: Entry, suppression: Suppression
+) -> Entry:
     assert entry.schedule is not None
     try:
         built = notification(entry.schedule, entry.next_at or site_now(), schedules.templates)
     except NotifyError:  # The beat reports that when the schedule is due.
         return entry
-    if (suppression := suppressions.stopping(built)) is None:
+    if not suppressions.stops(suppression, built):
         return entry
     error = f"nothing is sent while its recipient is suppressed, {suppression.failure.detail}"
+    error += f"; also, {entry.error}" if entry.error else ""
     return replace(entry, position=replace(entry.position, error=error))

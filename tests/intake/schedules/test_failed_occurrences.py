@@ -298,11 +298,11 @@ def test_a_fixed_zone_neither_repeats_nor_cancels_the_time_of_waiting_runs(late)
     assert late.schedules.get(late.name).next_at == late.planned + (14 + 24) * HOUR
 
 
-def begin(late):
+def begin(late, **values):
     """Publishes two days' occurrences of a topic, and returns the later one's local time."""
     late.site.people.update(late.who.id, zone="Etc/GMT+12")
     local = (datetime.now(ZoneInfo("Etc/GMT-14")) - HOUR / 2).replace(second=0, microsecond=0)
-    late.store("topic", 24.5 * HOUR, zone="person", cron=f"{local:%M %H} * * *")
+    late.store("topic", 24.5 * HOUR, zone="person", cron=f"{local:%M %H} * * *", **values)
     late.rig.scheduler.tick()
     return local.replace(tzinfo=None)
 
@@ -330,6 +330,18 @@ def test_an_edit_keeps_or_cancels_each_occurrence_that_has_begun(late, changes, 
     assert [each["cancelled"] for each in shown["begun"]] == cancelled
     assert late.arrived.total() == cancelled.count(False)
     assert all(each["next"][:10] > str(today) for each in shown["next"])
+
+
+@pytest.mark.parametrize(
+    ("by", "is_cancelled"),
+    [("--label series={run}", True), ("--label series=other", False), ("--template news", True)],
+)
+def test_what_has_begun_shows_a_cancellation_by_label_or_template(late, by, is_cancelled):
+    begin(late, labels={"series": late.who.run})
+    late.command("cancel", *by.format(run=late.who.run).split(), "--yes")
+    shown = json.loads(late.command("schedule", "show", late.name, "--json").stdout)
+    assert [each["cancelled"] for each in shown["begun"]] == [is_cancelled] * 2
+    assert late.arrived.total() == (0 if is_cancelled else 2)
 
 
 def test_a_date_that_is_excluded_while_the_beat_publishes_it_is_cancelled(late, monkeypatch):
@@ -422,6 +434,15 @@ def test_a_schedule_says_that_its_recipient_is_suppressed_until_that_ends(late):
     assert ["its recipient is suppressed" in each for each in errors()] == [True, True]
     run(late, "suppression remove sms {sms}")
     assert errors() == ["", ""]
+
+
+def test_an_earlier_failure_hides_no_suppression(late):
+    late.store()
+    late.run()
+    run(late, "suppression add sms {sms}")
+    (listed,) = json.loads(run(late, "schedule list --json").stdout)
+    assert "its recipient is suppressed" in listed["error"]
+    assert listed["error"].endswith(late.schedules.get(late.name).error or "an error")
 
 
 def test_a_reminder_to_a_former_number_is_found_by_the_new_one(late):

@@ -21,6 +21,7 @@ _COMMA: Final = (
 )
 _ORDERINGS: Final = frozenset(("lt", "lteq", "gt", "gteq"))
 _ORDERING_TESTS: Final = COMPARISON_TESTS.keys() - {"==", "eq", "equalto", "!=", "ne", "in"}
+_CONVERSIONS: Final = ("to_text", "to_number")
 _WORDS_WITH_COMMAS: Final = re.compile(r"[\w-]+(?:, ?[\w-]+)+")
 QUOTED_NUMBER: Final = (
     "a number in quotes is ordered as a number, so '80331' < '9' is false; remove the quotes, or"
@@ -48,8 +49,14 @@ def find_mistakes(environment: Environment, source: str) -> list[str]:
 
 def lines_ordering_quoted_numbers(tree: nodes.Node) -> Iterator[int]:
     """Finds comparisons like ``zip < '9'``, in which no filter says which order is meant."""
+    converted = {
+        each.target.name
+        for each in tree.find_all(nodes.Assign)
+        if isinstance(each.target, nodes.Name) and _last_filter(each.node) in _CONVERSIONS
+    }
     for pair in _ordered_pairs(tree):
-        if not any(_last_filter(each) in ("to_text", "to_number") for each in pair):
+        names = {each.name for each in pair if isinstance(each, nodes.Name)}
+        if not (names & converted or any(_last_filter(each) in _CONVERSIONS for each in pair)):
             for each in pair:
                 is_text = isinstance(each, nodes.Const) and isinstance(each.value, str)
                 if is_text and number_of(_constant(each)) is not None:

@@ -228,7 +228,8 @@ def test_config_check_and_the_doctor_warn_also_of_a_digests_condition(offline, t
 
 
 def test_a_file_that_orders_a_quoted_number_gets_one_warning(tmp_path):
-    text = "{{ 1 if code|to_text < '9' }}\n{% if code >= '8' and code < '9' %}South{% endif %}"
+    text = "{% set zip = code|to_text %}{{ 1 if zip < '9' }}"
+    text += "{{ 1 if code|to_text < '9' }}\n{% if code >= '8' and code < '9' %}South{% endif %}"
     write_workflow(tmp_path, "w", EMAIL, files={"sms.txt": text})
     (found,) = condition_warnings(tmp_path / "templates")
     assert "w/sms.txt:2: a number in quotes" in found

@@ -250,7 +250,10 @@ class Unroutable(PublishError):
 
 
 class QueueFull(PublishError):
-    """The queue refused the message; nothing was queued. Slow down and try again."""
+    """The queue refused the message; nothing was queued. Slow down and try again.
+
+    RabbitMQ gives the same answer for a queue that is down, which ``notify doctor`` reports.
+    """
 
 
 class Unconfirmed(PublishError):

@@ -3,6 +3,7 @@
 Functions raise ``Unavailable`` unless both Redis and the archive answer.
 """
 
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -32,11 +33,23 @@ def cause_facts(cause: SuppressionCause) -> dict[str, Any]:
 
 def history(stores: Stores, subject: str) -> list[Change]:
     """Returns a subject's changes, oldest first, with those that still wait for the archiver."""
-    # In this order, a change that moves meanwhile is read twice rather than missed.
     pending = [each for each in stores.changes if each.subject == subject]
+    return whole_histories(stores, [subject], {subject: pending})[subject]
+
+
+def whole_histories(
+    stores: Stores, subjects: Collection[str], pending: Mapping[str, list[Change]]
+) -> dict[str, list[Change]]:
+    """Like ``history``, for several subjects.
+
+    Read the ``pending`` changes first: then one that moves meanwhile is read twice, and not missed.
+    """
     with stores.database.reading() as connection:
-        archived = histories(connection, [subject])[subject]
-    return archived + [each for each in pending if is_new(each, archived)]
+        archived = histories(connection, subjects)
+    return {
+        name: archived[name] + [e for e in pending.get(name, ()) if is_new(e, archived[name])]
+        for name in subjects
+    }
 
 
 def erase_history(stores: Stores) -> None:

@@ -11,7 +11,6 @@ from functools import cached_property, partial
 from itertools import islice
 from typing import Final, NamedTuple
 
-from notify.archive.changes import histories, is_new
 from notify.core.changes import SUPPRESSIONS, Change, apply_change, suppression_subject
 from notify.core.suppression_causes import (
     EARLIER,
@@ -22,6 +21,7 @@ from notify.core.suppression_causes import (
 )
 from notify.directory.suppression_edits import EditRequest, SuppressionEdit
 from notify.directory.suppressions import Suppression, other_keys
+from notify.operations.directory.consent import whole_histories
 from notify.recipients import canonical
 from notify.stores import Stores
 
@@ -154,7 +154,8 @@ class _Lifter:
             for each in suppressions
             if _may_hide(each.channel, filter(self._chooses, each.causes))
         }
-        decide = partial(self._decide, self._histories(earlier) if earlier else {})
+        known = whole_histories(self._stores, earlier, self._pending) if earlier else {}
+        decide = partial(self._decide, known)
         requests = [EditRequest(each.channel, each.recipient_key, decide) for each in suppressions]
         results = self._stores.suppressions.editor.run_many(requests, dry_run=self._dry_run)
         return [each or _Lifted((), ()) for each in results]
@@ -166,15 +167,6 @@ class _Lifter:
             edit.add(each, edit.fields["recipient"], "")
         edit.lift(chosen, self._by)
         return _Lifted(chosen, edit.causes)
-
-    def _histories(self, subjects: set[str]) -> dict[str, list[Change]]:
-        pending = self._pending  # In this order, a change that moves meanwhile is not missed.
-        with self._stores.database.reading() as connection:
-            archived = histories(connection, subjects)
-        return {
-            name: archived[name] + [e for e in pending.get(name, ()) if is_new(e, archived[name])]
-            for name in subjects
-        }
 
     @cached_property
     def _pending(self) -> dict[str, list[Change]]:

@@ -2,7 +2,6 @@
 
 import ast
 import re
-import subprocess
 import tomllib
 from collections.abc import Iterator
 from importlib import import_module
@@ -109,13 +108,12 @@ def test_a_lock_names_no_registry(lock: str) -> None:
 
 def test_a_lock_is_installed_without_resolving_dependencies() -> None:
     """Older releases of pip look for ``pyjwt[crypto]`` outside the lock, and then refuse it."""
-    found = subprocess.run(
-        ["grep", "-rIh", "--exclude-dir=node_modules", "-e", "--require-hashes", ROOT / "ops"],
-        capture_output=True,
-        text=True,
-        check=True,
+    files = (
+        each for folder in ("", "dev", "container") for each in (ROOT / "ops" / folder).iterdir()
     )
-    assert [line for line in found.stdout.splitlines() if "--no-deps" not in line] == []
+    lines = (line for each in files if each.is_file() for line in each.read_text().splitlines())
+    installs = [line for line in lines if "--require-hashes" in line]
+    assert installs and [line for line in installs if "--no-deps" not in line] == []
 
 
 def test_the_lock_for_running_has_all_that_its_packages_require() -> None:

@@ -18,9 +18,10 @@ from notify.providers import build_provider
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.answers import EVERYONE
 from tests.support.looping import results
+from tests.support.ports import refused_port
 from tests.support.providers.contracts import NAMES, contract, localised, serving
 from tests.support.providers.mail_peers import mail_server, say_nothing
-from tests.support.providers.peers import Peer, answering, reading, refused_port
+from tests.support.providers.peers import Peer, answering, reading
 from tests.support.providers.push_values import FCM_TOKEN, apns_settings, fcm_settings, push
 from tests.support.providers.values import hook, hook_settings, mail, mail_settings, sms
 from tests.support.waiting import eventually

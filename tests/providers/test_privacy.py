@@ -11,15 +11,9 @@ from pydantic import SecretStr
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure
 from notify.providers import Provider, build_provider
+from tests.support.ports import refused_port
 from tests.support.providers.mail_peers import mail_server
-from tests.support.providers.peers import (
-    Peer,
-    answering,
-    blackhole,
-    read_request,
-    reading,
-    refused_port,
-)
+from tests.support.providers.peers import Peer, answering, blackhole, read_request, reading
 from tests.support.providers.values import (
     ADDRESS,
     PHONE,

@@ -40,8 +40,9 @@ from notify.providers.rotating import rotating_provider
 from notify.providers.webhooks.endpoints import EndpointSender
 from tests.support.deployment import PROVIDERS
 from tests.support.mounts import Mount
+from tests.support.ports import refused_port
 from tests.support.providers.mail_peers import mail_server
-from tests.support.providers.peers import Peer, make_certificate, read_request, refused_port
+from tests.support.providers.peers import Peer, make_certificate, read_request
 from tests.support.providers.values import (
     HERE,
     failure,

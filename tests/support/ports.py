@@ -1,20 +1,28 @@
 """Finds ports for processes, and tells whether one is in use."""
 
 import socket
+from collections import deque
+from contextlib import ExitStack
 
 from notify.config import PROCESSES
-from notify.local.servers.ports import choose, is_free
+from notify.local.servers.ports import choose, reserve
 
-_TRIES = 100
+# Each reserved port costs a file descriptor, and older sites have started or ended by then.
+_MOST_HELD = 4
+_held: deque[ExitStack] = deque()
 
 
 def first_of(size: int) -> int:
-    """The first of so many free ports in a row."""
-    for _ in range(_TRIES):
-        first = choose(["first"])["first"]
-        if all(is_free(port) for port in range(first, first + size)):
-            return first
-    raise OSError(f"no {size} free ports in a row")
+    """Reserves so many free ports in a row, and returns the first."""
+    _held.append(ExitStack())
+    if len(_held) > _MOST_HELD:
+        _held.popleft().close()
+    return reserve(0, size, _held[-1])
+
+
+def refused_port() -> int:
+    """A port on which nobody listens."""
+    return choose(["refused"])["refused"]
 
 
 def port_of(first: int, *process: str) -> int:

@@ -29,7 +29,7 @@ def is_free(port: int) -> bool:
 
 
 def choose(names: Iterable[str]) -> dict[str, int]:
-    """Returns a different free port for each name, avoiding this process's recent choices."""
+    """Returns a different free port for each name. None is reserved, or a recent choice."""
     try:
         allowed = range(LOWEST, int(EPHEMERAL_RANGE.read_text().split()[0]))
     except (OSError, ValueError):
@@ -39,7 +39,9 @@ def choose(names: Iterable[str]) -> dict[str, int]:
         for name in names:
             # The last resort is 0: any port that the kernel offers.
             for candidate in (*random.sample(allowed, min(50, len(allowed))), 0):
-                if candidate not in _recent and (port := _bind(candidate, held)):
+                if candidate in _recent or (candidate and not _lock(candidate, held)):
+                    continue
+                if port := _bind(candidate, held):
                     _recent.append(port)
                     chosen[name] = port
                     break

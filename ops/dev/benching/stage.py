@@ -24,7 +24,7 @@ from benching.sizes import Sizes
 from benching.waiting import until
 from notify.core.notification import PRIORITIES
 from notify.local.servers import PrivateServers, Servers
-from notify.local.servers.ports import choose, is_free
+from notify.local.servers.ports import choose, reserve
 from notify.local.servers.programs import USUAL_STATISTICS_MS
 from notify.redis_client.connection import online_replicas
 
@@ -71,11 +71,13 @@ class Stage:
     def ours(self, *, concurrency: int | None) -> Ours:
         """Notify with a configuration of its own."""
         self._made += 1
+        with ExitStack() as held:
+            first_port = reserve(0, _PORTS, held)
         environ = self.servers.environment() | {
             "NOTIFY_BROKER_URLS": self.vhost(),
             "NOTIFY_SANDBOX_HTTP": self.gateway.url(),
             "NOTIFY_SANDBOX_SMTP_PORT": str(self.sink.port),
-            "NOTIFY_METRICS_FIRST_PORT": str(_first_port()),
+            "NOTIFY_METRICS_FIRST_PORT": str(first_port),
         }
         folder = self.folder / f"ours-{self._made}"
         return Ours(self.checkout, folder, environ, concurrency=concurrency)
@@ -131,13 +133,6 @@ class Stage:
             "rabbitmq": str(broker["rabbitmq_version"]),
             "redis": str(self.redis.info("server")["redis_version"]),
         }
-
-
-def _first_port() -> int:
-    while True:
-        first = choose(["first"])["first"]
-        if all(is_free(port) for port in range(first, first + _PORTS)):
-            return first
 
 
 @contextmanager

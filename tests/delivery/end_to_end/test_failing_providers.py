@@ -17,9 +17,8 @@ from notify import Notification
 from notify.config import load_settings
 from tests.support.deployment import PROVIDERS, sms
 from tests.support.monitoring.scrapes import samples, value
-from tests.support.ports import first_of
+from tests.support.ports import first_of, refused_port
 from tests.support.providers import postfix
-from tests.support.providers.peers import refused_port
 from tests.support.providers.vendor_api import running_vendor
 from tests.support.waiting import eventually
 

@@ -20,12 +20,13 @@ import requests
 from playwright.sync_api import expect
 
 from notify import Client, People, load_settings
+from notify.local.servers.ports import choose
 from notify.local.servers.process import GuardedProcess
 from notify.stores import Stores
 from notify.testing.sandbox import SandboxClient
 from tests.support.deployment import sms
 from tests.support.manual import GUIDES, MANUAL, fenced
-from tests.support.ports import first_of, is_listening
+from tests.support.ports import is_listening
 from tests.support.waiting import eventually
 from tests.support.web.browser import browser as browser
 
@@ -54,7 +55,7 @@ def shorten_waits(config):
 
 @pytest.fixture(scope="module")
 def up(servers, tmp_path_factory):
-    directory, port = tmp_path_factory.mktemp("tutorial"), first_of(1)
+    directory, port = tmp_path_factory.mktemp("tutorial"), choose(["api"])["api"]
     environ = {name: value for name, value in os.environ.items() if not name.startswith("NOTIFY_")}
     environ["PATH"] = f"{Path(sys.executable).parent}:{environ['PATH']}"
     init, _ = scripts("Start Notify")

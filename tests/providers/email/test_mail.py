@@ -18,8 +18,9 @@ from notify.core.outcomes import (
 from notify.providers import Provider, build_provider
 from notify.testing.sandbox import SMTP_CONNECTION, Answer, Sandbox
 from tests.support.plugins.budgets import check_budget
+from tests.support.ports import refused_port
 from tests.support.providers.mail_peers import mail_server, say_nothing
-from tests.support.providers.peers import Peer, blackhole, refused_port
+from tests.support.providers.peers import Peer, blackhole
 from tests.support.providers.values import ADDRESS, TEXTS, failure, kind, mail, mail_settings
 
 

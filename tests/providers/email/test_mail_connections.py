@@ -20,8 +20,9 @@ from notify.providers import Provider, build_provider
 from notify.providers.email import smtp
 from notify.testing.sandbox import Sandbox
 from tests.support.plugins.budgets import check_budget
+from tests.support.ports import refused_port
 from tests.support.providers.mail_peers import mail_server, say_nothing
-from tests.support.providers.peers import Peer, refused_port
+from tests.support.providers.peers import Peer
 from tests.support.providers.values import ADDRESS, failure, kind, mail, mail_settings
 from tests.support.waiting import eventually
 

@@ -7,7 +7,7 @@ from pydantic import SecretStr
 
 from notify.local.servers.ports import choose
 from notify.providers import build_provider
-from tests.support.providers.peers import refused_port
+from tests.support.ports import refused_port
 from tests.support.providers.values import failure, mail, mail_settings
 
 LOGIN = {"username": "shop", "password_file": SecretStr("secret")}

@@ -11,6 +11,7 @@ from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure, Unk
 from notify.providers import Provider
 from notify.testing.sandbox import Answer, Sandbox
 from tests.support.plugins.budgets import check_budget
+from tests.support.ports import refused_port
 from tests.support.providers.peers import (
     OK,
     Peer,
@@ -19,7 +20,6 @@ from tests.support.providers.peers import (
     drip,
     read_request,
     reading,
-    refused_port,
     reset_after_reading,
 )
 from tests.support.providers.values import failure, hook, kind

@@ -23,6 +23,7 @@ from notify.core.outcomes import (
 from notify.providers.http.client import MAX_BODY, HttpClient, Request, Response
 from tests.support.plugins.budgets import check_budget
 from tests.support.plugins.capabilities import UNSHARE
+from tests.support.ports import refused_port
 from tests.support.providers.name_lookups import Resolver
 from tests.support.providers.peers import (
     OK,
@@ -32,7 +33,6 @@ from tests.support.providers.peers import (
     make_certificate,
     read_request,
     reading,
-    refused_port,
     reset_on_close,
     server_side,
 )

@@ -15,6 +15,7 @@ from notify.providers import Provider, build_provider
 from notify.providers.http import client as http
 from notify.testing.sandbox import Sandbox
 from tests.support.plugins.budgets import check_budget
+from tests.support.ports import refused_port
 from tests.support.providers.peers import (
     OK,
     Peer,
@@ -22,7 +23,6 @@ from tests.support.providers.peers import (
     drip,
     read_request,
     reading,
-    refused_port,
     reset_after_reading,
 )
 from tests.support.providers.values import failure, hook, hook_settings, kind

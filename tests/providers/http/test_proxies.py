@@ -11,8 +11,9 @@ import pytest
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.providers import Provider, build_provider
 from tests.support.plugins.budgets import check_budget
+from tests.support.ports import refused_port
 from tests.support.providers.name_lookups import Opened, Resolver
-from tests.support.providers.peers import OK, Peer, answering, drip, reading, refused_port
+from tests.support.providers.peers import OK, Peer, answering, drip, reading
 from tests.support.providers.proxies import Proxying
 from tests.support.providers.values import failure, hook, hook_settings, kind, sms, sms_settings
 

@@ -20,16 +20,9 @@ from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason, Temp
 from notify.providers.http.tokens import Token, TokenCache
 from notify.providers.http_provider import HttpProvider
 from tests.support.plugins.budgets import check_budget
+from tests.support.ports import refused_port
 from tests.support.providers.contracts import answer_of
-from tests.support.providers.peers import (
-    Peer,
-    Serve,
-    blackhole,
-    drip,
-    read_request,
-    reading,
-    refused_port,
-)
+from tests.support.providers.peers import Peer, Serve, blackhole, drip, read_request, reading
 from tests.support.providers.values import failure, kind, sms
 
 CODE = {"means": "x", "outcome": "temporary", "source": "https://example.com/1"}

@@ -186,13 +186,6 @@ def blackhole() -> Iterator[int]:
             each.close()
 
 
-def refused_port() -> int:
-    """A port nobody listens on."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port: int = listener.getsockname()[1]
-    return port
-
-
 def drip(data: bytes, after: bytes = b"") -> Callable[[socket.socket], None]:
     def serve(connection: socket.socket) -> None:
         read_request(connection)

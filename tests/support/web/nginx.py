@@ -7,8 +7,7 @@ import subprocess
 from contextlib import contextmanager
 
 from tests.support.deployment import ROOT
-from tests.support.ports import is_listening
-from tests.support.providers.peers import refused_port
+from tests.support.ports import is_listening, refused_port
 from tests.support.waiting import eventually
 
 TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")

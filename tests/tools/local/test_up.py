@@ -21,7 +21,7 @@ from notify.local.linked_config import follow_channels, link_config, sync_api_ke
 from notify.local.processes import environment, find_config
 from notify.local.second_terminal import write_instructions
 from notify.local.servers import Servers, servers_from_environment
-from notify.local.servers.ports import reserve
+from notify.local.servers.ports import choose, reserve
 from notify.local.up import run_up
 from notify.operations.api_keys import create_key, revoke_key
 from notify.testing.sandbox import Sandbox
@@ -96,12 +96,14 @@ def test_the_config_directory_of_another_program_is_not_used(tmp_path, monkeypat
     assert find_config({}) == shipped_config()
 
 
-def test_a_reserved_port_is_not_given_out_again_although_nothing_listens():
+def test_a_reserved_port_is_not_given_out_again_although_nothing_listens(monkeypatch):
     with ExitStack() as held:
         first = reserve(0, 3, held)
         other = reserve(first + 2, 1, held)
         assert other not in range(first, first + 3)
         assert reserve(65_535, 2, held) != 65_535
+        monkeypatch.setattr("random.sample", lambda *_: [first + 1])
+        assert choose(["other"])["other"] != first + 1
 
 
 def test_a_new_run_forgets_the_variables_of_an_earlier_one(tmp_path, monkeypatch):

@@ -84,9 +84,9 @@ def _unpack(commit: str, repository: Path, root: Path) -> None:
 def _run(directory: Path, *command: str | Path) -> str:
     """Runs with this process's interpreter as ``python3``, so that both versions use the same."""
     path = os.pathsep.join([str(HERE.python.resolve().parent), os.environ.get("PATH", "")])
-    done = subprocess.run(
-        command, cwd=directory, env=os.environ | {"PATH": path}, capture_output=True, text=True
-    )
+    # Earlier commits let pip resolve their locks, which fails once a package has a newer release.
+    environ = os.environ | {"PATH": path, "PIP_NO_DEPS": "1"}
+    done = subprocess.run(command, cwd=directory, env=environ, capture_output=True, text=True)
     if done.returncode:
         raise Broken(f"{command[0]}: {done.stderr.strip()[-_TAIL:]}")
     return done.stdout

@@ -1,6 +1,7 @@
 """What an outdated worker would ignore is refused, or gets a warning, while that worker runs.
 
-Notify knows such a worker by a connection without today's revision, which the test opens itself.
+Notify knows such a worker by its consumer and its publisher, which have no revision. The test opens
+such connections itself.
 """
 
 import pika
@@ -31,9 +32,12 @@ def test_conditions_headers_and_wide_cancellations_notice_an_outdated_worker(tmp
         def cancel():
             return deployment.cli("cancel", "--application", "shop")
 
-        parameters = pika.URLParameters(deployment.vhost_url)
-        parameters.client_properties, parameters.heartbeat = {"connection_name": "notify"}, 0
-        with pika.BlockingConnection(parameters):
+        def connect(**properties):
+            parameters = pika.URLParameters(deployment.vhost_url)
+            parameters.client_properties, parameters.heartbeat = properties, 0
+            return pika.BlockingConnection(parameters)
+
+        with connect(product="py-amqp"), connect(connection_name="notify"):
             eventually(lambda: "earlier release" in request().text, "the refusal", 60)
             assert "earlier release" in set_header().stderr
             assert "an earlier release runs" in cancel().stdout

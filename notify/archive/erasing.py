@@ -82,10 +82,11 @@ _ROWS_PER_TRANSACTION: Final = 100
 _MAX_BATCHES: Final = 1000
 _PROOF: Final = "proof"
 _SCRYPT_COST: Final = {"n": 1 << 15, "r": 8, "p": 1, "maxmem": 1 << 26, "dklen": 32}
-# Tables that are not scrubbed: letters and labels are erased instead, and the rest name nobody.
+# Tables that are not scrubbed: letters, content and labels are erased, and the rest name nobody.
 _NOT_SCRUBBED: Final = (
     "dead_letters",
     "dead_labels",
+    "kept_content",
     "notification_labels",
     "usage_sums",
     "meta",

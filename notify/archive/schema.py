@@ -442,6 +442,29 @@ INBOX_ITEMS: Final = Table(
     *_inbox_indexes("archived", column("archived_at").is_not(None)),
 )
 
+# The content of sent messages; ``core.kept_content`` explains the columns. ``seq`` is the time at
+# which a row was stored, made unique. ``content`` comes last, so that SQLite need not read past it.
+KEPT_CONTENT: Final = Table(
+    "kept_content",
+    METADATA,
+    Column("seq", SERIAL, primary_key=True, autoincrement=False),
+    Column("id", _indexed_text(), nullable=False),
+    Column("generation", Integer, nullable=False),
+    Column("accepted_at", BigInteger, nullable=False),
+    Column("created_at", BigInteger, nullable=False),
+    Column("expires_at", BigInteger, nullable=False),
+    Column("size", Integer, nullable=False),
+    Column("recipient_key", Text, nullable=False),
+    Column("person_key", Text),
+    Column("others", Text),
+    Column("content", LargeBinary, nullable=False),
+    Index("kept_content_id", "id", "generation", "accepted_at", unique=True),
+    Index("kept_content_expires_at", "expires_at", "size"),
+    Index("kept_content_recipient_key", "recipient_key"),
+    _partial_index("kept_content_person_key", column("person_key").is_not(None), "person_key"),
+    _partial_index("kept_content_others", column("others").is_not(None), "seq"),
+)
+
 # Every change to a person, a preference or a suppression; ``core.changes`` explains the columns.
 # ``seq`` comes from the row "consent" of ``meta``, so it follows the order of the commits.
 CONSENT_CHANGES: Final = Table(

@@ -21,8 +21,15 @@ DEAD: Final = "notify.dead"
 RECEIPTS: Final = "notify.receipts"
 INBOX: Final = "notify.inbox"
 REPLIES: Final = "notify.replies"
-ARCHIVER_QUEUES: Final = (DEAD, RECEIPTS, INBOX, REPLIES)
+CONTENT: Final = "notify.content"
+ARCHIVER_QUEUES: Final = (DEAD, RECEIPTS, INBOX, REPLIES, CONTENT)
 """What the archiver may consume. Each queue is fed by an exchange of the same name."""
+# Kept content is dispensable, and must not fill the disk that the notifications need.
+_CONTENT_LIMITS: Final = {
+    "x-max-length-bytes": 128 * 2**20,
+    "x-overflow": "reject-publish",
+    "x-message-ttl": 86_400_000,
+}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -101,12 +108,16 @@ class Topology:
         return (work, dead, *optional)
 
 
-def archiver_queues(pairs: Sequence[tuple[str, str]], *, replies: bool = False) -> tuple[str, ...]:
+def archiver_queues(
+    pairs: Sequence[tuple[str, str]], *, replies: bool = False, content: bool = False
+) -> tuple[str, ...]:
     """The archiver's queues on a site with these (channel, priority) pairs.
 
-    ``replies`` says whether a provider has a ``replies_callback``.
+    ``replies`` says whether a provider has a ``replies_callback``, and ``content`` whether a
+    channel keeps content.
     """
     needed = {INBOX: any(channel == INBOX_CHANNEL for channel, _ in pairs), REPLIES: replies}
+    needed[CONTENT] = content
     return tuple(name for name in ARCHIVER_QUEUES if needed.get(name, True))
 
 
@@ -116,9 +127,10 @@ def build(
     delivery_limit: int,
     *,
     replies: bool = False,
+    content: bool = False,
 ) -> Topology:
     """The topology with a work queue for each (channel, priority), and the delay queues."""
-    archived = archiver_queues(pairs, replies=replies)
+    archived = archiver_queues(pairs, replies=replies, content=content)
     exchanges = [
         *(Exchange(name=name) for name in archived),
         Exchange(name=EXCHANGE),
@@ -126,7 +138,11 @@ def build(
         # head of its delay queue, and 32 such messages would stop that queue.
         Exchange(name=RETURN_EXCHANGE, arguments={"alternate-exchange": DEAD}),
     ]
-    queues = [Queue(name=name, arguments={"x-queue-type": "quorum"}) for name in archived]
+    limits = {CONTENT: _CONTENT_LIMITS}
+    queues = [
+        Queue(name=name, arguments={"x-queue-type": "quorum", **limits.get(name, {})})
+        for name in archived
+    ]
     bindings = [Binding(exchange=name, queue=name, routing_key="#") for name in archived]
 
     queues += [Queue(name=work_queue(*pair), arguments=_lossless(DEAD)) for pair in pairs]

@@ -45,6 +45,7 @@ _SECTIONS: Final = {
         "find": ("find", "Find notifications by recipient, id or label."),
         "cancel": ("cancel", "Stop notifications that have not been sent yet."),
         "retry": ("retry", "Send now what is waiting for a retry."),
+        "resend": ("resend", "Send a message again, from its kept content."),
         "dead": ("dead", "Find and replay notifications that were not delivered."),
         "usage": ("usage", "Show how many messages and SMS segments were sent in a month."),
     },

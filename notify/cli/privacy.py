@@ -36,7 +36,7 @@ _COUNT_LABELS: Final = {
     "mentions": "dead letters to others that name them",
     "ledger": "records of the ledger, with what providers said",
 }
-# Shown only if there are any: most sites store no people.
+# Shown only if there are any: most sites store no people, and keep no content.
 _PEOPLE_LABELS: Final = {
     "people": "stored people",
     "addresses": "stored addresses",
@@ -45,6 +45,7 @@ _PEOPLE_LABELS: Final = {
     "sharing": "stored people who lose only this address; use person:ID to erase one of them",
     "steps": "runs in progress",
     "digests": "digests",
+    "content": "kept copies of messages to them",
     "inbox": "inbox items",
     "subscriptions": "subscriptions to topics",
     "history": "changes in the history of consent",
@@ -123,8 +124,8 @@ def erase(
     RECIPIENT is an address, or person:ID, as for "notify privacy show".
 
     The person's records, schedules that send only to them, and their copies of other people's
-    emails are removed. So are their stored addresses and devices, runs, digests, inbox and history
-    of consent. Each dead letter leaves a stub without recipient or content, for statistics.
+    emails are removed. So are their stored addresses and devices, runs, digests, inbox, kept
+    content and history of consent. Each dead letter leaves a stub without recipient or content.
     Suppressions and opt-outs are kept as hashes, so that they still apply. Notifications that still
     wait are dropped, and later ones are sent and stored as usual. At the end, Redis's append-only
     file is rewritten, and so is a SQLite archive, while the archiver waits.

@@ -1,8 +1,16 @@
 """``notify status``: what happened to one notification."""
 
+from typing import Any
+
 import click
 
-from notify.cli.context import FAILED, Context, json_option, pass_context, show
+from notify.cli.context import FAILED, Context, by_option, json_option, pass_context, show
+from notify.operations.lookup.content import (
+    content_lines,
+    sent_content,
+    sent_contents,
+    shown_content,
+)
 from notify.operations.lookup.provider_waits import all_obstacles
 from notify.operations.lookup.replies import replies_to
 from notify.operations.lookup.short_ids import look_up_prefixed
@@ -14,15 +22,18 @@ from notify.operations.lookup.status_report import (
     remark_on_restore,
     status_facts,
 )
+from notify.operations.lookup.story import Story
 from notify.schedules.store import Schedules
 
 
 @click.command()
 @click.argument("id")
+@click.option("--reveal", is_flag=True, help="Also show the kept content, and record who did so.")
 @json_option
+@by_option
 @pass_context
 @click.pass_context
-def status(command: click.Context, context: Context, id: str, as_json: bool) -> None:
+def status(command: click.Context, context: Context, id: str, reveal: bool, as_json: bool) -> None:
     """Show what happened to a notification, or when it will be sent.
 
     The id may lack its application's prefix. If several applications use it, list them; if nothing
@@ -39,5 +50,26 @@ def status(command: click.Context, context: Context, id: str, as_json: bool) -> 
     text = format_status(story, queues, others, all_obstacles(stores), replies)
     if not (story.state or others) and (remark := remark_on_restore(stores)):
         text += f"\n  {remark}"
-    show(status_facts(story, queues, others, replies), text, as_json=as_json)
+    facts = status_facts(story, queues, others, replies)
+    if reveal and story.state:
+        facts["content"], lines = _revealed(story, context)
+        text = "\n".join([text, *lines])
+    show(facts, text, as_json=as_json)
     command.exit(0 if story.state else FAILED)
+
+
+def _revealed(story: Story, context: Context) -> tuple[list[dict[str, Any]], list[str]]:
+    """Returns the content of the notification, or of each of its messages, as JSON and as text."""
+    stores, facts, lines = context.stores, [], []
+    contents = sent_contents(story, stores) or [sent_content(story, stores)]
+    if count := sum(each.content is not None for each in contents):
+        stores.dead_letters.note_reveal(context.by, f"content of {story.id}", count)
+    for each in contents:
+        id = each.story.id
+        if each.content is None:
+            facts.append({"id": id, "missing": each.missing})
+            lines.append(f"No content of {id}: {each.missing}")
+        else:
+            facts.append({"id": id, **(shown := shown_content(each.content))})
+            lines += [f"Content of {id}:", *content_lines(shown)]
+    return facts, lines

@@ -37,6 +37,7 @@ KeyScope = Literal[
     "endpoints",
     "secrets",
     "schedules",
+    "content",
 ]
 
 _BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
@@ -75,7 +76,8 @@ class ApiKey(Strict):
     people (read, change and erase stored people, and send with "to"),
     tenants (read, change and delete tenants), topics (manage subscribers), broadcast,
     endpoints (manage them, and send events), secrets (read an endpoint's secret),
-    schedules (manage the application's recurring schedules)."""
+    schedules (manage the application's recurring schedules),
+    content (read the kept content of the application's sent messages)."""
     channels: tuple[ChannelName, ...] | None = None
     """The channels on which the key may send and suppress. The default is all."""
     priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)

@@ -17,6 +17,7 @@ from pydantic import (
 )
 
 from notify.config.caps import DestinationCap
+from notify.config.content import ContentSettings
 from notify.config.limits import MAX_RESERVATION_WAIT, ThrottleSettings
 from notify.config.profiles import shipped
 from notify.config.providers import ProfileProvider, ProviderField
@@ -160,6 +161,7 @@ class ChannelSettings(Strict):
     retry: RetrySettings = RetrySettings()
     send: SendSettings = SendSettings()
     throttle: ThrottleSettings = ThrottleSettings()
+    content: ContentSettings = ContentSettings()
     providers: tuple[ProviderField, ...] = Field(min_length=1)
 
     @model_validator(mode="before")

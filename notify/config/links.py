@@ -63,6 +63,11 @@ def _token(
     return f"{person}.{subject}.{signature.hex()}"
 
 
+def without_tokens(text: str) -> str:
+    """Replaces the token of each link in a text, so that its reader cannot act as the person."""
+    return _TOKEN.sub("HIDDEN", text)
+
+
 class LinkSettings(Strict):
     """Links to the preference page and the inbox. Only sites that notify people need them."""
 

@@ -19,6 +19,8 @@ from notify.config.api_keys import KEY_ID, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.categories import CATEGORIES_FILE, Category
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
+from notify.config.content import ContentSettings
+from notify.config.destinations import is_sandbox, listed_providers
 from notify.config.entries import API_KEYS
 from notify.config.environment import (
     FROM_VARIABLE,
@@ -48,6 +50,7 @@ from notify.config.toml_files import misnamed_files, parse_toml, read_toml
 from notify.config.types import Strict, root_causes
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
 from notify.core.endpoints import ENDPOINTS_PROVIDER
+from notify.core.guard_retention import DEFAULT_RETENTION
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
 from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
 from notify.errors import ConfigError, FieldProblem
@@ -56,6 +59,9 @@ ENVIRONMENT_KEYS = {name: each.path for name, each in key_variables().items()}
 """The path of the key that each variable sets."""
 WEBHOOK_SANDBOX = "NOTIFY_WEBHOOK_SANDBOX"
 """The variable that sets the key ``sandbox`` of every webhook provider; ``notify up`` uses it."""
+SANDBOX_CONTENT = "NOTIFY_SANDBOX_CONTENT"
+"""The variable that keeps all content of the channels that send only to the sandbox, unless they
+have a table ``[content]``; ``notify up`` uses it."""
 MODELS: Mapping[str, type[ChannelSettings]] = {
     **dict.fromkeys(CHANNELS, ChannelSettings),
     # These channels have defaults and keys of their own.
@@ -92,7 +98,7 @@ def load_draft(
 ) -> Settings:
     """Loads the configuration as if a channel's file had this text, and these secrets existed."""
     # A test of the new provider must not be diverted by the variables of "notify up".
-    loader = _Loader(directory, {**os.environ, WEBHOOK_SANDBOX: ""})
+    loader = _Loader(directory, {**os.environ, WEBHOOK_SANDBOX: "", SANDBOX_CONTENT: ""})
     loader.drafts, loader.draft_secrets = {channel_file: text}, secrets
     settings = loader.load()
     if settings.application.channels:
@@ -399,7 +405,26 @@ class _Loader:
         report = channel.endpoints.report_channel if isinstance(channel, WebhookSettings) else None
         if report is not None and not path.with_name(f"{report}.toml").exists():
             self._add_problem(path, f"endpoints.report_channel: channel {report} is not configured")
+        channel = self._with_content(path, channel, settings.archive.keep_sent)
         return None if path in self.problems else channel
+
+    def _with_content(
+        self, path: Path, channel: ChannelSettings, keep_sent: float
+    ) -> ChannelSettings:
+        """Checks ``[content]``, and adds it where ``SANDBOX_CONTENT`` asks for that."""
+        has_content, keep = bool(CHANNEL_SPECS[path.stem].content), channel.content.keep
+        if keep and not has_content:
+            self._add_problem(path, "content: set it in the channels of the workflows' messages")
+        elif keep and keep > keep_sent:
+            problem = "must not be longer than archive.keep_sent: content is shown with its record"
+            self._add_problem(path, f"content.keep: {problem}")
+        is_open = has_content and keep_sent and "content" not in channel.model_fields_set
+        if not (is_open and self.environ.get(SANDBOX_CONTENT)):
+            return channel
+        if not all(is_sandbox(each, self.environ) for each in listed_providers(channel)):
+            return channel
+        content = ContentSettings(keep=min(keep_sent, DEFAULT_RETENTION), untemplated=True)
+        return channel.model_copy(update={"content": content})
 
     def _check_values(self, path: Path, tables: Any) -> None:
         """Reports providers' unusable values, if the file has a single provider or other errors.

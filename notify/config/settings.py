@@ -255,6 +255,9 @@ class ArchiveSettings(Strict):
     keep_batches: Age | None = None
     """How long a batch or a replay is kept after it has ended, and at least as long as it has a
     dead letter. By default it stays, because it keeps the same file from being sent again."""
+    content_budget: Whole = Field(default=2**30, ge=2**20, le=2**50)
+    """The bytes that kept content may occupy, over all channels. Beyond that, the oldest is
+    deleted early."""
     max_backlog: Whole = Field(default=200_000, ge=1000, le=10**9)
     """The maximum number of records that wait in Redis for the archiver, at about 300 bytes each.
     Beyond that, the oldest are dropped and counted, because a full Redis would stop all sending."""
@@ -484,6 +487,11 @@ class Settings(OldSettings):
         """Whether a provider has a ``replies_callback``."""
         sms = self.channels.get("sms")
         return isinstance(sms, SmsSettings) and bool(sms.replies_callbacks)
+
+    @property
+    def keeps_content(self) -> bool:
+        """Whether a channel keeps the content of sent messages."""
+        return any(each.content.keep for each in self.channels.values())
 
     def queues(self) -> list[tuple[str, str]]:
         """Every (channel, priority) in a fixed order, of channels whose file is wrong too."""

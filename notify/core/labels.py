@@ -47,6 +47,8 @@ FIRST_ID_LABEL: Final = "notify.first_id"
 """The id of a finished email's first recipient, if the others' ids are numbered after it."""
 REQUIRED_LABEL: Final = "notify.required"
 """With the value "true", an email without a category is required; see ``required_email``."""
+RESEND_LABEL: Final = "notify.resend_of"
+"""The id of the sent message of which this one is a copy."""
 IN_BATCH: Final = "notify.batch"
 """The label that names a row's batch if the row has a label ``batch`` of its own."""
 
@@ -59,28 +61,31 @@ class LabelRule(Flag):
     """A request for a run must not have the label."""
     UNCOUNTED = auto()
     """The label does not count towards a notification's limit of labels."""
+    NOT_RESENT = auto()
+    """A resend drops the label, because it is no part of the original's run, batch or schedule."""
     RESERVED = NOT_FROM_KEYS | NOT_ON_RUNS | UNCOUNTED
 
 
 INTERNAL_LABELS: Final = {
-    "batch": LabelRule.NOT_FROM_KEYS,
-    IN_BATCH: LabelRule.NOT_FROM_KEYS,
+    "batch": LabelRule.NOT_FROM_KEYS | LabelRule.NOT_RESENT,
+    IN_BATCH: LabelRule.NOT_FROM_KEYS | LabelRule.NOT_RESENT,
     REPLY_FROM_LABEL: LabelRule.NOT_FROM_KEYS,
-    "replay": LabelRule.NOT_FROM_KEYS,
-    "schedule": LabelRule.NOT_FROM_KEYS,
-    "planned": LabelRule.NOT_FROM_KEYS,
+    "replay": LabelRule.NOT_FROM_KEYS | LabelRule.NOT_RESENT,
+    "schedule": LabelRule.NOT_FROM_KEYS | LabelRule.NOT_RESENT,
+    "planned": LabelRule.NOT_FROM_KEYS | LabelRule.NOT_RESENT,
     "callback": LabelRule.NOT_FROM_KEYS,
-    RUN_LABEL: LabelRule.RESERVED,
+    RUN_LABEL: LabelRule.RESERVED | LabelRule.NOT_RESENT,
     PERSON_LABEL: LabelRule.RESERVED,
-    UNTIL_LABEL: LabelRule.RESERVED,
+    UNTIL_LABEL: LabelRule.RESERVED | LabelRule.NOT_RESENT,
     APPLICATION_LABEL: LabelRule.NOT_FROM_KEYS,
     TENANT_LABEL: LabelRule.RESERVED,
-    BROADCAST_LABEL: LabelRule.RESERVED,
+    BROADCAST_LABEL: LabelRule.RESERVED | LabelRule.NOT_RESENT,
     CATEGORY_LABEL: LabelRule.NOT_ON_RUNS | LabelRule.UNCOUNTED,
     CONDITIONS_LABEL: LabelRule.UNCOUNTED,
-    DIGEST_LABEL: LabelRule.NOT_ON_RUNS,
-    FIRST_ID_LABEL: LabelRule.UNCOUNTED,
+    DIGEST_LABEL: LabelRule.NOT_ON_RUNS | LabelRule.NOT_RESENT,
+    FIRST_ID_LABEL: LabelRule.UNCOUNTED | LabelRule.NOT_RESENT,
     REQUIRED_LABEL: LabelRule.UNCOUNTED,
+    RESEND_LABEL: LabelRule.RESERVED,
     TEMPLATE_CATEGORY_LABEL: LabelRule.NONE,
     ENDPOINT_LABEL: LabelRule.NONE,
     EVENT_TYPE_LABEL: LabelRule.NONE,
@@ -159,6 +164,10 @@ class InternalLabels:
     @property
     def first_id(self) -> str | None:
         return self._labels.get(FIRST_ID_LABEL)
+
+    @property
+    def resend_of(self) -> str | None:
+        return self._labels.get(RESEND_LABEL)
 
     @property
     def is_required(self) -> bool:

@@ -460,6 +460,11 @@ class Notification:
         return readable_size(self.to_dict())
 
     @property
+    def data_size(self) -> int:
+        """The size of the JSON form of ``data`` in bytes."""
+        return self._data_size
+
+    @property
     def size_at_most(self) -> int:
         """An upper bound of ``size``, which is cheap to compute for a plain notification."""
         if self.mime is not None and _FINISHED_TEXTS.issuperset(self._set_fields):

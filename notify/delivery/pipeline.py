@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from typing import Any, Final, NamedTuple, assert_never
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, assert_never
 
 from notify.core.conditions import Conditions, ends_with_step
 from notify.core.family import message_channel, parent_id
@@ -61,6 +61,9 @@ from notify.limits.evidence import OVERDUE_AFTER
 from notify.recipients.addressees import for_recipient_only
 from notify.redis_client.connection import Command
 
+if TYPE_CHECKING:
+    from notify.delivery.content import ContentKeeper
+
 _HOLD_POLL: Final = 0.25
 
 
@@ -77,6 +80,9 @@ class Attempt(NamedTuple):
 
 class Pipeline(BasePipeline):
     """Sends the notifications from one queue to their providers. Thread-safe."""
+
+    content: "ContentKeeper | None" = None
+    """Set if the channel keeps content."""
 
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
@@ -147,6 +153,8 @@ class Pipeline(BasePipeline):
             self.providers.uncount(envelope.notification)
         if step is not None:
             self.steps.publish(envelope, step, history)  # confirmed, then marked in the ledger
+        elif self.content and isinstance(attempts[-1].outcome, Accepted):
+            self.content.offer(envelope, self.settings.content)  # never waits
         return result_of(attempts[-1].outcome)
 
     def _wait_during_hold(self, notification: Notification) -> None:

@@ -18,7 +18,7 @@ from notify.config import PROCESSES, Settings, load_settings
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.destinations import is_sandbox
 from notify.config.folders import private_file
-from notify.config.load import WEBHOOK_SANDBOX, load_before_adding_callback
+from notify.config.load import SANDBOX_CONTENT, WEBHOOK_SANDBOX, load_before_adding_callback
 from notify.config.provider_warnings import provider_warnings
 from notify.config.purpose_checks import purpose_problems
 from notify.config.server_certificate import read_certificate
@@ -100,6 +100,7 @@ def run_up(
         environ = {"NOTIFY_LOG_FORMAT": "text", **os.environ}
         environ |= environment(servers, sandbox, directory, _namespace(directory))
         environ[WEBHOOK_SANDBOX] = "" if real_webhooks else sandbox.http_url
+        environ[SANDBOX_CONTENT] = "true"
 
         link_config(source, config)
         sync_api_keys(source, config)

@@ -10,8 +10,9 @@ from notify.archiver.changes import ChangeKeeper
 from notify.archiver.consumer import connect
 from notify.archiver.settling import ReceiptArchive, read_receipt
 from notify.archiver.wrong_archive import require_site_archive
-from notify.broker.queues import count_queues
-from notify.broker.topology import RECEIPTS
+from notify.broker.management import Management
+from notify.broker.queues import count_queues, purge_queue
+from notify.broker.topology import CONTENT, RECEIPTS
 from notify.config import Settings
 from notify.core.channels import PREFERENCE_CHANNELS
 from notify.core.person import ALL_CHANNELS
@@ -53,6 +54,23 @@ def generalise_opt_outs(stores: Stores) -> int:
                 now = stores.people.set_preferences(person.key, choices, by=each.by)
         changed += now is not person
     return changed
+
+
+def delete_content(settings: Settings) -> int:
+    """Deletes all kept content, which an earlier release would neither expire nor erase.
+
+    Returns the number of stored copies. Raises ``Unavailable``.
+    """
+    deleted = 0
+    with Stores(settings) as stores:
+        while count := stores.content.remove_expired(None):
+            deleted += count
+        if deleted:
+            stores.database.vacuum()
+    with closing(Management(settings.broker)) as api:
+        if CONTENT in api.queues():
+            purge_queue(settings.broker, CONTENT)
+    return deleted
 
 
 def downgrade(settings: Settings, archive: Database, schema: int) -> None:

@@ -117,7 +117,9 @@ class Sampler:
         # Name, role, channel and priority of each queue.
         archiver = [
             (name, name.removeprefix("notify."), "", "")
-            for name in archiver_queues(settings.queues(), replies=settings.forwards_replies)
+            for name in archiver_queues(
+                settings.queues(), replies=settings.forwards_replies, content=settings.keeps_content
+            )
         ]
         self._labels = {each[0]: each for each in [*archiver, *work, *delays]}
         self._down_since: dict[str, datetime] = {}

@@ -16,7 +16,12 @@ from notify.broker.queues import reach
 from notify.config import Settings, load_settings
 from notify.core.times import utc
 from notify.errors import NotifyError
-from notify.operations.downgrade import describe_losses, downgrade, generalise_opt_outs
+from notify.operations.downgrade import (
+    delete_content,
+    describe_losses,
+    downgrade,
+    generalise_opt_outs,
+)
 from notify.operations.rotation_check import rotation_problems
 from notify.stores import Stores
 
@@ -60,6 +65,9 @@ def run(options: argparse.Namespace, settings: Settings) -> list[str]:
         return rotation_problems(settings, options.files)
     if options.step == "check-uncompacted":
         return _compaction_problems(settings)
+    if options.step == "delete-content":
+        sys.stdout.write(f"deleted copies of kept content: {delete_content(settings)}\n")
+        return []
     if options.step == "generalise-opt-outs":
         with Stores(settings) as stores:
             sys.stdout.write(f"people with new general opt-outs: {generalise_opt_outs(stores)}\n")
@@ -86,6 +94,7 @@ def main() -> None:
         "archive-dialect",
         "back-up-archive",
         "generalise-opt-outs",
+        "delete-content",
     ):
         steps.add_parser(step)
     for step in ("downgrade-losses", "downgrade-archive"):

@@ -29,6 +29,7 @@ def wanted(settings: Settings) -> Topology:
         broker.retry_delays,
         broker.delivery_limit,
         replies=settings.forwards_replies,
+        content=settings.keeps_content,
     )
 
 
@@ -40,7 +41,8 @@ def declare_all(settings: Settings) -> str | None:
     ``BrokerUnavailable`` and ``ManagementUnavailable``.
     """
     plan = wanted(settings)
-    names = {queue.name for queue in plan.queues}
+    # Kept content is dispensable, so the loss of its queue needs no recovery.
+    names = {queue.name for queue in plan.queues} - {topology.CONTENT}
     with closing(Management(settings.broker)) as api, Stores(settings) as stores:
         if not api.virtual_host_exists():
             api.create_virtual_host()

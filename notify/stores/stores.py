@@ -40,6 +40,7 @@ from notify.stores.template_versions import TemplateVersions
 
 if TYPE_CHECKING:
     from notify.archive import DeadLetterStore, RecordStore
+    from notify.archive.content import ContentStore
     from notify.archive.database import Database
     from notify.archive.inbox import InboxStore
     from notify.telemetry.metrics import ProcessMetrics
@@ -271,3 +272,9 @@ class Stores:
         from notify.archive.inbox import InboxStore
 
         return InboxStore(self.database, retention=lambda name: self.settings.retention(name))
+
+    @_Once
+    def content(self) -> "ContentStore":
+        from notify.archive.content import ContentStore
+
+        return ContentStore(self.database)

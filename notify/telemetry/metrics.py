@@ -80,6 +80,15 @@ class ProcessMetrics:
             buckets=_UP_TO_A_MINUTE,
         )
 
+    def _content_dropped(self) -> Counter:
+        return self._counter(
+            "notify_content_dropped",
+            "Copies of content that were not kept, or too_large to be kept whole. Workers count"
+            " buffer_full, queue_full and unpublished; the archiver counts erased, no_record,"
+            " over_budget and unreadable",
+            "reason",
+        )
+
     def _counter(self, name: str, description: str, *labels: str) -> Counter:
         return CachedCounter(name, description, labels, registry=self.registry)
 
@@ -140,6 +149,7 @@ class WorkerMetrics(ProcessMetrics):
             "Notifications that were archived because they exceeded their recipient's throttle",
             "channel",
         )
+        self.content_dropped = self._content_dropped()
         self.heartbeats = self._counter(
             "notify_heartbeats",
             "Heartbeats consumed, by result",
@@ -373,6 +383,10 @@ class ArchiverMetrics(ProcessMetrics):
             " (its person) or unreadable",
             "outcome",
         )
+        self.content_stored = self._counter(
+            "notify_content_stored", "Copies of sent messages' content that were stored"
+        )
+        self.content_dropped = self._content_dropped()
         self.replies = self._counter(
             "notify_replies",
             "SMS replies taken from RabbitMQ: forwarded (including repeats), erased or unreadable",

@@ -103,6 +103,11 @@ class Reloader:
         begins_replies = new.forwards_replies and not self._settings.forwards_replies
         if begins_replies and SET_OF_CHANNELS in self._sections:  # They have a queue of their own.
             pending = pending or ["channels.sms.providers"]
+        begins_content = new.keeps_content and not self._settings.keeps_content
+        if begins_content and SET_OF_CHANNELS in self._sections:  # It has a queue of its own, too.
+            pending = pending or [
+                f"channels.{n}.content" for n, e in new.channels.items() if e.content.keep
+            ]
         log.info("configuration read again", extra=event(changed=changed, needs_restart=pending))
         notes = []
         if new.problems:

@@ -94,7 +94,8 @@ def main(channel: str, document: dict[str, Any]) -> int:
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
     envelope = decode(document["headers"], document["notification"])
     envelope = envelope.evolve(moved=document.get("moved", False))
-    pipelines = PipelineFactory(settings, stopping.wait).pipelines(channel, is_bulk=envelope.moved)
+    factory = PipelineFactory(settings, stopping.wait)
+    pipelines = factory.pipelines(channel, is_bulk=envelope.moved)
     pipeline = pipelines.of(envelope.kind)
     threading.Thread(target=_end_when_stuck, args=(pipeline,), daemon=True).start()
     try:
@@ -109,6 +110,7 @@ def main(channel: str, document: dict[str, Any]) -> int:
         return int(document.get("not_attempted", _REQUEUED))
     finally:
         pipeline.providers.close()
+        factory.flush_content()
     return 0
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from notify.broker import Publisher
 from notify.config import Settings
 from notify.core.clock import site_now
 from notify.core.inbox import INBOX_CHANNEL
@@ -31,6 +32,7 @@ from notify.telemetry.metrics import WorkerMetrics
 from notify.worker.restore import start_watching
 
 if TYPE_CHECKING:
+    from notify.delivery.content import ContentKeeper
     from notify.workflows.router import Router
 
 
@@ -54,6 +56,7 @@ class PipelineFactory:
         self._health: dict[str, ProviderHealth] = {}
         self._providers: dict[str, dict[str, Provider]] = {}
         self._router: Router | None = None
+        self._content: ContentKeeper | None = None
         self._closed = threading.Event()
         self.jobs = Jobs({}, self._closed)
         self.jobs.start("clock", following_clock(self.ledger, self._closed))
@@ -122,7 +125,7 @@ class PipelineFactory:
     def _build(
         self, make: Callable[..., BasePipeline], name: str, providers: Providers
     ) -> BasePipeline:
-        return make(
+        pipeline = make(
             name,
             self._settings.channel(name),
             ledger=self.ledger,
@@ -135,6 +138,21 @@ class PipelineFactory:
             metrics=self.metrics,
             now=site_now,
         )
+        if pipeline.settings.content.keep and isinstance(pipeline, Pipeline):
+            pipeline.content = self._content_keeper()
+        return pipeline
+
+    def _content_keeper(self) -> "ContentKeeper":
+        from notify.delivery.content import ContentKeeper
+
+        if self._content is None:
+            self._content = ContentKeeper(Publisher(self._settings.broker), self.metrics)
+        return self._content
+
+    def flush_content(self) -> None:
+        """Publishes the kept content that still waits. Call it after the last delivery."""
+        if self._content:
+            self._content.close()
 
     def _build_providers(self, name: str) -> dict[str, Provider]:
         providers, attachments = self._settings.channel(name).providers, self._settings.attachments
@@ -164,6 +182,7 @@ class PipelineFactory:
         return partial(RunPipeline, router=self._router)
 
     def close(self) -> None:
+        self.flush_content()
         self._reports.stop()
         self.jobs.close()
         for pipeline in self._pipelines:

@@ -37,6 +37,11 @@ _CATALOG: Final = {
         FROM t JOIN pg_index ON indrelid = t.oid JOIN pg_class i ON i.oid = indexrelid
     """,
 }
+# The types that a statement may name in braces, because the databases spell them differently.
+_TYPES: Final = {
+    "sqlite": {"serial": "INTEGER", "key": "TEXT", "binary": "BLOB"},
+    "postgresql": {"serial": "BIGINT", "key": 'TEXT COLLATE "C"', "binary": "BYTEA"},
+}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -264,6 +269,23 @@ ADDITIONS: Final = (
         name="country",
         statement="ALTER TABLE notifications ADD COLUMN country TEXT",
     ),
+    Addition(
+        number=33,
+        table="kept_content",
+        kind="table",
+        statement="CREATE TABLE kept_content (seq {serial} NOT NULL, id {key} NOT NULL,"
+        " generation INTEGER NOT NULL, accepted_at BIGINT NOT NULL, created_at BIGINT NOT NULL,"
+        " expires_at BIGINT NOT NULL, size INTEGER NOT NULL, recipient_key TEXT NOT NULL,"
+        " person_key TEXT, others TEXT, content {binary} NOT NULL, PRIMARY KEY (seq))",
+        then=(
+            "CREATE UNIQUE INDEX kept_content_id ON kept_content (id, generation, accepted_at)",
+            "CREATE INDEX kept_content_expires_at ON kept_content (expires_at, size)",
+            "CREATE INDEX kept_content_recipient_key ON kept_content (recipient_key)",
+            "CREATE INDEX kept_content_person_key ON kept_content (person_key)"
+            " WHERE person_key IS NOT NULL",
+            "CREATE INDEX kept_content_others ON kept_content (seq) WHERE others IS NOT NULL",
+        ),
+    ),
 )
 
 
@@ -284,7 +306,7 @@ def add_missing(connection: Connection) -> None:
     for addition in ADDITIONS:
         if not addition.is_made(_read_catalog(connection)):
             for statement in (addition.statement, *addition.then):
-                connection.exec_driver_sql(statement)
+                connection.exec_driver_sql(statement.format(**_TYPES[connection.dialect.name]))
     if _highest(connection) < ADDITIONS[-1].number:
         connection.execute(text("DELETE FROM meta WHERE name = 'additions'"))
         insert = text("INSERT INTO meta (name, value) VALUES ('additions', :number)")

@@ -1,21 +1,17 @@
 """Takes a received email apart, as a mail client would."""
 
 import re
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from contextlib import suppress
 from dataclasses import dataclass
 from email import message_from_bytes, policy
 from email.message import EmailMessage, MIMEPart
 from html.parser import HTMLParser
 from typing import Final
-from urllib.parse import unquote
 
 from notify.testing.sandbox import Received
+from notify.web.console.email_frames import framed_html
 
-# A browser connects to the hosts that these name even if the policy forbids loading from them.
-_CONNECTING: Final = re.compile(r"<(?:link|i?frame|object|embed)(?=[\s/>])", re.IGNORECASE)
-_DOCTYPE: Final = re.compile(r"(\s*<!doctype[^>]*>)?", re.IGNORECASE)
-_CONTENT_ID: Final = re.compile(r"""(?<=["'(=])cid:([^"'\s)>]+)""", re.IGNORECASE)
 _WEB_URL: Final = re.compile(r"https?://[^\s<>\"]*[^\s<>\".,;:!?)]", re.IGNORECASE)
 
 
@@ -43,18 +39,8 @@ class OpenedEmail:
         return [*dict.fromkeys([*found.urls, *_WEB_URL.findall(self.text or "")])]
 
     def framed_html(self) -> str:
-        """The HTML with its inline images. It still needs a policy that forbids all else."""
-        inline = {each.content_id: each for each in self.files}
-
-        def embed(found: re.Match[str]) -> str:
-            file = inline.get(unquote(found[1]))
-            if file is None:
-                return found[0]
-            return f"data:{file.type};base64,{b64encode(file.content).decode()}"
-
-        html = _CONTENT_ID.sub(embed, _CONNECTING.sub("<wbr", self.html or ""))
-        # The frame may open no window, so a click leaves the email where it is.
-        return _DOCTYPE.sub(r'\g<0><base target="_blank">', html, count=1)
+        images = {each.content_id: (each.type, each.content) for each in self.files}
+        return framed_html(self.html or "", images)
 
 
 class _Anchors(HTMLParser):

@@ -40,6 +40,8 @@ def dump_postgresql(url: str, folder: Path, warn: Callable[[str], None]) -> None
         only = [f"--table={each}" for each in ours]
     else:  # Only this form creates the schema.
         only = [f"--schema={schema}", *(f"--exclude-table={each}" for each in others)]
+    # Kept content must not outlive its expiry or an erasure.
+    only.append(f'--exclude-table-data={schema}."kept_content"')
     dump = str(folder / POSTGRESQL_DUMP)
     run_on_postgresql("pg_dump", url, "--format=custom", f"--file={dump}", *_LEFT_OUT, *only)
     run_tool(_fitting("pg_restore", url), f"--file={os.devnull}", dump)

@@ -13,6 +13,7 @@ SQLITE_COPY: Final = "archive.sqlite3"
 def copy_sqlite(file: Path, folder: Path) -> None:
     """Copies an SQLite archive as of one instant, while others write, and checks the copy.
 
+    The copy has no kept content, which must not outlive its expiry or an erasure.
     Raises ``StoreUnavailable``.
     """
     try:
@@ -24,8 +25,18 @@ def copy_sqlite(file: Path, folder: Path) -> None:
             # Without a write-ahead log, the copy is a single file.
             copy.execute("PRAGMA journal_mode=DELETE")
             copy.execute("SELECT 1 FROM dead_letters LIMIT 0")
+            _remove_content(copy)
             (result,) = copy.execute("PRAGMA quick_check(1)").fetchone()
     except sqlite3.Error as error:
         raise StoreUnavailable(f"{file}: cannot be copied: {error}") from None
     if result != "ok":
         raise StoreUnavailable(f"{file}: is damaged: {result}")
+
+
+def _remove_content(copy: sqlite3.Connection) -> None:
+    if not copy.execute("SELECT 1 FROM sqlite_master WHERE name = 'kept_content'").fetchone():
+        return
+    if copy.execute("SELECT 1 FROM kept_content LIMIT 1").fetchone():
+        with copy:
+            copy.execute("DELETE FROM kept_content")
+        copy.execute("VACUUM")  # so that no free page has it

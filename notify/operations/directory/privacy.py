@@ -36,6 +36,7 @@ from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import LedgerEntry
 from notify.operations.directory.consent import cause_facts, erase_history, history
 from notify.operations.directory.endpoints import all_endpoints
+from notify.operations.directory.privacy_content import content_for, content_naming, export_content
 from notify.operations.directory.privacy_people import PeopleData, PeopleReport, Recipient, own_runs
 from notify.operations.directory.privacy_schedules import (
     erase_schedules,
@@ -68,6 +69,7 @@ UNREACHABLE: Final[Mapping[str, str]] = {
 # Letters may arrive during an erasure. After this many rounds, somebody is evidently sending to the
 # person right now.
 _MAX_ROUNDS: Final = 20
+_CONTENT: Final = "kept_content"
 _OF_COPIED_RECORD: Final = ("id", "generation", "template", "provider", "created_at", "sent_at")
 
 
@@ -86,6 +88,8 @@ class PersonReport:
     """The numbers of other people's dead letters with a copy to them."""
     mentions: Sequence[Mention]
     """Other dead letters that name them."""
+    content: Sequence[int] = ()
+    """The numbers of the kept copies of messages to them, also as ``cc`` or ``bcc``."""
     texts: Mapping[str, int]
     """Rows that name them in the archive's other tables, by table."""
     schedules: Sequence[Entry]
@@ -122,6 +126,7 @@ class PersonReport:
             "letters": self.letters["channel"].total(),
             **{f"letters_by_{name}": dict(counts) for name, counts in self.letters.items()},
             "copies": len(self.copies),
+            "content": len(self.content),
             "copied_letters": list(self.copied_letters),
             "mentions": [each.seq for each in self.mentions if not each.theirs],
             "unreadable_messages": [each.seq for each in self.mentions if each.theirs],
@@ -211,6 +216,10 @@ class PersonalData:
         mentions = [each for each in named if each.seq not in seqs]
         ids |= dict.fromkeys(each.id for each in mentions if each.theirs)
         recipients = self._recipients(person, addressed)
+        content = content_for(person, self._stores)
+        texts = self.archive.texts(person.keys, person.is_in) if search else {}
+        if search and (naming := {*content_naming(person, self._stores)} - {*content}):
+            texts[_CONTENT] = len(naming)
         return PersonReport(
             person=person,
             notifications=notifications,
@@ -218,7 +227,8 @@ class PersonalData:
             copies=copied,
             copied_letters=self.archive.copied_letters(person.keys),
             mentions=mentions,
-            texts=self.archive.texts(person.keys, person.is_in) if search else {},
+            content=content,
+            texts=texts,
             schedules=schedules_of(person, self._schedules, search=search),
             records=[
                 found
@@ -331,6 +341,7 @@ class PersonalData:
         return report.facts | {
             "recipient": report.person.recipient,
             "dead_letters": letters,
+            "kept_content": export_content(report.notifications, self._stores),
             "records": [record_facts(replace(each, copies=())) for each in report.notifications],
             "copy_records": self._export_copies(report),
             "receipts": receipts,
@@ -380,6 +391,8 @@ class PersonalData:
         move_waiting(self._stream, self.archive)
         notifications, letters, records = self._erase_addressed(person)
         records += self._erase_in_ledger(theirs.values())
+        # A URL gets no mark, but the archiver deletes a later copy that has no record.
+        content = self._stores.content.remove(content_for(person, self._stores))
         counts = {
             "schedules": schedules,
             "notifications": notifications,
@@ -391,12 +404,15 @@ class PersonalData:
             "suppressions": sum(each.recipient != ERASED for each in report.suppressions),
         }
         counts |= {name: number for name, number in by_id.items() if number}
+        counts |= {"content": content} if content else {}
         if report.searched:
             named = self._ledger.conceal_cancellations(person.is_in, by=actor)
             counts |= {"cancellations": named} if named else {}
         # The search must also see the changes that still wait in Redis.
         erase_history(self._stores)
         texts = self.archive.scrub(person.is_in, person.without) if report.searched else {}
+        if report.searched and (naming := content_naming(person, self._stores)):
+            texts[_CONTENT] = self._stores.content.remove(naming)
         counts |= {f"texts: {name}": number for name, number in texts.items()}
         self._people.finish_erasure(person, actor)
         shredded = report.searched and self.archive.vacuum()

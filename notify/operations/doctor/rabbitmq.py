@@ -11,7 +11,7 @@ from urllib.parse import quote, unquote, urlsplit
 from notify.broker import reach
 from notify.broker.management import Management, is_down
 from notify.broker.queues import consumers
-from notify.broker.topology import ARCHIVER_QUEUES, Topology, archiver_queues, work_queue
+from notify.broker.topology import ARCHIVER_QUEUES, CONTENT, Topology, archiver_queues, work_queue
 from notify.config import BrokerSettings, Settings
 from notify.config.types import is_loopback
 from notify.errors import BrokerUnavailable, BrokerUntrusted, LedgerUnavailable
@@ -93,7 +93,9 @@ def gather(settings: Settings) -> RabbitFacts:
     with suppress(LedgerUnavailable), Stores(settings) as stores:
         paused = paused_queues(settings, stores.ledger)
     consumed = {
-        *archiver_queues(settings.queues(), replies=settings.forwards_replies),
+        *archiver_queues(
+            settings.queues(), replies=settings.forwards_replies, content=settings.keeps_content
+        ),
         *(work_queue(channel, each) for channel, each in settings.queues()),
     }
     with closing(Management(settings.broker)) as api:
@@ -319,7 +321,8 @@ def _check_consumers(facts: RabbitFacts) -> Iterator[Finding]:
     for name, count in facts.consumers.items():
         if not count and name not in (facts.paused or ()):
             message = "the archiver does not consume it" if name in ARCHIVER_QUEUES else no_worker
-            yield critical("rabbitmq-consumers", f"queue {name}: {message}")
+            finding = warning if name == CONTENT else critical
+            yield finding("rabbitmq-consumers", f"queue {name}: {message}")
 
 
 def _check_pauses(paused: Mapping[str, str], facts: RabbitFacts) -> Iterator[Finding]:

@@ -52,12 +52,13 @@ _FIXABLE: Final = (UNKNOWN_CATEGORY, UNRENDERABLE)
 _SEND_ANEW: Final = (
     "nothing. If that was a mistake, the application can send it again with a new id"
 )
+_KEPT_CONTENT: Final = "While its content is kept, it can be sent again"
 _ID_TAKEN: Final = (
     "an unrelated notification has the id that Notify derives for it, so the application must send"
     " it again with a new id"
 )
 _NO_CONTENT: Final = (
-    "Notify does not keep its content, so only the application can send it again, with a new id"
+    "Its content is not kept, so only the application can send it again, with a new id"
 )
 
 
@@ -219,21 +220,23 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         return Advice(text, runbook=runbook)
     if state in DEAD_STATES:
         return Advice(f"fix the cause. {_NO_CONTENT}", runbook=runbook)
+    again = _KEPT_CONTENT if story.may_have_content else _NO_CONTENT
     if state is State.UNDELIVERED and record and _blames_us(record.reason):
         text = f"fix the account or the sender at {record.provider}, which its receipt blames"
-        return Advice(f"{text}. {_NO_CONTENT}", "notify providers", "provider-down")
+        return Advice(f"{text}. {again}", "notify providers", "provider-down")
     if state is State.UNDELIVERED and story.provider_trouble:
         text = f"ask an operator to check the provider ({story.provider_trouble})"
-        return Advice(f"{text}. {_NO_CONTENT}", "notify providers", "provider-down")
+        return Advice(f"{text}. {again}", "notify providers", "provider-down")
     if state is State.UNDELIVERED:
-        return Advice(f"check the recipient with the person. {_NO_CONTENT}", runbook=runbook)
+        command = f"notify resend {story.id}" if story.may_have_content else ""
+        return Advice(f"check the recipient with the person. {again}", command, runbook)
     if story.in_sandbox:
         return _advise_sandbox(story)
     if state in CLOSED_STATES or (state in SENT_STATES and story.details.channel == "webhook"):
         return _no_action("nothing")
     if state in SENT_STATES:
         missing = "nothing, unless it is missing: then ask the provider, and quote its id"
-        return _no_action(f"{missing}. {_NO_CONTENT}")
+        return _no_action(f"{missing}. {again}")
     return _advise_pending(story, now)
 
 

@@ -248,7 +248,8 @@ def _collect(
         schedule_problem=_schedule_problem(row) if row and replayable else "",
         scheduled=scheduled,
         cancellation=cancellation,
-        sandboxes=sandbox_names(stores.settings.channels.get(details.channel or "")),
+        sandboxes=sandbox_names(channel := stores.settings.channels.get(details.channel or "")),
+        may_have_content=bool(record and channel and not channel.content.excludes(record)),
     )
     now = datetime.now(UTC)
     headline = _headline(story, stores.settings, now)

@@ -210,6 +210,8 @@ class Story:
     """Its kind according to its family, which holds even if no store has its details."""
     sandboxes: tuple[str, ...] = ()
     """The providers of its channel that point at the sandbox now."""
+    may_have_content: bool = False
+    """Whether its channel's settings keep the content of such a message."""
     id_is_taken: bool = False
     """Whether it is a child that has failed because an unrelated notification has its id."""
     unwanted: str = ""

@@ -96,6 +96,7 @@ def _erase_again(note: ErasureNote, archive: PrivacyStore, stores: Stores) -> No
     archive.erase(seqs + [row.seq for row in mentions if row.archived_at <= at])
     if note.counts.get("copies"):
         archive.erase_copies(note.keys, at)
+    stores.content.remove(stores.content.addressed_to(note.keys, note.people, at))
     for key in note.people:
         items = stores.inbox.all_items(key)
         delete_items([ItemKey(key, each.id, each.run) for each in items if each.at <= at], stores)

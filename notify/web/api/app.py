@@ -11,6 +11,7 @@ from notify.web.api import (
     browser_scripts,
     callback_schema,
     categories,
+    content,
     docs,
     emails,
     endpoints,
@@ -71,6 +72,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(events.router)
     app.include_router(emails.router)
     app.include_router(alertmanager.router)
+    app.include_router(content.router)  # before the status, whose id may have slashes
     app.include_router(tracking.router)
     app.include_router(templates.router)
     app.include_router(suppressions.router)

@@ -43,7 +43,7 @@ router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_cla
 
 _LABEL: Final = "label."
 _SINGLE_VALUED: Final = ListQuery.model_fields.keys() - {"state", "label"}
-_LOOKUP_PROBLEMS: Final = ("not-found", "ledger-unavailable", "archive-unavailable")
+LOOKUP_PROBLEMS: Final = ("not-found", "ledger-unavailable", "archive-unavailable")
 NotificationId = Annotated[
     str,
     Path(description="The id, with or without the application's name, or the `Idempotency-Key`."),
@@ -169,7 +169,7 @@ def _page(services: Services, key: ApiKey, **wanted: Any) -> NotificationPage:
 
 
 @router.get(
-    "/{id:notification_id}", dependencies=[ArchiveSlot], responses=documented(_LOOKUP_PROBLEMS)
+    "/{id:notification_id}", dependencies=[ArchiveSlot], responses=documented(LOOKUP_PROBLEMS)
 )
 def get_notification(
     id: NotificationId,
@@ -183,8 +183,7 @@ def get_notification(
     """Returns a notification's status. It is available as soon as the notification is accepted."""
     if reveal:
         require_scope(key, "reveal")
-    _hide_from_isolated(key)
-    story = _find(services, id_from_text(key, id))
+    story = own_story(services, key, id)
     status, archive = _status(story), services.stores.dead_letters
     if reveal:
         letters = (row.letter for row in archive.get(story.id))
@@ -224,7 +223,7 @@ def cancel_labelled(
     "/{id:notification_id}",
     status_code=204,
     response_description="It will not be sent, or its inbox item is withdrawn.",
-    responses=documented([*_LOOKUP_PROBLEMS, "too-late"]),
+    responses=documented([*LOOKUP_PROBLEMS, "too-late"]),
 )
 def cancel_notification(
     id: NotificationId,
@@ -260,8 +259,10 @@ def _hide_from_isolated(key: ApiKey) -> None:
         raise ProblemError("not-found", "A test key stores nothing and sees no live notifications")
 
 
-def _find(services: Services, id: str) -> Story:
-    story = look_up(id, services.stores, services.schedules)
+def own_story(services: Services, key: ApiKey, id: str) -> Story:
+    """Looks up one of the key's notifications. Raises ``ProblemError``."""
+    _hide_from_isolated(key)
+    story = look_up(id_from_text(key, id), services.stores, services.schedules)
     if story.state is None:
         raise ProblemError("not-found", "There is no notification with this id")
     return story

@@ -19,6 +19,7 @@ from notify.batches.replay_rules import (
     ReplayRequest,
     describe_change,
 )
+from notify.core.kept_content import KeptContent
 from notify.core.kinds import Kind
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
@@ -26,7 +27,7 @@ from notify.errors import BrokerUnavailable, InvalidNotification, NotFound, Publ
 from notify.operations.broadcasts import BroadcastStatus, describe_fan_out, fans_out
 from notify.operations.cancelling.family import cancel_family
 from notify.operations.lookup.advice import advise
-from notify.operations.lookup.dead_letters import readable_content
+from notify.operations.lookup.content import sent_contents
 from notify.operations.lookup.find import how_long_kept
 from notify.operations.lookup.replies import replies_to
 from notify.operations.lookup.run_outcome import (
@@ -40,9 +41,11 @@ from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.timeline import timeline
 from notify.operations.lookup.tree import family_tree
+from notify.operations.sending_again import plan_resend
 from notify.recipients import read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.broadcasts import reach_values
+from notify.web.console.content import revealed
 from notify.web.console.names import read_names
 from notify.web.console.pages import record_action, record_reveal, redirect, render, url
 from notify.web.console.unused_steps import unused_steps
@@ -98,6 +101,7 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
     else:
         people = [story.person_key, *(each.person for each in (tree.walk() if tree else ()))]
         values = {"names": read_names(services.stores, people, [story.details.labels])}
+    contents = [] if broadcast else sent_contents(story, services.stores)
     return render(
         request,
         "notification.html",
@@ -119,17 +123,18 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
             for step in unused_steps(each, services.templates)
         ],
         cancellable=_is_cancellable(story, broadcast),
+        contents=[(each, plan_resend(each, services.stores)) for each in contents],
         **values,
     )
 
 
 @router.post("/letters/{seq}/reveal")
 def reveal(request: Request, services: ServicesDep, user: Support, id: str, seq: int) -> Response:
-    """Answers with the page itself, so that no address shows it a second time off the record."""
-    row = _letter(services, id, seq)
+    letter = _letter(services, id, seq).letter
     record_reveal(request, f"{id}, dead letter {seq}")
-    content = readable_content(row.letter.notification)
-    return render(request, "revealed.html", id=id, row=row, content=content)
+    values = {**(letter.notification or {}), "recipient": letter.recipient, "labels": letter.labels}
+    command = f"notify dead show {id} --reveal"
+    return revealed(request, id, letter.kind, KeptContent(values), command)
 
 
 @router.get("/letters/{seq}")

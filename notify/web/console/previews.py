@@ -14,18 +14,16 @@ from notify.recipients import mask
 from notify.templates import RenderedContent, Template
 from notify.templates.samples import SAMPLE_URL
 from notify.web.console.access import Operator, Viewer
+from notify.web.console.email_frames import FRAME_POLICY
 from notify.web.console.pages import record_action, redirect, render, url
 from notify.web.console.times import ZONE
 from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/templates")
 
-# The sandbox holds even if the frame's URL is opened by itself. Emails need their inline styles.
+# The sandbox holds even if the frame's URL is opened by itself.
 PREVIEW_HEADERS: Final = {
-    "Content-Security-Policy": (
-        "sandbox; default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:;"
-        " form-action 'none'; base-uri 'none'; frame-ancestors 'self'"
-    ),
+    "Content-Security-Policy": f"sandbox; {FRAME_POLICY}; frame-ancestors 'self'",
     "X-DNS-Prefetch-Control": "off",
 }
 _TEST_LABELS: Final = {"test": "console"}

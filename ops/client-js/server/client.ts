@@ -17,6 +17,7 @@ import type {
   Category,
   CategoryPreferences,
   Channel,
+  Content,
   EmailFields,
   EventFields,
   Fields,
@@ -155,6 +156,14 @@ export class Client {
   /** Returns a notification's status, attempts and receipt. Rejects with `NotFound`. */
   async status(id: Id): Promise<Status> {
     return this.#transport.call("GET", `/notifications/${segment(id)}`);
+  }
+
+  /**
+   * Returns a sent message's kept content. The key needs the scope `content`, and the read is audit-logged.
+   * Rejects with `NotFound`, which says why there is none.
+   */
+  async content(id: Id): Promise<Content> {
+    return this.#transport.call("GET", `/notifications/${segment(id)}/content`);
   }
 
   /**

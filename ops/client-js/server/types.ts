@@ -80,6 +80,7 @@ export type MissedRun = Schemas["MissedRun"];
 export type Accepted = Schemas["AcceptedNotification"];
 export type AcceptedEmail = Schemas["AcceptedEmail"];
 export type Status = Schemas["NotificationStatus"];
+export type Content = Schemas["NotificationContent"];
 export type StatusSummary = Schemas["NotificationSummary"];
 export type ReplyEvent = Schemas["SmsReply"];
 export type CallbackEvent = Schemas["NotificationChange"] | Schemas["ResultChange"] | Schemas["OptOut"] | Schemas["DisabledEndpoint"] | ReplyEvent;

@@ -24,7 +24,7 @@ from notify_client.people import (
 from notify_client.preferences import Category, CategoryPreferences, Links
 from notify_client.previews import Preview, PreviewFields
 from notify_client.request import Encoded, Fields, Notification, encode
-from notify_client.results import Accepted, AcceptedEmail, Status, Suppression
+from notify_client.results import Accepted, AcceptedEmail, Content, Status, Suppression
 from notify_client.schedules import Schedules
 from notify_client.tenants import Tenants
 from notify_client.topics import BroadcastFields, BroadcastStatus, MissedRun, Topics, as_list
@@ -185,6 +185,13 @@ class Client:
     def status(self, id: str | UUID) -> Status:
         """Returns a notification's status, attempts and receipt. Raises ``NotFound``."""
         return Status.from_json(self._call("GET", _path(id)))
+
+    def content(self, id: str | UUID) -> Content:
+        """Returns a sent message's kept content. Needs the scope ``content``, and is audit-logged.
+
+        Raises ``NotFound``, which says why there is none.
+        """
+        return Content.from_json(self._call("GET", f"{_path(id)}/content"))
 
     def cancel(self, id: str | UUID, *, withdraw: bool = False) -> None:
         """Cancels a notification that is not yet sent. Raises ``TooLate`` and ``NotFound``.

@@ -44,6 +44,35 @@ class AcceptedEmail(Accepted):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Content(JsonValue):
+    """What was sent. Links to the person's preferences are hidden."""
+
+    id: str
+    channel: str
+    recipient: str
+    recipient_name: str | None = None
+    addressed_to: str | None = None
+    """The header To of a finished email."""
+    sender: str | None = None
+    reply_to: str | None = None
+    cc: list[str] = field(default_factory=list)
+    bcc: list[str] = field(default_factory=list)
+    headers: Mapping[str, str] = field(default_factory=dict)
+    subject: str | None = None
+    body: str | None = None
+    html: str | None = None
+    link: str | None = None
+    data: Any = None
+    provider_template: str | None = None
+    provider_variables: Mapping[str, str] = field(default_factory=dict)
+    provider_language: str | None = None
+    files: list[str] = field(default_factory=list)
+    """The names of the attachments."""
+    dropped: list[str] = field(default_factory=list)
+    """The parts that were too large to keep: "attachments", "bodies", or none."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class _Outcome(_Result):
     channel: str | None = None
     provider: str | None = None

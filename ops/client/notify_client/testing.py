@@ -244,6 +244,8 @@ class _FakeServer(Transport):
                 result["notifications"] = [*map(without_family, result["notifications"])]
             case "GET", ["notifications", id]:
                 result = with_family(self.find(unquote(id)), self._statuses.values())
+            case "GET", ["notifications", id, "content"]:
+                result = self._content(self.find(unquote(id)))
             case "DELETE", ["notifications", id] if self._full(unquote(id)) in self._summaries:
                 self._summary(self._full(unquote(id)), cancel=True)
             case "DELETE", ["notifications", id] if (
@@ -315,6 +317,15 @@ class _FakeServer(Transport):
         if status := self._statuses.get(self._full(id)):
             return status
         raise from_problem(_problem(404, "not-found", "No notification has this id"))
+
+    def _content(self, status: Mapping[str, Any]) -> dict[str, Any]:
+        """Keeps what a request had, once it was sent. The fake renders no templates."""
+        request = self.accepted.get(status["id"], {})
+        is_sent = status["state"] in ("sent", "delivered", "undelivered")
+        if not (request and is_sent) or request.get("priority") == "urgent":
+            raise from_problem(_problem(404, "not-found", "There is no content"))
+        files = [each["filename"] for each in request.get("attachments") or ()]
+        return {**request, "id": status["id"], "files": files}
 
     def change(self, id: str, **values: Any) -> None:
         self._sequence += 1

@@ -100,9 +100,12 @@ class ShippedSite:
             )
 
     def count_records(self) -> int:
+        return self.number("SELECT count(*) FROM notifications")
+
+    def number(self, query: str) -> int:
+        """Returns the result of an SQL query on the archive."""
         with Stores(self._settings) as stores, stores.database.reading() as connection:
-            count = connection.exec_driver_sql("SELECT count(*) FROM notifications")
-            return int(count.scalar_one())
+            return int(connection.exec_driver_sql(query).scalar_one())
 
     def post(self, *requests: bytes) -> None:
         post_all(self._port, requests, 202)

@@ -34,6 +34,7 @@ ROUTES = {
     "send read": ["GET templates", "POST templates/x/preview"],
     "send read people tenants": ["GET categories"],
     "reveal": ["GET notifications/x?reveal=true", "GET people/x?reveal=true"],
+    "content": ["GET notifications/x/content"],
     "suppress": ["POST suppressions"],
     "suppressions": ["GET suppressions", "POST suppressions/search", "DELETE suppressions/x"],
     "people": [

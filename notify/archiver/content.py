@@ -1,0 +1,149 @@
+"""The archiver's work for kept content: stores what workers publish, and deletes it again."""
+
+import logging
+import threading
+import time
+from collections.abc import Sequence
+from typing import Any, Final
+
+from notify.archive.changes import last_change
+from notify.archive.content import PAGE, ContentHead
+from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
+from notify.broker.topology import CONTENT
+from notify.core.clock import site_now
+from notify.core.kept_content import KeptCopy, decode_kept
+from notify.core.times import micros
+from notify.errors import LedgerUnavailable, MessageError, StoreUnavailable
+from notify.stores import Stores
+from notify.stores.erased_content import are_erased
+from notify.telemetry.jobs import Job, repeating
+from notify.telemetry.logs import recurring
+from notify.telemetry.metrics import ArchiverMetrics
+
+log = logging.getLogger(__name__)
+
+_SWEEP_SECONDS: Final = 30.0
+_UNUSED_SECONDS: Final = 3600.0
+# SQLite has no queue of writers: the others must find the lock free now and then.
+_PAGE_PAUSE: Final = 0.1
+# Allows for the difference between clocks, and for a record that is being committed.
+_RECORD_MICROS: Final = 60_000_000
+# Redis learns of each archived change a moment after its commit.
+_CATCH_UP_PAUSES: Final = (0.05, 0.2, 0.75, 0.0)
+# Each message has many copies, and up to a few megabytes.
+_OPTIONS: Final = ArchiverOptions(batch_size=8, batch_wait=0.05)
+
+
+def _read_copies(method: Any, properties: Any, body: bytes) -> list[KeptCopy] | None:
+    try:
+        return decode_kept(body)
+    except MessageError as error:
+        log.error("unreadable content dropped", extra=recurring(problem=str(error)))
+        return None
+
+
+_QUEUE: Final = ArchiverQueue(
+    name=CONTENT, read=_read_copies, items="copies of content", consuming="consuming content"
+)
+
+
+def content_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) -> dict[str, Job]:
+    """Returns the job that deletes content and, if the site keeps any, the job that stores it."""
+    settings, archive = stores.settings, ContentArchive(stores, metrics)
+    jobs = {
+        "expiry of content": repeating(
+            lambda: archive.sweep() and not stop.wait(_PAGE_PAUSE), _SWEEP_SECONDS, stop
+        )
+    }
+    if settings.keeps_content:
+        jobs["content"] = lambda on_alive: Archiver(
+            settings.broker, archive, stop=stop, queue=_QUEUE, options=_OPTIONS, on_alive=on_alive
+        ).run()
+    return jobs
+
+
+class ContentArchive:
+    """Stores the copies that no erasure covers. Several archivers may do this at once."""
+
+    def __init__(self, stores: Stores, metrics: ArchiverMetrics) -> None:
+        self._stores = stores
+        self._metrics = metrics
+        self._dropped = metrics.content_dropped
+        # The first pass checks the whole table, which may have been restored from a snapshot.
+        self._checked = 0
+        self._is_counted = False
+        self._unused_until = 0.0
+        for reason in ("erased", "no_record", "over_budget", "unreadable"):
+            self._dropped.labels(reason)
+
+    def create(self) -> None:
+        self._stores.content.create()
+
+    def add(self, batches: Sequence[Sequence[KeptCopy] | None]) -> int:
+        """Stores the copies of some messages, and returns how many were new. It may be repeated.
+
+        Raises ``StoreUnavailable``, also without Redis, which alone knows what must be dropped.
+        """
+        table, copies = self._stores.content, [copy for each in batches for copy in each or ()]
+        if not self._is_counted:
+            table.recount()
+            self._is_counted = True
+        erased = self._erased(copies)
+        new = table.add([each for each, gone in zip(copies, erased, strict=True) if not gone])
+        # An erasure first leaves its mark and then deletes the content, so one that missed this
+        # batch has left its mark by now. An interrupted attempt may have stored any of them.
+        erased = self._erased(copies)
+        if covered := [each for each, gone in zip(copies, erased, strict=True) if gone]:
+            table.remove(table.numbers_of(covered))
+        self._metrics.content_stored.inc(new)
+        self._dropped.labels("erased").inc(len(covered))
+        self._dropped.labels("unreadable").inc(sum(each is None for each in batches))
+        budget = self._stores.settings.archive.content_budget
+        self._dropped.labels("over_budget").inc(table.remove_excess(budget))
+        return new
+
+    def sweep(self) -> bool:
+        """Deletes a page of what has expired, is erased or has no record.
+
+        Returns whether there may be more. Raises ``Unavailable``.
+        """
+        stores, now = self._stores, site_now()
+        if time.monotonic() < self._unused_until:
+            return False
+        if (table := stores.content).is_empty():
+            if not stores.settings.keeps_content:
+                self._unused_until = time.monotonic() + _UNUSED_SECONDS
+            return False
+        if table.remove_expired(now) == PAGE:
+            return True
+        # A copy is published after its record, so the archive has the records of all these.
+        archived_until = micros(min(now, stores.stream.oldest() or now)) - _RECORD_MICROS
+        if not (page := table.heads(self._checked, archived_until)):
+            return False
+        orphans = [head.seq for head, has_record in page if not has_record]
+        self._dropped.labels("no_record").inc(table.remove(orphans))
+        heads = [head for head, has_record in page if has_record]
+        erased = [e.seq for e, gone in zip(heads, self._erased(heads), strict=True) if gone]
+        self._dropped.labels("erased").inc(table.remove(erased))
+        self._checked = page[-1][0].seq
+        return len(page) == PAGE
+
+    def _erased(self, copies: Sequence[KeptCopy | ContentHead]) -> list[bool]:
+        if not copies:
+            return []
+        try:
+            self._wait_for_redis()
+            return are_erased(copies, self._stores)
+        except LedgerUnavailable as error:
+            raise StoreUnavailable(f"erasures cannot be checked: {error}") from error
+
+    def _wait_for_redis(self) -> None:
+        """Raises ``LedgerUnavailable`` while Redis may lack an erasure that the archive has."""
+        with self._stores.database.reading() as connection:
+            archived = last_change(connection)
+        for pause in _CATCH_UP_PAUSES:
+            state = self._stores.ledger.restore.state()
+            if not state.waiting and state.position >= archived:
+                return
+            time.sleep(pause)
+        raise LedgerUnavailable("Redis is behind the archive, and is not restored yet")

@@ -1,0 +1,49 @@
+"""``notify resend``: sends a sent message again, from its kept content."""
+
+import click
+
+from notify.cli.context import Context, by_option, json_option, pass_context, show, yes_option
+from notify.errors import NotFound, UsageError
+from notify.operations.lookup.content import sent_content
+from notify.operations.lookup.naming import masked_in_prose
+from notify.operations.lookup.short_ids import look_up_prefixed
+from notify.operations.lookup.status import look_up
+from notify.operations.sending_again import plan_resend, send_again
+from notify.schedules.store import Schedules
+
+
+@click.command()
+@click.argument("id")
+@click.option("--again", is_flag=True, help="Send it although it has been resent before.")
+@yes_option
+@json_option
+@by_option
+@pass_context
+def resend(context: Context, id: str, again: bool, yes: bool, as_json: bool) -> None:
+    """Send a message that was sent once more, to the same address.
+
+    Its channel must keep content. The copy is a new notification, which opt-outs, suppressions and
+    a changed address still stop. For a dead letter, use "notify dead replay".
+    """
+    stores = context.stores
+    with Schedules(context.settings) as schedules:
+        story = look_up(id, stores, schedules)
+        stories = [story] if story.state else look_up_prefixed(id, stores, schedules)
+    if not stories:
+        raise NotFound("no notification has this id")
+    if len(stories) > 1:
+        raise UsageError(f"several applications use this id: {', '.join(e.id for e in stories)}")
+    plan = plan_resend(sent_content(story := stories[0], stores), stores)
+    if (new := plan.notification) is None:
+        raise UsageError(f"{story.id} cannot be sent again: {plan.refusal}")
+    if plan.earlier and not again:
+        earlier = ", ".join(plan.earlier)
+        raise UsageError(f"{story.id} was already sent again, as {earlier}; --again sends another")
+    what = f"{story.id} again to {masked_in_prose(new.recipient)}, as {new.id}"
+    if yes:
+        send_again(plan, stores)
+        text = f"Queued {what}.\nFollow it with: notify status {new.id}"
+    else:
+        text = f"Would send {what}. This was a dry run; --yes does it."
+    facts = {"done": yes, "id": new.id, "resend_of": story.id, "earlier": plan.earlier}
+    show(facts, text, as_json=as_json)

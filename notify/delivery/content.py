@@ -1,0 +1,147 @@
+"""Keeps the content of sent messages. Sending never waits for that, and never fails with it.
+
+A delivery only appends to a buffer. A thread with a connection of its own compresses the copies,
+and publishes many in one message. What does not fit, or is not confirmed, is counted and dropped.
+"""
+
+import logging
+import re
+import threading
+from collections import deque
+from typing import Final, NamedTuple
+
+from notify.broker import Publisher
+from notify.broker.topology import CONTENT
+from notify.config.content import ContentSettings
+from notify.core.channels import PERSON_ID, recipient_kind
+from notify.core.clock import site_now
+from notify.core.kept_content import KeptCopy, content_bytes, encode_kept, fitted, pack
+from notify.core.labels import InternalLabels
+from notify.core.message import Envelope
+from notify.core.notification import Notification
+from notify.core.person import person_key
+from notify.core.times import micros
+from notify.errors import NotifyError, QueueFull
+from notify.recipients import hash_recipient
+from notify.recipients.addressees import addressee_keys
+from notify.recipients.copies import copy_records
+from notify.telemetry.logs import recurring, safe_traceback
+from notify.telemetry.metrics import WorkerMetrics
+
+log = logging.getLogger(__name__)
+
+BUFFER_BYTES: Final = 32 * 2**20
+_BATCH_BYTES: Final = 2**20
+# What a notification occupies in memory besides its content.
+_OVERHEAD: Final = 2048
+_LINGER: Final = 1.0
+_CLOSE_TIMEOUT: Final = 2.0
+_HASH: Final = re.compile(r"[0-9a-f]{32}")
+
+
+class _Waiting(NamedTuple):
+    envelope: Envelope
+    expires_at: int
+    size: int
+
+
+class ContentKeeper:
+    """Thread-safe. ``publisher`` must be its own, because RabbitMQ may close the channel."""
+
+    def __init__(
+        self, publisher: Publisher, metrics: WorkerMetrics, *, buffer_bytes: int = BUFFER_BYTES
+    ) -> None:
+        self._publisher = publisher
+        self._dropped = metrics.content_dropped
+        for reason in ("buffer_full", "queue_full", "unpublished", "too_large"):
+            self._dropped.labels(reason)
+        self._limit = buffer_bytes
+        self._lock = threading.Lock()
+        self._waiting: deque[_Waiting] = deque()
+        self._size = 0
+        self._has_work, self._is_due, self._closed = (threading.Event() for _ in range(3))
+        # It is not one of the worker's jobs: if those hang, the worker is restarted.
+        self._thread = threading.Thread(target=self._run, name="notify-content", daemon=True)
+        self._thread.start()
+
+    def offer(self, envelope: Envelope, settings: ContentSettings) -> None:
+        """Keeps a message that was just recorded as sent, if the settings cover it."""
+        message = envelope.notification
+        if not settings.keep or settings.exclusion(
+            message.id, envelope.kind, message.template, is_urgent=message.is_urgent
+        ):
+            return
+        size = content_bytes(message) + _OVERHEAD
+        expires_at = micros(site_now()) + round(settings.keep * 1e6)
+        with self._lock:
+            if self._size + size > self._limit:
+                self._dropped.labels("buffer_full").inc()
+                return
+            self._size += size
+            self._waiting.append(_Waiting(envelope, expires_at, size))
+            if len(self._waiting) == 1:
+                self._has_work.set()
+            if self._size >= _BATCH_BYTES:
+                self._is_due.set()
+
+    def close(self) -> None:
+        """Publishes what waits, for at most a few seconds."""
+        with self._lock:
+            for each in (self._closed, self._is_due, self._has_work):
+                each.set()
+        self._thread.join(_CLOSE_TIMEOUT)
+        if not self._thread.is_alive():
+            self._publisher.close()
+
+    def _run(self) -> None:
+        while self._waiting or not self._closed.is_set():
+            self._has_work.wait()
+            self._is_due.wait(_LINGER)
+            self._publish_batch()
+
+    def _publish_batch(self) -> None:
+        batch, size = [], 0
+        while self._waiting and size < _BATCH_BYTES:
+            batch.append(self._waiting.popleft())
+            size += batch[-1].size
+        try:
+            if batch:
+                self._publisher.publish(CONTENT, encode_kept([*map(self._copy_of, batch)]))
+        except Exception as error:  # even a bug must only cost these copies
+            reason = "queue_full" if isinstance(error, QueueFull) else "unpublished"
+            self._dropped.labels(reason).inc(len(batch))
+            problem = str(error) if isinstance(error, NotifyError) else safe_traceback(error)
+            log.warning("content not kept", extra=recurring(queue=CONTENT, problem=problem))
+        with self._lock:
+            self._size -= size
+            if self._size < _BATCH_BYTES and not self._closed.is_set():
+                self._is_due.clear()
+                if not self._waiting:
+                    self._has_work.clear()
+
+    def _copy_of(self, waiting: _Waiting) -> KeptCopy:
+        envelope, message = waiting.envelope, waiting.envelope.notification
+        content = fitted(message)
+        if content.dropped:
+            self._dropped.labels("too_large").inc()
+        recipient = hash_recipient(message.channel, message.recipient)
+        others = {each.recipient_key for each in copy_records(message)}
+        others.update(addressee_keys(message.mime) if message.mime else ())
+        return KeptCopy(
+            id=message.id,
+            generation=envelope.generation,
+            accepted_at=micros(envelope.first_queued),
+            created_at=max(0, micros(min(message.created_at, envelope.first_queued))),
+            expires_at=waiting.expires_at,
+            recipient_key=recipient,
+            person_key=_person_of(message),
+            others=tuple(sorted(others - {recipient})),
+            content=pack(content),
+        )
+
+
+def _person_of(message: Notification) -> str | None:
+    if recipient_kind(message.channel) is PERSON_ID:
+        return person_key(message.recipient)
+    label = InternalLabels(message.labels).person  # any publisher can write it
+    return label if label and _HASH.fullmatch(label) else None

@@ -1,0 +1,119 @@
+"""Sends a sent message again from its kept content, as a new notification that names the original.
+
+Its id derives from the original and a number, so a repeated request sends it once. A worker judges
+the recipient anew, as for any message. Functions raise ``Unavailable``.
+"""
+
+import hashlib
+from dataclasses import dataclass
+from typing import Any, Final
+
+from notify.archive.ids import latest_states
+from notify.client import SendingClient
+from notify.core import mime
+from notify.core.clock import site_now
+from notify.core.conditions import without_fallback
+from notify.core.family import ancestor_ids
+from notify.core.inbox import INBOX_CHANNEL
+from notify.core.kinds import Kind
+from notify.core.labels import RESEND_LABEL, LabelRule, labels_with, without_labels
+from notify.core.message import check_id
+from notify.core.notification import Notification
+from notify.core.person import person_key
+from notify.core.record import NotificationRecord
+from notify.core.times import micros, utc
+from notify.errors import InvalidNotification, UsageError
+from notify.intake import prepare
+from notify.operations.lookup.content import SentContent
+from notify.recipients.addressees import for_recipient_only
+from notify.stores import Stores
+from notify.stores.cancellations import not_cancelled
+
+MAX_RESENDS: Final = 20
+_MAX_PREFIX: Final = 96
+# A mailbox drops an email whose Message-ID it knows. The worker writes both anew.
+_OF_FIRST_SEND: Final = ("message-id", "date")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ResendPlan:
+    """What sending a message again would do. It has either a ``notification`` or a ``refusal``."""
+
+    earlier: tuple[str, ...] = ()
+    """The ids under which it has been sent again, as far as a worker has seen them."""
+    number: int = 1
+    notification: Notification | None = None
+    refusal: str = ""
+
+
+def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) -> ResendPlan:
+    """Prepares the resend with this ``number``; by default the first that has not been used."""
+    record = sent.story.record
+    if sent.content is None or record is None:
+        return ResendPlan(refusal=sent.missing)
+    ids = [_resend_id(record, each) for each in range(1, MAX_RESENDS + 1)]
+    used = stores.ledger.records(ids).keys() | latest_states(stores.database, ids).keys()
+    earlier = tuple(each for each in ids if each in used)
+    number = number or (ids.index(earlier[-1]) + 2 if earlier else 1)
+    try:
+        if sent.content.dropped:
+            parts = " and ".join(sent.content.dropped)
+            raise UsageError(f"it was too large to be kept whole, and lacks its {parts}")
+        if number > MAX_RESENDS:
+            raise UsageError(f"it has been sent again {MAX_RESENDS} times")
+        original = Notification.from_dict(sent.content.notification)
+        _check_wanted(original, record, stores)
+        again = prepare(_as_resend(original, ids[number - 1]), stores.settings, site_now())
+    except (InvalidNotification, UsageError) as error:
+        return ResendPlan(earlier=earlier, number=number, refusal=str(error))
+    return ResendPlan(earlier=earlier, number=number, notification=again)
+
+
+def send_again(plan: ResendPlan, stores: Stores) -> str:
+    """Queues the resend, and returns its id. Raises ``UsageError`` and ``PublishError``."""
+    if plan.notification is None:
+        raise UsageError(f"it cannot be sent again: {plan.refusal}")
+    return SendingClient(stores.settings, publisher=stores.publisher).send(plan.notification)
+
+
+def _resend_id(record: NotificationRecord, number: int) -> str:
+    """The id keeps the original's prefix, which is its application."""
+    identity = f"{record.id} {record.generation} {micros(record.created_at) // 1_000_000}"
+    own = f"resend-{hashlib.sha256(identity.encode()).hexdigest()[:16]}-{number}"
+    prefix, colon, _ = record.id.partition(":")
+    try:
+        check_id(f"{prefix}:{own}")
+    except InvalidNotification:  # one of Notify's own prefixes, as of an operator's schedule
+        return own
+    return f"{prefix}:{own}" if colon and len(prefix) <= _MAX_PREFIX else own
+
+
+def _check_wanted(original: Notification, record: NotificationRecord, stores: Stores) -> None:
+    """Raises ``UsageError`` for what the worker could not tell from the new notification."""
+    if original.kind is Kind.DELIVERY:
+        raise UsageError("it is an event's delivery; the application must send a new event")
+    expires_at = without_fallback(original.labels).get("expires_at", original.expires_at)
+    if expires_at is not None and expires_at <= site_now():
+        raise UsageError(f"it expired at {utc(expires_at)} UTC")
+    deletions, created_at = stores.inbox_deletions, original.created_at
+    withdrawals = deletions.withdrawn_at(ancestor_ids(original.id, original.labels)).values()
+    if any(created_at <= at for at in withdrawals) or (
+        original.channel == INBOX_CHANNEL
+        and any(deletions.cover([(person_key(original.recipient), original.id, created_at)]))
+    ):
+        raise UsageError("it was withdrawn or deleted")
+    if not not_cancelled([record], stores):
+        raise UsageError("a cancellation covers it")
+
+
+def _as_resend(original: Notification, id: str) -> Notification:
+    """It keeps ``created_at``, so that an erasure at any time since covers it."""
+    changes: dict[str, Any] = {"labels": original.labels} | without_fallback(original.labels)
+    labels = without_labels(changes["labels"], *labels_with(LabelRule.NOT_RESENT))
+    changes |= {"id": id, "labels": labels | {RESEND_LABEL: original.id}, "callback": None}
+    if original.mime is not None:
+        original = for_recipient_only(original)
+        headers, body = mime.split(original.mime or "")
+        kept = [each for each in headers if each[0].lower() not in _OF_FIRST_SEND]
+        changes["mime"] = mime.join(kept, body)
+    return original.evolve(**changes, cc=(), bcc=())

@@ -1,0 +1,82 @@
+"""The kept content of an application's sent messages."""
+
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Response
+from pydantic import BaseModel, ConfigDict
+from starlette.routing import Match
+from starlette.types import Scope
+
+from notify.config.api_keys import ApiKey
+from notify.operations.lookup.content import sent_content, shown_content
+from notify.web.api.access import KeyedRoute, key_with
+from notify.web.api.problems import ProblemError, documented
+from notify.web.api.tracking import LOOKUP_PROBLEMS, NotificationId, own_story
+from notify.web.services import ArchiveSlot, ServicesDep
+
+
+class NotificationContent(BaseModel):
+    """What was sent. The fields are those of the request, and null or empty if it had none."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    id: str
+    channel: str
+    recipient: str
+    recipient_name: str | None = None
+    addressed_to: str | None = None
+    """The header To of a finished email."""
+    sender: str | None = None
+    reply_to: str | None = None
+    cc: list[str] = []
+    bcc: list[str] = []
+    headers: dict[str, str] = {}
+    subject: str | None = None
+    body: str | None = None
+    html: str | None = None
+    link: str | None = None
+    data: Any = None
+    provider_template: str | None = None
+    provider_variables: dict[str, str] = {}
+    provider_language: str | None = None
+    files: list[str] = []
+    """The names of the attachments."""
+    dropped: list[str]
+    """The parts that were too large to keep: `attachments`, `bodies`, or none."""
+
+
+class _ContentRoute(KeyedRoute):
+    """Leaves an ``Idempotency-Key`` that ends in an encoded ``/content`` to the status's route."""
+
+    def matches(self, scope: Scope) -> tuple[Match, Scope]:
+        if scope.get("raw_path", b"").lower().endswith(b"%2fcontent"):
+            return Match.NONE, {}
+        return super().matches(scope)
+
+
+router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_class=_ContentRoute)
+
+
+@router.get(
+    "/{id:notification_id}/content",
+    dependencies=[ArchiveSlot],
+    responses=documented(LOOKUP_PROBLEMS),
+)
+def get_content(
+    id: NotificationId,
+    key: Annotated[ApiKey, key_with("content")],
+    services: ServicesDep,
+    response: Response,
+) -> NotificationContent:
+    """Returns the content of a sent message, if its channel keeps that. The read is audit-logged.
+
+    Links to the person's preferences are hidden. Without content, the problem's `detail` says why.
+    """
+    story = own_story(services, key, id)
+    sent = sent_content(story, services.stores)
+    if sent.content is None:
+        raise ProblemError("not-found", f"There is no content: {sent.missing}")
+    services.stores.dead_letters.note_reveal(f"API key {key.name}", f"content of {story.id}", 1)
+    response.headers["Cache-Control"] = "no-store"
+    channel = story.details.channel or ""
+    return NotificationContent(id=story.id, channel=channel, **shown_content(sent.content))

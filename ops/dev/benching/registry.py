@@ -11,6 +11,7 @@ from benching.scenarios import (
     broadcast,
     broadcast_status,
     console,
+    content,
     cost,
     delivering,
     emailing,
@@ -55,6 +56,7 @@ class Scenario:
 
 SCENARIOS: Final = (
     Scenario("shipped", "As shipped", shipped.run, own=shipped.own),
+    Scenario("content", "Kept content", content.run, by_default=False),
     Scenario("deliver", "Delivering and recording", delivering.run, own=delivering.own),
     Scenario("api", "The HTTP API", api.run, own=api.own),
     Scenario("receipts", "Receipts in the API", receipts.run),

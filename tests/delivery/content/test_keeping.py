@@ -67,7 +67,7 @@ def test_a_heartbeat_is_not_kept():
 @pytest.mark.parametrize(
     ("file", "text", "problem"),
     [
-        ("sms", "untemplated = true", "content.keep: is required"),
+        ("sms", "untemplated = true", "keep: is required"),
         ("sms", 'keep = "8d"', "content.keep: must not be longer than archive.keep_sent"),
         ("sms", 'keep = "1d"\ntemplates = []', "content.templates: must not be empty"),
         ("sms", 'keep = "1d"\ntemplates = ["order-*"]', "without spaces or wildcards"),

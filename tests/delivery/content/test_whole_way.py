@@ -155,7 +155,7 @@ def test_a_resent_email_goes_to_its_recipient_alone_with_a_new_message_id(site):
 def test_what_must_not_be_sent_again_is_refused_with_its_cause(site):
     who, shop = site.someone(), site.shop
     soon = datetime.now(UTC) + timedelta(seconds=4)
-    large = [{"filename": "a.pdf", "content": b"x" * 800_000}]
+    large = [{"filename": "a.pdf", "content": "eHh4" * 270_000}]
     shop.send("sms", who.sms, body="Hi", id="expired", expires_at=soon)
     shop.send("sms", who.sms, body="Hi", id="cancelled", labels={"sale": "1"})
     shop.send("inbox", who.id, body="Hi", id="withdrawn")
@@ -178,6 +178,7 @@ def test_what_must_not_be_sent_again_is_refused_with_its_cause(site):
     assert shop.content("large").dropped == ["attachments"]
     with pytest.raises(NotFound, match="this channel keeps no content"):
         shop.content("off")
+    assert "a.pdf" in site.cli("status", "large", "--reveal").stdout
     site.people.erase(who.id)
     assert site.cli("resend", "shop:large", "--yes").returncode != 0
     assert not [e for _, e in site.stores.content.contents() if who.sms in str(e.notification)]
@@ -233,7 +234,7 @@ def test_support_reveals_in_three_clicks_and_resends_in_four(site, browser, size
         expect(page.locator("pre")).to_have_text("Code 7" if as_run else f"Code 7 {HOSTILE}")
         search_and_open(page, who.sms)
         click(page, "Send again")
-        action = page.locator("main form").get_attribute("action")
+        action = page.locator("main form.card").get_attribute("action")
         click(page, "Yes, send it again")
         expect(page.get_by_role("status")).to_contain_text("queued to be sent again")
         origin = {"Origin": site.deployment.console_url}

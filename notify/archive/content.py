@@ -8,7 +8,7 @@ from datetime import datetime
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
-from sqlalchemy import ColumnElement, Connection, Row, delete, func, or_, select, text, update
+from sqlalchemy import ColumnElement, Connection, delete, func, or_, select, text, update
 
 from notify.archive.database import Database, among, insert_rows
 from notify.archive.schema import KEPT_CONTENT, META, NOTIFICATIONS
@@ -173,11 +173,11 @@ def _add_to_size(connection: Connection, size: int) -> None:
     connection.execute(_ADD_TO_SIZE, {"bytes": size})
 
 
-def _with_ids(connection: Connection, ids: Collection[str]) -> Sequence[Row[Any]]:
+def _with_ids(connection: Connection, ids: Collection[str]) -> Sequence[Any]:
     query = select(*_KEPT["seq", "id", "generation", "accepted_at"])
     return connection.execute(query.where(among(connection, _KEPT.id, ids))).all()
 
 
-def _head(row: Row[Any]) -> ContentHead:
+def _head(row: Sequence[Any]) -> ContentHead:
     seq, created_at, recipient_key, person_key, others = row[:5]
     return ContentHead(seq, created_at, recipient_key, person_key, tuple((others or "").split()))

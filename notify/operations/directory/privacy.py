@@ -411,8 +411,8 @@ class PersonalData:
         # The search must also see the changes that still wait in Redis.
         erase_history(self._stores)
         texts = self.archive.scrub(person.is_in, person.without) if report.searched else {}
-        if report.searched and (naming := content_naming(person, self._stores)):
-            texts[_CONTENT] = self._stores.content.remove(naming)
+        if report.searched and (mentioning := content_naming(person, self._stores)):
+            texts[_CONTENT] = self._stores.content.remove(mentioning)
         counts |= {f"texts: {name}": number for name, number in texts.items()}
         self._people.finish_erasure(person, actor)
         shredded = report.searched and self.archive.vacuum()

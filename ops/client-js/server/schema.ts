@@ -130,6 +130,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/notifications/{id}/content": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get Content
+         * @description Returns the content of a sent message, if its channel keeps that. The read is audit-logged.
+         *
+         *     Links to the person's preferences are hidden. Without content, the problem's `detail` says why.
+         */
+        get: operations["get_content"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/notifications/search": {
         parameters: {
             query?: never;
@@ -2749,6 +2771,78 @@ export interface components {
                 [key: string]: string;
             };
         };
+        /**
+         * NotificationContent
+         * @description What was sent. The fields are those of the request, and null or empty if it had none.
+         */
+        NotificationContent: {
+            /** Id */
+            id: string;
+            /** Channel */
+            channel: string;
+            /** Recipient */
+            recipient: string;
+            /** Recipient Name */
+            recipient_name?: string | null;
+            /**
+             * Addressed To
+             * @description The header To of a finished email.
+             */
+            addressed_to?: string | null;
+            /** Sender */
+            sender?: string | null;
+            /** Reply To */
+            reply_to?: string | null;
+            /**
+             * Cc
+             * @default []
+             */
+            cc?: string[];
+            /**
+             * Bcc
+             * @default []
+             */
+            bcc?: string[];
+            /**
+             * Headers
+             * @default {}
+             */
+            headers?: {
+                [key: string]: string;
+            };
+            /** Subject */
+            subject?: string | null;
+            /** Body */
+            body?: string | null;
+            /** Html */
+            html?: string | null;
+            /** Link */
+            link?: string | null;
+            /** Data */
+            data?: unknown;
+            /** Provider Template */
+            provider_template?: string | null;
+            /**
+             * Provider Variables
+             * @default {}
+             */
+            provider_variables?: {
+                [key: string]: string;
+            };
+            /** Provider Language */
+            provider_language?: string | null;
+            /**
+             * Files
+             * @description The names of the attachments.
+             * @default []
+             */
+            files?: string[];
+            /**
+             * Dropped
+             * @description The parts that were too large to keep: `attachments`, `bodies`, or none.
+             */
+            dropped: string[];
+        };
         /** NotificationPage */
         NotificationPage: {
             /** Notifications */
@@ -5085,6 +5179,83 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["BatchAnswer"];
+                };
+            };
+        };
+    };
+    get_content: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The id, with or without the application's name, or the `Idempotency-Key`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["NotificationContent"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
                 };
             };
         };

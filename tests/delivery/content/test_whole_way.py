@@ -242,7 +242,7 @@ def test_support_reveals_in_three_clicks_and_resends_in_four(site, browser, size
         eventually(lambda: len(site.accepted(who.sms)) == 2, "the resend")
 
         page.set_viewport_size(DESK)
-        search_and_open(page, who.run)
+        page.goto(f"/notifications/shop:{who.run}")
         check_page(page, f"content-{name}")
         click(page, "Send again")
         expect(page.get_by_text("already been sent again once")).to_be_visible()

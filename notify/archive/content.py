@@ -21,7 +21,7 @@ _SIZE_ROW: Final = "content_bytes"
 PAGE: Final = 1000
 # About what a row's other columns and its index entries occupy.
 _ROW_BYTES: Final = 250
-# A recovery restores a record's time only to the second.
+# A record that a recovery has rebuilt may have a less precise time.
 _SAME_TIME: Final = 1_000_000
 # A row may have a megabyte.
 _CONTENTS_AT_ONCE: Final = 50

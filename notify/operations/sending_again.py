@@ -18,11 +18,11 @@ from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.core.labels import RESEND_LABEL, LabelRule, labels_with, without_labels
 from notify.core.message import check_id
-from notify.core.notification import Notification
+from notify.core.notification import MAX_ID, Notification
 from notify.core.person import person_key
 from notify.core.record import NotificationRecord
 from notify.core.times import micros, utc
-from notify.errors import InvalidNotification, UsageError
+from notify.errors import ConfigError, InvalidNotification, UsageError
 from notify.intake import prepare
 from notify.operations.lookup.content import SentContent
 from notify.recipients.addressees import for_recipient_only
@@ -30,7 +30,6 @@ from notify.stores import Stores
 from notify.stores.cancellations import not_cancelled
 
 MAX_RESENDS: Final = 20
-_MAX_PREFIX: Final = 96
 # A mailbox drops an email whose Message-ID it knows. The worker writes both anew.
 _OF_FIRST_SEND: Final = ("message-id", "date")
 
@@ -64,7 +63,7 @@ def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) ->
         original = Notification.from_dict(sent.content.notification)
         _check_wanted(original, record, stores)
         again = prepare(_as_resend(original, ids[number - 1]), stores.settings, site_now())
-    except (InvalidNotification, UsageError) as error:
+    except (ConfigError, InvalidNotification, UsageError) as error:
         return ResendPlan(earlier=earlier, number=number, refusal=str(error))
     return ResendPlan(earlier=earlier, number=number, notification=again)
 
@@ -80,12 +79,12 @@ def _resend_id(record: NotificationRecord, number: int) -> str:
     """The id keeps the original's prefix, which is its application."""
     identity = f"{record.id} {record.generation} {micros(record.created_at) // 1_000_000}"
     own = f"resend-{hashlib.sha256(identity.encode()).hexdigest()[:16]}-{number}"
-    prefix, colon, _ = record.id.partition(":")
+    application, colon, _ = record.id.partition(":")
     try:
-        check_id(f"{prefix}:{own}")
+        check_id(id := f"{application}:{own}")
     except InvalidNotification:  # one of Notify's own prefixes, as of an operator's schedule
         return own
-    return f"{prefix}:{own}" if colon and len(prefix) <= _MAX_PREFIX else own
+    return id if colon and len(id) <= MAX_ID else own
 
 
 def _check_wanted(original: Notification, record: NotificationRecord, stores: Stores) -> None:

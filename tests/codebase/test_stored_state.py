@@ -47,7 +47,9 @@ def test_the_rows_for_sql_are_the_tables():
 
 
 def test_the_rows_for_rabbitmq_are_the_declared_queues_and_those_of_a_workers_connection():
-    declared = topology.build([*product(CHANNELS, PRIORITIES)], [1, 60], 3, replies=True).queues
+    declared = topology.build(
+        [*product(CHANNELS, PRIORITIES)], [1, 60], 3, replies=True, content=True
+    ).queues
     source = "".join(path.read_text(encoding="utf-8") for path in PACKAGE.glob("worker/*.py"))
     temporary = [re.sub(r"\{.*?\}", "x", e) for e in re.findall(r'\bQueue\(\s*f"(.+?)"', source)]
     found = {e: name_for("RabbitMQ", e) for e in (*(queue.name for queue in declared), *temporary)}

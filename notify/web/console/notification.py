@@ -101,7 +101,11 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
     else:
         people = [story.person_key, *(each.person for each in (tree.walk() if tree else ()))]
         values = {"names": read_names(services.stores, people, [story.details.labels])}
-    contents = [] if broadcast else sent_contents(story, services.stores)
+    contents = [
+        each
+        for each in ([] if broadcast else sent_contents(story, services.stores))
+        if each.content or each.story.may_have_content or each.story is story
+    ]
     return render(
         request,
         "notification.html",

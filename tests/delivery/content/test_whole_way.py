@@ -14,9 +14,11 @@ from notify_client import Client, NotAllowed, NotFound
 from notify_client.testing import FakeClient
 from playwright.sync_api import expect
 
-from notify import Attachment, Notification
+from notify import Attachment, Notification, Tenants
 from notify.archive.actions import list_actions
+from notify.core.family import run_id
 from notify.core.kept_content import encode_kept
+from notify.core.person import person_key
 from notify.operations.api_keys import create_key
 from notify.operations.downgrade import delete_content
 from notify.operations.lookup.content import content_of_record
@@ -135,6 +137,18 @@ def test_a_resend_has_the_expiry_of_the_run_and_not_of_its_step(site):
     again = site.until_archived(until_kept(site, resend(site, f"{run}:sms")), "sent")
     expiry = content_of_record(again, site.stores).notification["expires_at"]
     assert datetime.fromisoformat(expiry) == ends.replace(microsecond=0)
+
+
+def test_a_broadcasts_resend_keeps_its_tenant_and_needs_the_subscription(site):
+    who = site.someone()
+    Tenants.on(site.stores, by="test").put("acme", name="Acme")
+    site.stores.topics.change([("offers", who.id, True)], by="test")
+    site.client.broadcast("mail", CODE, topics=["offers"], id="offer", tenant="acme")
+    id = until_kept(site, f"{run_id('offer', person_key(who.id))}:email")
+    again = site.until_archived(resend(site, id), "sent")
+    assert (again.labels["notify.tenant"], again.labels.get("notify.broadcast")) == ("acme", None)
+    site.stores.topics.change([("offers", who.id, False)], by="test")
+    assert site.until_archived(resend(site, id, "--again"), "skipped").reason == "left_topic"
 
 
 def test_a_resent_email_goes_to_its_recipient_alone_with_a_new_message_id(site):

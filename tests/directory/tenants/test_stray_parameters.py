@@ -23,6 +23,7 @@ SAMPLES |= {"mime": "SGk=", "recipients": ["ada@example.com"]}
 @pytest.fixture(scope="module")
 def app(site):
     scopes = [*EVERYTHING, "suppress", "suppressions", "endpoints", "secrets", "schedules"]
+    scopes.append("content")
     app = Application(
         site.deployment.api_url, create_key(site.config, name="all", scopes=scopes)[1]
     )

@@ -127,6 +127,7 @@ const cases: Record<string, () => Promise<void>> = {
     assert.match(invalid.id!, /^[0-9a-f]{32}$/);
     await failure(NotFound, client.status(unique()));
     await failure(NotAllowed, new Client({ key: "wrong" }).status("a"));
+    assert.match((await failure(NotAllowed, new Client({ key: KEYS.billing }).content("a"))).message, /scope content/);
     await failure(NotAllowed, new Client({ key: KEYS.billing }).person("a"));
     // @ts-expect-error: a misspelt field
     await failure(InvalidRequest, client.send("sms", NUMBER, { boddy: "Hi" }));

@@ -39,6 +39,12 @@ def histories(connection: Connection, subjects: Collection[str]) -> dict[str, li
     return found
 
 
+def latest_changes(connection: Connection, subject: str, limit: int) -> list[Change]:
+    """Returns a subject's newest changes first. An entry's id begins with its time."""
+    query = select(CONSENT_CHANGES).where(_COLUMNS.subject == subject).limit(limit)
+    return [*map(_change, connection.execute(query.order_by(_COLUMNS.entry.desc())))]
+
+
 def current_states(connection: Connection, subjects: Collection[str]) -> list[SubjectState]:
     """Returns what each subject's changes add up to."""
     found = histories(connection, subjects) if subjects else {}

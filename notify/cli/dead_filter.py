@@ -1,7 +1,6 @@
 """How the commands of ``notify dead`` select dead letters: by options, id or number."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final
 
@@ -12,10 +11,11 @@ from notify.archive.letters import LETTER_STATES
 from notify.cli.context import Context, options, pairs
 from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
-from notify.errors import InvalidNotification, NotFound, UsageError
+from notify.errors import NotFound, UsageError
 from notify.operations.lookup.dead_letters import past_instant
+from notify.operations.lookup.letter_recipients import letter_recipient
 from notify.operations.lookup.short_ids import archived_with_prefix
-from notify.recipients import channel_of, read_recipient
+from notify.recipients.pasted import pasted_label, unwrapped
 from notify.stores import Stores
 
 # The key in click's ``meta`` for --since and --until as they were typed.
@@ -102,15 +102,12 @@ def to_filter(context: Context, filters: dict[str, Any], **others: Any) -> DeadL
     if filters["text"] == "":
         # It would match every letter, and most likely comes from an unset shell variable.
         raise UsageError("--text: must not be empty")
-    labels = tuple(pair for each in filters["label"] for pair in pairs([each], "--label").items())
+    texts = map(pasted_label, filters["label"])
+    labels = tuple(pair for each in texts for pair in pairs([each], "--label").items())
     given = {name: value for name, value in filters.items() if name != "label"}
     given["needs_attention"] = filters["needs_attention"] or None
-    # An invalid recipient is kept as typed: the archive has those, too.
-    with suppress(InvalidNotification):
-        if written := given["recipient"]:
-            given["recipient"] = read_recipient(
-                channel_of(written), written, context.settings.texts.default_region
-            )
+    if written := given["recipient"]:
+        given["recipient"] = letter_recipient(written, context.stores)
     return DeadLetterFilter(labels=labels, **given, **others)
 
 
@@ -125,6 +122,8 @@ def find_letters(stores: Stores, key: str, *, any_prefix: bool = False) -> list[
     is_number = key.isdecimal() and len(key) <= 18
     if rows := (archive.get(int(key)) if is_number else []) or archive.get(key):
         return rows
+    if (bare := unwrapped(key)) != key:
+        return find_letters(stores, bare, any_prefix=any_prefix)
     rows = [row for id in archived_with_prefix(key, stores) for row in archive.get(id)]
     if rows and any_prefix:
         return rows

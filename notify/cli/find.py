@@ -75,7 +75,8 @@ def find(
     addresses, their suppressions, replies without their texts, and all that is scheduled for them
     or their topics. In JSON, the messages to addresses that you did not give are in
     other_messages. A tenant's id or name, an endpoint's URL and a topic find that tenant or topic.
-    Recipients are masked. The exit code is 1 if nothing is found.
+    A pasted text such as "Ann Lee <ann@example.com>" works too. Recipients are masked. The exit
+    code is 1 if nothing is found, and 2 if the text is also not understood.
     """
     settings, text = context.settings, " ".join(words)
     with Schedules(settings) as schedules:
@@ -152,7 +153,7 @@ def find(
         if found.agenda and (lines := [*_unsent_lines(stories)]):
             echo(join_lines(["Skipped or failed:", *lines, ""]))
         if rows or unrecorded:
-            _show_table([*unrecorded, *rows], one_person=bool(finding.person_meant(text)))
+            _show_table([*unrecorded, *rows], one_person=bool(finding.person_meant(found.text)))
             if lines := [*_explanations(rows)]:
                 echo(join_lines(lines))
             for story in found.unrecorded:

@@ -6,7 +6,7 @@ from notify.cli.context import Context, by_option, json_option, pass_context, sh
 from notify.errors import NotFound, UsageError
 from notify.operations.lookup.content import sent_content
 from notify.operations.lookup.naming import masked_in_prose
-from notify.operations.lookup.short_ids import look_up_prefixed
+from notify.operations.lookup.short_ids import look_up_prefixed, read_id
 from notify.operations.lookup.status import look_up
 from notify.operations.sending_again import plan_resend, send_again
 from notify.schedules.store import Schedules
@@ -27,6 +27,7 @@ def resend(context: Context, id: str, again: bool, yes: bool, as_json: bool) -> 
     """
     stores = context.stores
     with Schedules(context.settings) as schedules:
+        id = read_id(id, stores)
         story = look_up(id, stores, schedules)
         stories = [story] if story.state else look_up_prefixed(id, stores, schedules)
     if not stories:

@@ -13,7 +13,7 @@ from notify.operations.lookup.content import (
 )
 from notify.operations.lookup.provider_waits import all_obstacles
 from notify.operations.lookup.replies import replies_to
-from notify.operations.lookup.short_ids import look_up_prefixed
+from notify.operations.lookup.short_ids import look_up_prefixed, read_id
 from notify.operations.lookup.standstills import Standstills
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.status_report import (
@@ -41,6 +41,7 @@ def status(command: click.Context, context: Context, id: str, reveal: bool, as_j
     """
     stores = context.stores
     with Schedules(context.settings) as schedules:
+        id = read_id(id, stores)
         story, others = look_up(id, stores, schedules), look_up_prefixed(id, stores, schedules)
         if story.state is None and len(others) == 1:
             story = others.pop()

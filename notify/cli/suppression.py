@@ -107,7 +107,7 @@ def add(
 @pass_context
 def history(context: Context, channel: str, recipient: str, as_json: bool) -> None:
     """Show who changed a recipient's suppression, and when."""
-    recipient = listed_recipient(channel, recipient, context.settings.texts.default_region)
+    recipient = listed_recipient(context.stores, channel, recipient, ever=True)
     subject = suppression_subject(channel, hash_recipient(channel, recipient))
     rows = [
         {"at": utc(each.at), "change": each.action, "by": each.by} | facts

@@ -74,7 +74,7 @@ def remove(
     that were archived in the meantime.
     """
     if channel and recipient is not None:
-        recipient = listed_recipient(channel, recipient, context.settings.texts.default_region)
+        recipient = listed_recipient(context.stores, channel, recipient)
     if any(each is not None for each in filters.values()):
         wanted = _read_filter(channel, filters)
         found = _suppressions(context, "email" if wanted.domain else channel, recipient)

@@ -1,4 +1,4 @@
-"""Recipients: reading them (``reading``, ``phones``), comparing them (``identity``), masking them.
+"""Recipients: reading them (``reading``, ``phones``, ``pasted``), comparing and masking them.
 
 Every entry point reads a recipient with ``read_recipient``. ``Notification`` then checks its
 syntax, with ``core.recipient_syntax``.

@@ -4,25 +4,31 @@ Functions raise ``Unavailable`` unless both Redis and the archive answer.
 """
 
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from typing import Any
 
 from notify.archive.changes import histories, is_new
 from notify.archiver.changes import ChangeKeeper
 from notify.archiver.wrong_archive import require_site_archive
-from notify.core.changes import Change
+from notify.core.changes import Change, suppression_subject
 from notify.core.suppression_causes import SuppressionCause
 from notify.core.times import utc
-from notify.errors import InvalidNotification
-from notify.recipients import read_recipient
+from notify.recipients import hash_recipient
+from notify.recipients.pasted import looked_up_recipient
 from notify.stores import Stores
 
 
-def listed_recipient(channel: str, text: str, region: str | None) -> str:
-    """Reads a recipient that is looked up. A number that is no longer valid may still be listed."""
-    with suppress(InvalidNotification):
-        return read_recipient(channel, text, region)
-    return text
+def listed_recipient(stores: Stores, channel: str, text: str, *, ever: bool = False) -> str:
+    """Reads a recipient whose suppression is looked up. Raises ``InvalidNotification``.
+
+    A number that is no longer valid may still be listed or, with ``ever``, have a history.
+    """
+
+    def is_stored(recipient: str) -> object:
+        if ever:
+            return history(stores, suppression_subject(channel, hash_recipient(channel, recipient)))
+        return stores.suppressions.get(channel, recipient)
+
+    return looked_up_recipient(text, stores.settings.texts.default_region, is_stored, channel)
 
 
 def cause_facts(cause: SuppressionCause) -> dict[str, Any]:

@@ -229,7 +229,7 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         return Advice(f"{text}. {again}", "notify providers", "provider-down")
     if state is State.UNDELIVERED:
         command = f"notify resend {story.id}" if story.may_have_content else ""
-        return Advice(f"check the recipient with the person. {again}", command, runbook)
+        return Advice(f"{undelivered_remedy(story.reason)}. {again}", command, runbook)
     if story.in_sandbox:
         return _advise_sandbox(story)
     if state in CLOSED_STATES or (state in SENT_STATES and story.details.channel == "webhook"):
@@ -238,6 +238,18 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         missing = "nothing, unless it is missing: then ask the provider, and quote its id"
         return _no_action(f"{missing}. {again}")
     return _advise_pending(story, now)
+
+
+def undelivered_remedy(reason: str | None) -> str:
+    """What to do about a receipt that says that a message did not arrive."""
+    if _blames_us(reason):
+        return "fix the account or the sender at the provider, which the receipt blames"
+    if evidence_of_receipt(reason) is None:
+        return "check the recipient with the person"
+    return (
+        "look up the receipt at the provider, because a spam filter may have stopped the text or"
+        " the sender; otherwise check the recipient with the person"
+    )
 
 
 def _blames_us(reason: str | None) -> bool:

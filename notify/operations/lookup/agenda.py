@@ -7,7 +7,7 @@ from datetime import UTC, datetime, tzinfo
 from typing import Any, Final
 
 from notify.archive import RecordFilter
-from notify.archive.changes import histories
+from notify.archive.changes import latest_changes
 from notify.config.zonenames import zone as named_zone
 from notify.core.changes import person_subject
 from notify.core.channels import ADDRESS_CHANNELS
@@ -39,6 +39,7 @@ from notify.stores import Stores
 # The index is in the order of names, so this many are read to find the soonest.
 MAX_READ: Final = 500
 MAX_TOPICS: Final = 1000
+MAX_CHANGES: Final = 500
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 _Topics = Mapping[str, Collection[str]]
 """The topics that each person follows, by the person's hash."""
@@ -123,7 +124,9 @@ def read_agenda(who: Identities, stores: Stores, schedules: Schedules, limit: in
         topics[key] = {each.topic for each in followed[:most]}
         if followed[most:]:
             gaps = [f"Only a person's first {most:,} topics were searched for schedules."]
-    former = _former_addresses(who, stores)
+    former, has_older = _former_addresses(who, stores)
+    if has_older:
+        gaps.append(f"Only their latest {MAX_CHANGES} changes were searched for former addresses.")
     addresses = [*who.addresses, *former.addresses]
     keys = [*who.person_keys, *addresses, *map(inline_key, addresses)]
     keys += map(topic_key, sorted(set().union(*topics.values())))
@@ -149,21 +152,23 @@ def scan_agenda(who: Identities, stores: Stores, schedules: Schedules) -> list[A
     return _items(entries, who, topics, stores, schedules, Identities())
 
 
-def _former_addresses(who: Identities, stores: Stores) -> Identities:
-    """Returns the other addresses that a single person has had since their last erasure."""
+def _former_addresses(who: Identities, stores: Stores) -> tuple[Identities, bool]:
+    """Returns the other addresses that a single person has had since their last erasure, and
+    whether their history is longer than what was read."""
     if len(who.people) != 1:
-        return Identities()
+        return Identities(), False
     (person,) = who.people
     with stores.database.reading() as connection:
-        history = histories(connection, [subject := person_subject(person.key)])[subject]
+        history = latest_changes(connection, person_subject(person.key), MAX_CHANGES + 1)
     had = {
         (channel, each.set[channel])
-        for each in history
+        for each in history[:MAX_CHANGES]
         for channel in ADDRESS_CHANNELS
         if channel in each.set and not person.erased_since(each.at)
     }
     found = identities_of((), sorted(had)).addresses
-    return Identities(addresses={key: found[key] for key in found if key not in who.addresses})
+    others = {key: found[key] for key in found if key not in who.addresses}
+    return Identities(addresses=others), len(history) > MAX_CHANGES
 
 
 def _waiting_runs(

@@ -1,6 +1,5 @@
 """``notify find``: from whatever a person has typed to the records that it means."""
 
-import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -11,7 +10,7 @@ from typing import Any, Final
 
 from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
-from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, recipient_kind
+from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PHONE_NUMBER, recipient_kind
 from notify.core.conditions import without_conditions
 from notify.core.kinds import Kind
 from notify.core.labels import PERSON_LABEL, InternalLabels
@@ -27,6 +26,7 @@ from notify.operations.lookup.agenda import Agenda, AgendaItem, read_agenda
 from notify.operations.lookup.cancelled_rows import CurrentRecords
 from notify.operations.lookup.directory_matches import DirectoryMatches, match_directory
 from notify.operations.lookup.identities import Identities, identities_of
+from notify.operations.lookup.readings import LABEL, check_understood, readings
 from notify.operations.lookup.replies import ReplyList, replies_from
 from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
 from notify.operations.lookup.status import look_up
@@ -38,16 +38,15 @@ from notify.recipients import (
     normalise_phone,
     read_recipient,
 )
+from notify.recipients.pasted import pasted_recipient
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 
-_LABEL: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*)=(.*)")
 _MAX_PEOPLE: Final = 20
 _MAX_PASSED_OVER: Final = 500
 _MAX_MESSAGES: Final = 50_000
 # A run has the time of its publisher, and a message that of the router.
 _CLOCK_DIFFERENCE: Final = timedelta(minutes=5)
-_NUMBER: Final = re.compile(r"[+(0][\d\s()./-]+")
 _Records = RecordStore | CurrentRecords
 
 
@@ -56,6 +55,8 @@ class Found:
     """The result of ``search``."""
 
     page: RecordPage
+    text: str = ""
+    """The reading of the text that was searched for."""
     ids: Sequence[str] = ()
     """The notifications that have the text as their id, with or without an application's prefix."""
     unrecorded: Sequence[Story] = ()
@@ -76,6 +77,13 @@ class Found:
     directory: DirectoryMatches = field(default_factory=DirectoryMatches)
     without_redis: bool = False
     """Whether Redis was down, so that only recorded notifications could be found."""
+
+    @property
+    def is_empty(self) -> bool:
+        listed = (each.items for each in (self.agenda, self.replies) if each)
+        pages = (each.records or each.next for each in (self.page, self.others))
+        found = self.ids, self.unrecorded, self.people, self.suppressions, self.directory
+        return not any((*listed, *pages, *found))
 
     @property
     def scheduled(self) -> dict[str, AgendaItem]:
@@ -99,8 +107,39 @@ def search(
     An address also finds the stored people who have it, and their runs. The first page also has a
     recipient's schedules and replies, and the tenants and the topic that the text means. Unless
     ``merged``, the messages to addresses that were not typed are in its ``others``.
+
+    The first of the text's ``readings`` that finds something counts. If none does, and the text
+    cannot be understood, this raises ``InvalidInput`` for the field ``recipient``.
     """
-    text, without_redis = text.strip(), False
+    empty, settings = [], stores.settings
+    for each in readings(text):
+        found = _search(each, stores, schedules, limit, state, result, cursor, merged)
+        if not found.is_empty:
+            return found
+        empty.append(found)
+    # Without Redis, the text may be the name of a tenant.
+    is_searched = cursor is None and not empty[0].without_redis
+    if not _is_number(pasted_recipient(text), settings):
+        check_understood(text, settings.texts.default_region, may_be_name=not is_searched)
+    return next((each for each in empty if each.text == pasted_recipient(text)), empty[0])
+
+
+def _is_number(text: str, settings: Settings) -> bool:
+    is_phone = recipient_kind(channel_of(text)) is PHONE_NUMBER
+    return is_phone and bool(recipients_meant(text, settings))
+
+
+def _search(
+    text: str,
+    stores: Stores,
+    schedules: Schedules,
+    limit: int,
+    state: str | None,
+    result: str | None,
+    cursor: str | None,
+    merged: bool,
+) -> Found:
+    without_redis = False
     ids: list[str] = []
     stories: list[Story] = []
     if cursor is None and ID_PATTERN.fullmatch(text):
@@ -143,12 +182,7 @@ def search(
         given = {hash_recipient(*each) for each in typed}
         further = {key: each for key, each in who.addresses.items() if key not in given}
         others = plain_messages(replace(who, addresses=further), source, RecordFilter(**narrowed))
-    try:
-        page = find(text, source, stores.settings, who=paged, **narrowed)
-    except InvalidInput:
-        if not (ids or directory):
-            raise
-        page = RecordPage()  # The id only looks like a phone number.
+    page = find(text, source, stores.settings, who=paged, **narrowed)
     records = [*(record for record in prefixed if record not in page.records), *page.records]
     listed = {record.id for record in (*latest, *records)}
     # Many ids have the form of a device, and a URL may be a tenant's endpoint.
@@ -159,6 +193,7 @@ def search(
         with suppress(LedgerUnavailable):
             unseen = has_unseen(channels_of(who) if is_recipient else CHANNELS, stores)
     return Found(
+        text=text,
         has_unseen=unseen,
         page=replace(page, records=records),
         others=others,
@@ -185,7 +220,7 @@ def _addresses_meant(text: str, settings: Settings) -> list[tuple[str, str]]:
     """Returns each address that the text can stand for, with its channel."""
     return [
         (channel, each)
-        for each in recipients_meant(text, settings)[0]
+        for each in recipients_meant(text, settings)
         for channel in (*ADDRESS_CHANNELS, "push")
         if recipient_kind(channel) is recipient_kind(channel_of(each))
     ]
@@ -215,7 +250,7 @@ def find(
     ``person:ID`` finds a page of that person's runs, each followed by its messages. An address
     also finds the runs of ``who``. Both also find the plain messages to the addresses of ``who``.
     ``narrowed`` are more fields of ``RecordFilter``, such as ``limit`` and ``cursor``. Raises
-    ``StoreUnavailable``, and ``InvalidInput`` for an empty text or an impossible phone number.
+    ``StoreUnavailable``, and ``InvalidInput`` for an empty text.
     """
     text, base = text.strip(), RecordFilter(**narrowed)
     if not text:
@@ -227,26 +262,24 @@ def find(
         if page.records or page.next:
             return page
 
-    readings = [replace(base, id=text)] if ID_PATTERN.fullmatch(text) else []
-    recipients, problem = recipients_meant(text, settings)
+    filters = [replace(base, id=text)] if ID_PATTERN.fullmatch(text) else []
+    recipients = recipients_meant(text, settings)
     typed = {hash_recipient(*each) for each in _addresses_meant(text, settings)}
     others = [key for key in who.addresses if key not in typed]
     widened = replace(base, with_runs_of=who.person_keys, with_addresses=others)
-    readings += [replace(widened, recipient=each) for each in recipients]
-    if label := _LABEL.fullmatch(text):
-        readings.append(replace(base, labels={label[1]: label[2]}))
+    filters += [replace(widened, recipient=each) for each in recipients]
+    if label := LABEL.fullmatch(text):
+        filters.append(replace(base, labels={label[1]: label[2]}))
     # A dead letter may have a recipient that is not valid.
-    readings += [replace(base, provider_id=text), replace(base, recipient=text)]
+    filters += [replace(base, provider_id=text), replace(base, recipient=text)]
 
-    for wanted in readings:
+    for wanted in filters:
         if wanted.with_addresses:
             page = _without_run_messages(records, wanted, who.person_keys, others)
         else:
             page = addressed_records(records, wanted) if wanted.recipient else records.find(wanted)
         if page.records or page.next:
             return page
-    if _NUMBER.fullmatch(text) and not recipients:
-        raise InvalidInput(problem, field="recipient")
     return RecordPage()
 
 
@@ -312,18 +345,16 @@ def _sent_to_person(key: str, records: _Records, base: RecordFilter) -> RecordPa
     return replace(page, records=[x for run in page.records for x in (run, *messages[run.id])])
 
 
-def recipients_meant(text: str, settings: Settings) -> tuple[list[str], str]:
-    """Returns the recipients that a text can stand for, and why it is no phone number, or ""."""
+def recipients_meant(text: str, settings: Settings) -> list[str]:
+    """Returns the recipients that a text can stand for."""
     if (channel := channel_of(text)) != "sms":
-        return [read_recipient(channel, text)], ""
-    numbers, problem = [], ""
+        return [read_recipient(channel, text)]
+    numbers = []
     # Gateways and spreadsheets leave out the plus, and many people write 00 for it.
     for spelling in (text, f"+{text.removeprefix('00')}"):
-        try:
+        with suppress(InvalidNotification):
             numbers.append(normalise_phone(spelling, settings.texts.default_region).number)
-        except InvalidNotification as error:
-            problem = problem or error.problem
-    return [*dict.fromkeys(numbers)], problem
+    return [*dict.fromkeys(numbers)]
 
 
 def how_long_kept(settings: Settings) -> str:

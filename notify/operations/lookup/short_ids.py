@@ -2,10 +2,22 @@
 
 from notify.archive.ids import prefixed_ids
 from notify.core.notification import ID_PATTERN
+from notify.errors import UsageError
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
+from notify.recipients.pasted import unwrapped
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+
+
+def read_id(text: str, stores: Stores) -> str:
+    """Reads a pasted id. Raises ``UsageError`` for any other text that no dead letter has."""
+    if ID_PATTERN.fullmatch(text) or stores.dead_letters.get(text):
+        return text
+    if not ID_PATTERN.fullmatch(bare := unwrapped(text)):
+        problem = "must consist of letters, digits, '_', ':' and '-'"
+        raise UsageError(f"{problem}; notify find takes a recipient or a label", field="id")
+    return bare
 
 
 def look_up_prefixed(id: str, stores: Stores, schedules: Schedules) -> list[Story]:

@@ -22,12 +22,14 @@ from notify.operations.cancelling.withdraw import Withdrawal, withdraw_items
 from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.identities import identities_of
+from notify.operations.lookup.readings import check_label_names
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.status_report import outcome_facts
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.unclaimed import has_unseen, held_for
 from notify.operations.lookup.waits import WaitReason
 from notify.providers.explanations import explain
+from notify.recipients.pasted import pasted_label
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (
     ListQuery,
@@ -107,10 +109,12 @@ def _wanted_labels(query: ListQuery, request: Request) -> dict[str, str]:
             pairs.append(f"{name.removeprefix(_LABEL)}={value}")
     if len(pairs) > MAX_LABELS or not all("=" in pair for pair in pairs):
         raise InvalidInput(f"must be NAME=VALUE, at most {MAX_LABELS} times", field="label")
+    pairs = [*map(pasted_label, pairs)]
     pairs += [f"{TENANT_LABEL}={query.tenant}"] if query.tenant else []
     labels = dict(pair.split("=", 1) for pair in pairs)
     if len(labels) < len(set(pairs)):
         raise InvalidInput("must have only one value for each name", field="label")
+    check_label_names(labels)
     return labels
 
 

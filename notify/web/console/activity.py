@@ -15,6 +15,8 @@ from notify.core.record import Result, State
 from notify.errors import InvalidInput, StoreUnavailable
 from notify.operations.lookup.folding import list_folded
 from notify.operations.lookup.listing import UNLISTED_STATES, list_notifications
+from notify.operations.lookup.readings import check_label_names
+from notify.recipients.pasted import pasted_label, unwrapped
 from notify.web.console.access import Viewer
 from notify.web.console.names import row_values
 from notify.web.console.pages import PAGE_SIZE, redirect_to_filters, render
@@ -86,10 +88,10 @@ class ActivityQuery(BaseModel):
             raise InvalidInput(f"must be one of {', '.join(CHANNELS)}", field="channel")
         if not all("=" in each for each in self.label):
             raise InvalidInput("must be NAME=VALUE", field="label")
-        labels = dict(each.split("=", 1) for each in self.label)
-        if len(labels) < len(set(self.label)):
+        labels = dict(pasted_label(each).split("=", 1) for each in self.label)
+        if len(labels) < len({*map(pasted_label, self.label)}):
             raise InvalidInput("must have only one value for each name", field="label")
-        labels |= {TENANT_LABEL: self.tenant} if self.tenant else {}
+        labels |= {TENANT_LABEL: unwrapped(self.tenant)} if self.tenant else {}
         since, until = self._bounds()
         asks_for_internal = self.internal or self.application or self.provider
         return RecordFilter(
@@ -137,6 +139,8 @@ def activity(
         wanted = query.to_filter()
         read = list_notifications if query.runs else list_folded
         page = read(wanted, services.stores.records, services.schedules)
+        if not (page.records or page.scheduled):  # A dead letter may have any label.
+            check_label_names(dict(wanted.labels))
     except InvalidInput as error:
         field = error.field
         errors = {field: str(error)} if field != "cursor" else {"": "this page link is invalid"}

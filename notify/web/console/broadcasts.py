@@ -1,6 +1,7 @@
 """Broadcasts: their list, how many people each has reached, and whom it missed and why."""
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, Any, Final
 
@@ -9,11 +10,14 @@ from fastapi import APIRouter, Query, Request, Response
 from notify.archive import RecordFilter
 from notify.archive.records.broadcast_results import count_causes, runs_with_result
 from notify.core.broadcasts import FanOutProgress
+from notify.core.family import message_ids
+from notify.core.history import Cause
 from notify.core.kinds import Kind
 from notify.core.person import person_key
 from notify.core.placeholders import AUDIENCE_RECIPIENT
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.status import PENDING_STATES
+from notify.operations.lookup.advice import undelivered_remedy
 from notify.operations.lookup.broadcast_counts import count_not_started, current_results
 from notify.operations.lookup.cancelled_rows import with_cancellations
 from notify.operations.lookup.descendants import recorded_progress
@@ -31,6 +35,8 @@ router = APIRouter()
 
 _BROADCASTS_ON_A_PAGE: Final = 20
 _PEOPLE_IN_A_GROUP: Final = 10
+_EXPLAINED_RUNS: Final = 100
+_LISTED_RECEIPTS: Final = 3
 _UNFINISHED: Final = frozenset({State.SENDING, *PENDING_STATES})
 
 
@@ -41,6 +47,8 @@ class CauseGroup:
     cause: str
     count: int
     runs: list[NotificationRecord]
+    receipts: Sequence[tuple[tuple[str, str], int]] = ()
+    """For undelivered messages: the commonest reasons and codes among the first, with counts."""
 
 
 @router.get("/broadcasts")
@@ -95,6 +103,8 @@ def reach_values(broadcast: Story, stores: Stores) -> dict[str, Any]:
     keys = [run.recipient_key for own in groups.values() for group in own for run in group.runs]
     return {
         "groups": groups,
+        "explained_runs": _EXPLAINED_RUNS,
+        "undelivered_remedy": undelivered_remedy,
         "people": _people(found.results, found.progress, found.not_started or 0),
         "is_unfinished": not _UNFINISHED.isdisjoint((broadcast.state, *found.by_state)),
         "names": read_names(stores, keys, [broadcast.details.labels]),
@@ -104,9 +114,21 @@ def reach_values(broadcast: Story, stores: Stores) -> dict[str, Any]:
 def _groups(stores: Stores, id: str, result: Result) -> list[CauseGroup]:
     archive, groups = stores.database, []
     for cause, count in count_causes(archive, id, result).most_common():
-        runs, _ = runs_with_result(archive, id, result, cause=cause, limit=_PEOPLE_IN_A_GROUP)
-        groups.append(CauseGroup(cause=cause, count=count, runs=runs))
+        limit = _EXPLAINED_RUNS if cause == Cause.UNDELIVERED else _PEOPLE_IN_A_GROUP
+        runs, _ = runs_with_result(archive, id, result, cause=cause, limit=limit)
+        receipts = _receipts(runs, stores) if cause == Cause.UNDELIVERED else ()
+        first = runs[:_PEOPLE_IN_A_GROUP]
+        groups.append(CauseGroup(cause=cause, count=count, runs=first, receipts=receipts))
     return groups
+
+
+def _receipts(
+    runs: Sequence[NotificationRecord], stores: Stores
+) -> list[tuple[tuple[str, str], int]]:
+    found = stores.records.get_many({id for run in runs for id in message_ids(run.attempts)})
+    latest = (each[-1] for each in found.values() if each)
+    counts = Counter((e.reason or "", e.code or "") for e in latest if e.state is State.UNDELIVERED)
+    return counts.most_common(_LISTED_RECEIPTS)
 
 
 def _people(results: Mapping[Any, int], progress: FanOutProgress | None, not_started: int) -> int:

@@ -11,6 +11,7 @@ from notify.errors import NotFound, UsageError
 from notify.operations.lookup.content import SentContent, sent_content, shown_content
 from notify.operations.lookup.status import look_up
 from notify.operations.sending_again import MAX_RESENDS, plan_resend, send_again
+from notify.schedules.schedule import Schedule
 from notify.web.console.access import Support
 from notify.web.console.email_frames import framed_html, inline_images
 from notify.web.console.pages import record_action, record_reveal, redirect, render, url
@@ -48,6 +49,7 @@ def revealed(
     command: str,
     *,
     can_resend: bool = False,
+    schedule: Schedule | None = None,
 ) -> Response:
     """Answers a POST with the page itself, so that no address shows it again off the record."""
     shown, frame = shown_content(content), None
@@ -64,6 +66,7 @@ def revealed(
         frame=frame,
         command=command,
         can_resend=can_resend,
+        schedule=schedule,
     )
     response.headers.update(_HEADERS if frame else {})
     return response

@@ -14,6 +14,7 @@ from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archive.browsing import browse
 from notify.archive.letters import LETTER_STATES
 from notify.core.channels import CHANNELS
+from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import Reason
 from notify.errors import InvalidInput, InvalidNotification, NotFound, QueryTimeout, UsageError
 from notify.operations.lookup.dead_letters import (
@@ -22,8 +23,9 @@ from notify.operations.lookup.dead_letters import (
     format_history,
     letter_history,
 )
+from notify.operations.lookup.letter_recipients import letter_recipient
 from notify.operations.lookup.timeline import letter_timeline
-from notify.recipients import channel_of, read_recipient
+from notify.recipients.pasted import pasted_label, unwrapped
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import PAGE_SIZE, csv_file, record_reveal, redirect, render, url
 from notify.web.console.times import ZONE, read_bound
@@ -87,11 +89,13 @@ class LetterQuery(BaseModel):
         """Raises ``InvalidInput``, whose message begins with the field."""
         values = {name: value for name, value in self.filters.items() if name in _EXACT}
         values = {name: "" if value == _NONE else value for name, value in values.items()}
+        if self.id and ID_PATTERN.fullmatch(bare := unwrapped(self.id)):
+            values["id"] = bare
         for name in self.filters.keys() & {"since", "until"}:
             values[name] = read_bound(name, getattr(self, name))
         if not all("=" in each for each in self.label):
             raise InvalidInput("must be NAME=VALUE", field="label")
-        values["labels"] = tuple(tuple(each.split("=", 1)) for each in self.label)
+        values["labels"] = tuple(tuple(pasted_label(e).split("=", 1)) for e in self.label)
         if self.text and not user.may("support"):
             # Whoever can search the content can read it, by guessing.
             raise HTTPException(403, "Searching the content needs the support role.")
@@ -208,11 +212,11 @@ def apply_filters(
 ) -> Response:
     """Turns the form into a URL, in which no recipient stands."""
     if recipient := form.recipient.strip():
-        # An invalid recipient is kept as typed: the archive has those, too.
-        with suppress(InvalidNotification):
-            recipient = read_recipient(
-                channel_of(recipient), recipient, services.settings.texts.default_region
-            )
+        try:
+            recipient = letter_recipient(recipient, services.stores)
+        except InvalidNotification as error:
+            errors = {"recipient": f"this {error.problem}"}
+            return _list_page(request, form, status=400, errors=errors)
         found = browse(
             services.stores.dead_letters, DeadLetterFilter(recipient=recipient), count=1
         ).letters

@@ -17,10 +17,10 @@ from notify.core.person import Person
 from notify.core.runs import PERSON
 from notify.errors import InvalidInput, LedgerUnavailable, NotFound
 from notify.operations.lookup import find as finding
-from notify.operations.lookup.find import Found, how_long_kept, person_meant, recipients_meant
+from notify.operations.lookup.find import Found, how_long_kept, person_meant
 from notify.operations.lookup.folding import list_folded
 from notify.operations.lookup.naming import person_of
-from notify.recipients import channel_of
+from notify.operations.lookup.readings import readings
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ActivityQuery, filter_choices
 from notify.web.console.names import row_values
@@ -73,17 +73,22 @@ def results(
     text = unquote(request.cookies.get(_COOKIE, ""))
     if not text:
         return redirect("/", "A search link works for one hour, in one browser. Search again.")
-    if key := person_meant(text):
-        return redirect(person_path(services, key))
+    texts = readings(text)
+    if keys := [*filter(None, map(person_meant, texts))]:
+        known = (key for key in keys if _known_person(key, services))
+        return redirect(person_path(services, next(known, keys[0]) if keys[1:] else keys[0]))
     found, errors = Found(page=RecordPage()), {}
     try:
         found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)
     except InvalidInput as error:
         errors["text"] = f"This {error.problem}" if error.field == "recipient" else str(error)
-    schedule = _schedule_named(text, services) if after is None else None
+    first_page = texts if after is None else []
+    schedule = next(filter(None, (_schedule_named(each, services) for each in first_page)), None)
+    ids = filter(None, (person_meant(f"{PERSON}:{each}") for each in first_page))
+    named = next(filter(None, (_known_person(key, services) for key in ids)), None)
     scheduled = found.scheduled
     has_others = bool(found.directory or scheduled or (found.replies and found.replies.items))
-    if after is None and (named := _person_with_id(text, services)):
+    if named:
         others = [each for each in found.page.records if person_of(each) != named.key]
         people = [named, *(each for each in found.people if each.key != named.key)]
         if not (others or found.unrecorded or has_others or schedule or found.people):
@@ -97,11 +102,6 @@ def results(
             return redirect(url("/schedules", schedule))
         errors = {}
     named_people = [*found.directory.subscribers, *(each.key for each in found.people)]
-    try:
-        meant = [(channel_of(each), each) for each in recipients_meant(text, settings)[0]]
-        suppressions = [each for each in stores.suppressions.get_many(meant) if each]
-    except LedgerUnavailable:
-        suppressions = None
     return render(
         request,
         "find.html",
@@ -111,6 +111,7 @@ def results(
         page=found.page,
         **row_values(found.page.records, stores, named_people, found.unrecorded),
         directory=found.directory,
+        topic=found.text,
         unrecorded=[each for each in found.unrecorded if each.id not in scheduled],
         has_unseen=found.has_unseen,
         agenda=found.agenda,
@@ -118,7 +119,7 @@ def results(
         schedule=schedule,
         more_people=found.more_people,
         people=found.people,
-        suppressions=None if found.without_redis else suppressions,
+        suppressions=None if found.without_redis else found.suppressions,
         kept=how_long_kept(settings),
     )
 
@@ -132,10 +133,8 @@ def _schedule_named(text: str, services: Services) -> str | None:
     return None if stored and stored.origin == "once" else text
 
 
-def _person_with_id(text: str, services: Services) -> Person | None:
-    """The person with exactly this id, if they have a page."""
-    if not (key := person_meant(f"{PERSON}:{text}")):
-        return None
+def _known_person(key: str, services: Services) -> Person | None:
+    """The person with this hash, if they have a page."""
     try:
         found = services.stores.people.get_by_key(key)
         if is_known(found, services):

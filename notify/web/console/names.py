@@ -1,14 +1,18 @@
 """What pages call the people and tenants of whom a record has only a hash or an id."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from fastapi import Request
+
+from notify.core.channels import CHANNELS
+from notify.core.family import message_channel
 from notify.core.labels import InternalLabels
 from notify.core.person import Person
 from notify.core.record import NotificationRecord
 from notify.core.tenant import Tenant
-from notify.errors import LedgerUnavailable
+from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.operations.lookup.naming import person_of
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.waits import waits_of
@@ -22,13 +26,27 @@ class KnownNames:
     people: Mapping[str, Person] = field(default_factory=dict)
     tenants: Mapping[str, Tenant] = field(default_factory=dict)
 
-    def person(self, key: str | None) -> str | None:
-        """A masked address of theirs, or else the start of their hash."""
+    def person(self, key: str | None, channels: Collection[str] = ()) -> str | None:
+        """A masked address of theirs, on one of any given ``channels``, or else their hash."""
         if not key:
             return None
         addresses = self.people[key].addresses if key in self.people else {}
+        addresses = {k: v for k, v in addresses.items() if k in channels or not channels}
         address = addresses.get("email") or next(iter(addresses.values()), None)
         return mask(address) if address else person_name(key)
+
+
+def run_channels(
+    request: Request, template: str | None, messages: Iterable[str | None] = ()
+) -> Collection[str]:
+    """The channels of a run's ``messages``, given by their ids, or else those of its workflow."""
+    if used := {message_channel(id) for id in messages if id}.intersection(CHANNELS):
+        return used
+    try:
+        workflow = request.app.state.services.templates.get(template).workflow if template else None
+    except (ConfigError, InvalidNotification):
+        return ()
+    return workflow.channels if workflow else ()
 
 
 def read_names(

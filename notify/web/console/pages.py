@@ -16,6 +16,7 @@ from pydantic import Field
 from notify.archive.actions import note_action
 from notify.core.channels import channel_title
 from notify.core.exact_json import json_writer
+from notify.core.family import message_ids
 from notify.core.history import failure_cause
 from notify.core.kinds import kind_from_labels
 from notify.core.labels import (
@@ -32,7 +33,7 @@ from notify.operations.lookup.naming import addressee, masked_in_prose, person_o
 from notify.telemetry.audit import log_action
 from notify.telemetry.logs import legible
 from notify.web.console import times, wording
-from notify.web.console.names import KnownNames
+from notify.web.console.names import KnownNames, run_channels
 from notify.web.console.person_paths import person_link
 from notify.web.console.sealed_queries import sealed
 
@@ -167,6 +168,8 @@ _TEMPLATES.globals.update(
     person_of=person_of,
     kind_of=kind_from_labels,
     person_link=person_link,
+    message_ids=message_ids,
+    run_channels=run_channels,
     scale_top=wording.scale_top,
     sealed=sealed,
     url=url,

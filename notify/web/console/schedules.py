@@ -4,15 +4,19 @@ from typing import Annotated, Final, Literal
 
 from fastapi import APIRouter, Query, Request, Response
 
+from notify.core.kept_content import KeptContent
+from notify.core.kinds import Kind
 from notify.core.runs import PERSON
+from notify.errors import NotFound
 from notify.ledger.cancellations import ID, SCHEDULE
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.schedules.notices import begun_notices, with_suppressions
 from notify.schedules.planning import preview_from
 from notify.schedules.storage.recipient_index import recipient_key
-from notify.web.console.access import Operator, Viewer
+from notify.web.console.access import Operator, Support, Viewer
+from notify.web.console.content import revealed
 from notify.web.console.names import read_names
-from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
+from notify.web.console.pages import PAGE_SIZE, record_action, record_reveal, redirect, render, url
 from notify.web.services import ServicesDep
 
 router = APIRouter(prefix="/schedules")
@@ -62,6 +66,17 @@ def show_schedule(request: Request, services: ServicesDep, user: Viewer, name: s
         begun=begun_notices(schedules, [entry])[name],
         cancellation=cancellation,
     )
+
+
+@router.post("/{name}/reveal")
+def reveal(request: Request, services: ServicesDep, user: Support, name: str) -> Response:
+    if (schedule := services.schedules.get(name).schedule) is None:
+        raise NotFound("this schedule has no content that can be read")
+    record_reveal(request, f"schedule show {name}")
+    recipient = None if schedule.broadcast else schedule.recipient
+    content = KeptContent(schedule.to_dict() | {"recipient": recipient or schedule.audience})
+    command = f"notify schedule show {name} --reveal"
+    return revealed(request, name, Kind.PLAIN, content, command, schedule=schedule)
 
 
 @router.post("/{name}/pause")

@@ -48,7 +48,7 @@ _REASONS: Final[dict[str, str]] = {
 _REMEDIES: Final[dict[str, str]] = {
     Cause.NO_ADDRESS: "have the application store an address, then send the run again",
     Cause.BLOCKED: "contact them in another way, and ask whether they want these messages",
-    Cause.UNDELIVERED: "check their addresses, then have the application send it with a new id",
+    Cause.UNDELIVERED: "open a message to see what its receipt says",
     Cause.INVALID: "open a run to see what is wrong with its template or its variables",
     NOT_CONFIRMED: "ask them before you send it again, because it may have arrived",
 }

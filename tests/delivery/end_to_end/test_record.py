@@ -54,8 +54,10 @@ def test_what_was_sent_refused_or_held_up_is_found(
     for typed in (ADA, "+49 (170) 123-4561", "00491701234561", ADA[1:], " ada ", provider_id):
         assert found(typed) == {"ada": "sent"}, typed
     assert found("order=7 é", "--state", "failed") == {"bob": "failed"}
-    for typed in (beat.notification.id, "a@example.org", "https://[", "x=", "%", "\0\udcff"):
+    for typed in (beat.notification.id, "a@example.org", "x=", "x=%\0\udcff"):
         assert found(typed) == {}, typed
+    for typed in ("https://[", "%", "\0\udcff"):
+        assert deployment.cli("find", typed).returncode == 2, typed
     assert "too short" in deployment.cli("find", "+49 1").stderr
     table = deployment.cli("find", ADA).stdout
     assert "+49***61" in table

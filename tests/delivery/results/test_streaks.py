@@ -212,6 +212,7 @@ def test_a_login_code_passes_a_breaker_that_server_errors_have_opened(start, res
     [
         (30034, 1, "fix the account or the sender at main"),
         (39999, 1, "check the recipient"),
+        (30007, 1, "a spam filter may have stopped"),
         (
             39999,
             20,

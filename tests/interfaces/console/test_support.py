@@ -161,7 +161,7 @@ def test_it_works_by_keyboard_and_without_script_and_asks_before_a_second_copy(
     refused(site, "doubtful", number, Answer(reset="after"))
 
     def enter(name: str) -> None:
-        for _ in range(20):
+        for _ in range(21):  # the menu, the search box, and a form
             page.keyboard.press("Tab")
             if page.evaluate("document.activeElement.innerText").startswith(name):
                 with page.expect_navigation():
@@ -423,7 +423,8 @@ def test_odd_input_gets_a_page_that_says_so(site: Deployment) -> None:
             assert (answer.status_code, text in answer.text) == (status, True), path
         for typed, text in (
             ("0170 1", "country code"),
-            ("\0;☃", "Nothing was"),
+            ("\0;☃", "is no phone number"),
+            ("note=\0;☃", "Nothing was"),
             ("é" * 999, "long"),
         ):
             assert text in client.post("/", data={"text": typed}).text

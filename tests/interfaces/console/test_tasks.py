@@ -140,7 +140,7 @@ def test_why_did_this_person_get_no_email_about_that_comment(page):
     check(page, "person")
     press(page, "comment")
     expect(page.locator(".tree div")).to_contain_text(
-        ["Broadcast", "run to b***@example.com", "Email skipped Opted out", "SMS to +49***10 sent"]
+        ["Broadcast", "run to +49***10", "Email skipped Opted out", "SMS to +49***10 sent"]
     )
     check(page, "run")
     page.get_by_text("Internal details").click()

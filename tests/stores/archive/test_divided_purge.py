@@ -47,7 +47,7 @@ def test_any_purges_together_delete_each_expired_record_once(records, store, add
     with ThreadPoolExecutor(len(writers)) as pool:
         deleted = sum(pool.map(lambda number: records.purge(BEFORE, writers=number), writers))
     assert (deleted, remaining(records)) == (120, {"new", "with-letter"})
-    assert read_meta(records).keys() == rows
+    assert read_meta(records).keys() == rows | {"usage_followed"}
 
 
 def test_a_purge_leaves_out_only_the_share_that_another_has(records, add_expired):

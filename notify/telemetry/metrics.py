@@ -445,8 +445,8 @@ class BeatMetrics(ProcessMetrics):
 class ExporterMetrics(ProcessMetrics):
     """The metrics of the exporter: queues, RabbitMQ, Redis and heartbeats.
 
-    ``role`` is ``work``, ``delay``, ``dead``, ``receipts`` or ``inbox``. A value that could not be
-    read is absent, not zero.
+    ``role`` is ``work``, ``delay``, or an archiver's queue, such as ``dead``. A value that cannot
+    be read is absent, not zero.
     """
 
     def __init__(self) -> None:

@@ -26,6 +26,7 @@ def resend(context: Context, id: str, again: bool, yes: bool, as_json: bool) -> 
     a changed address still stop. For a dead letter, use "notify dead replay".
     """
     stores = context.stores
+    id = read_id(id, stores)
     with Schedules(context.settings) as schedules:
         id = read_id(id, stores)
         story = look_up(id, stores, schedules)

@@ -110,7 +110,7 @@ def test_a_runs_email_is_revealed_without_its_link_and_resent_with_it(site):
         site.apps["old"].content(id)
     assert f"its messages have the content: {id}" in refusal(site, run)
 
-    assert "dry run" in site.cli("resend", id).stdout
+    assert "dry run" in site.cli("resend", f'"{id}"').stdout
     again = site.until_archived(resend(site, id), "sent")
     assert [each.body for each in site.accepted(who.email)] == [first.body] * 2
     assert site.shop.status(again.id).labels.keys() == {

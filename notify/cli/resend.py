@@ -28,7 +28,6 @@ def resend(context: Context, id: str, again: bool, yes: bool, as_json: bool) -> 
     stores = context.stores
     id = read_id(id, stores)
     with Schedules(context.settings) as schedules:
-        id = read_id(id, stores)
         story = look_up(id, stores, schedules)
         stories = [story] if story.state else look_up_prefixed(id, stores, schedules)
     if not stories:

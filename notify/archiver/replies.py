@@ -6,6 +6,7 @@ from typing import Final
 
 from notify.archive.callbacks import add_opt_out_callback
 from notify.archive.records import RecordFilter, RecordStore
+from notify.core.callbacks import OptOutReason
 from notify.core.record import NotificationRecord, State
 from notify.core.replies import Reply, ReplyText
 from notify.directory.suppressions import SuppressionList
@@ -32,7 +33,8 @@ def carry_out_reply(reply: Reply, suppressions: SuppressionList, records: Record
     fields = event(provider=reply.provider, recipient=mask(reply.sender), keyword=reply.keyword)
     log.info("reply applied", extra=fields)
     if reply.stop and suppressed and (record := answered_sms(reply, records)):
-        add_opt_out_callback(records, record, "stop", reply.at, reply.identity)
+        reason: OptOutReason = "unsubscribe" if reply.marketing else "stop"
+        add_opt_out_callback(records, record, reason, reply.at, reply.identity)
 
 
 def answered_sms(reply: Reply | ReplyText, records: RecordStore) -> NotificationRecord | None:

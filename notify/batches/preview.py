@@ -13,6 +13,7 @@ from typing import Final
 
 from notify.batches.batch import Row
 from notify.config import AnyProvider, ChannelSettings, Settings, candidates
+from notify.core.channels import has_phone_numbers
 from notify.core.notification import Notification
 from notify.core.segments import count
 from notify.errors import InvalidNotification
@@ -113,7 +114,7 @@ class BatchPreview:
         if len(self.samples) < _FIRST_ROWS or notification.channel not in self.loads:
             self.samples.append((row.number, notification))
         self.loads.setdefault(notification.channel, ChannelLoad()).add(notification, settings)
-        if notification.channel != "sms":
+        if not has_phone_numbers(notification.channel):
             return
         if row.written:
             self._add_normalised(row, notification.recipient)

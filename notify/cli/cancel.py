@@ -2,9 +2,9 @@
 
 import re
 import shlex
-from collections.abc import Iterator
-from dataclasses import asdict
-from typing import Final
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, replace
+from typing import Any, Final
 
 import click
 
@@ -23,7 +23,7 @@ from notify.core.clock import site_now
 from notify.core.labels import PERSON_LABEL
 from notify.core.runs import PERSON
 from notify.core.times import utc
-from notify.errors import Unavailable, UsageError
+from notify.errors import NotFound, Unavailable, UsageError
 from notify.ledger.cancellations import (
     APPLICATION,
     BATCH,
@@ -38,7 +38,7 @@ from notify.ledger.cancellations import (
 from notify.operations.cancelling import by_selector
 from notify.operations.cancelling.by_selector import CancelRequest
 from notify.operations.cancelling.counting import CancelReport
-from notify.operations.cancelling.targets import RECIPIENT_HASH, check_target, hash_of_recipient
+from notify.operations.cancelling.targets import RECIPIENT_HASH, check_target, hashes_of_recipient
 from notify.operations.cancelling.withdraw import withdraw_items
 from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.schedules.store import Schedules
@@ -60,6 +60,8 @@ _TOO_LATE: Final = {
 }
 _OF_RUNS: Final = "A run may go on to the person's other addresses; --recipient person:ID stops it."
 _OF_ENDPOINTS: Final = "This does not stop deliveries to a tenant's endpoint: disable that instead."
+_Shown = tuple[dict[str, Any], list[str]]
+"""A result as JSON, and as lines of text."""
 
 
 @click.command()
@@ -164,7 +166,7 @@ def cancel(
 
     ((kind, typed),) = given
     is_address = kind == RECIPIENT and not (lift and RECIPIENT_HASH.fullmatch(typed))
-    value = hash_of_recipient(typed, context.settings) if is_address else typed
+    value, *others = hashes_of_recipient(typed, context.settings) if is_address else [typed]
     if not lift:
         with Schedules(context.settings) as schedules:
             check_target(kind, value, schedules)
@@ -176,28 +178,56 @@ def cancel(
         keep_scheduled=keep_scheduled,
         revoked=revoked,
     )
+    requests = [request, *(replace(request, value=each) for each in others)]
     if lift:
-        with Schedules(context.settings) as schedules:
-            lifted = by_selector.lift(context.stores, schedules, request, dry_run=not yes)
-        facts = {"lifted": asdict(lifted), "done": yes}
-        lines = [*_lifted_lines(lifted, typed, yes, None if revoked else lifted.revocation)]
+        results = _lift(context, requests, typed, yes=yes)
     else:
-        with Schedules(context.settings) as schedules:
-            report = by_selector.cancel(context.stores, schedules, request, dry_run=not yes)
-            withdrawn = False
-            if withdraw:
-                withdrawal = withdraw_items(context.stores, schedules, value, dry_run=not yes)
-                withdrawn = withdrawal.took_effect
-                report.notes.append(withdrawal.describe(done=yes))
-        if kind == ID and not report.counts:
-            report.notes += _prefix_notes(context, value)
+        note = None
         if kind == RECIPIENT and not typed.startswith(f"{PERSON}:"):
-            report.notes.append(_OF_ENDPOINTS if typed.startswith("http") else _OF_RUNS)
-        facts = asdict(report) | {"counts": dict(report.counts), "withdrawn": withdrawn}
-        lines = [*report_lines(report)]
+            note = _OF_ENDPOINTS if typed.startswith("http") else _OF_RUNS
+        results = [_cancel(context, each, note, withdraw=withdraw, yes=yes) for each in requests]
+    facts, *further = (facts for facts, _ in results)
+    lines = [line for _, own in results for line in own]
     if not yes:
         lines.append("This was a dry run; --yes does it.")
-    show(facts, "\n".join(lines), as_json=as_json)
+    show(facts | ({"also": further} if further else {}), "\n".join(lines), as_json=as_json)
+
+
+def _lift(
+    context: Context, requests: Sequence[CancelRequest], typed: str, *, yes: bool
+) -> list[_Shown]:
+    """Lifts those of the cancellations that exist. Raises ``NotFound`` if none does."""
+    results: list[_Shown] = []
+    with Schedules(context.settings) as schedules:
+        for request in requests:
+            try:
+                lifted = by_selector.lift(context.stores, schedules, request, dry_run=not yes)
+            except NotFound:
+                if request is requests[-1] and not results:
+                    raise
+                continue
+            lines = _lifted_lines(
+                lifted, typed, yes, None if request.revoked else lifted.revocation
+            )
+            results.append(({"lifted": asdict(lifted), "done": yes}, [*lines]))
+    return results
+
+
+def _cancel(
+    context: Context, request: CancelRequest, note: str | None, *, withdraw: bool, yes: bool
+) -> _Shown:
+    with Schedules(context.settings) as schedules:
+        report = by_selector.cancel(context.stores, schedules, request, dry_run=not yes)
+        withdrawn = False
+        if withdraw:
+            withdrawal = withdraw_items(context.stores, schedules, request.value, dry_run=not yes)
+            withdrawn = withdrawal.took_effect
+            report.notes.append(withdrawal.describe(done=yes))
+    if request.kind == ID and not report.counts:
+        report.notes += _prefix_notes(context, request.value)
+    report.notes += [note] if note else []
+    facts = asdict(report) | {"counts": dict(report.counts), "withdrawn": withdrawn}
+    return facts, [*report_lines(report)]
 
 
 def _prefix_notes(context: Context, id: str) -> list[str]:

@@ -26,6 +26,7 @@ from notify.config.providers_add.pasted import clean_pasted
 from notify.config.providers_add.tables import table_text
 from notify.config.purpose_checks import purpose_warnings, unknown_categories
 from notify.config.purposes import covers_purposes
+from notify.core.channels import PHONE_CHANNELS
 from notify.errors import ConfigError, NotFound, NotifyError, UsageError
 from notify.providers import build_provider
 from notify.providers.remedies import TEMPLATE_REMEDY, needs_template
@@ -253,7 +254,10 @@ class _TestOffer:
         if needs_template(addition.provider):
             echo("\nNo test is sent now, because this provider sends only approved templates.")
             return ""
-        kind = {"email": "address", "sms": "number", "webhook": "URL"}.get(file.channel, "device")
+        kinds = {"email": "address", "webhook": "URL", **dict.fromkeys(PHONE_CHANNELS, "number")}
+        kind = kinds.get(file.channel, "device")
+        if file.channel == "whatsapp":
+            echo("\nThe test arrives only if you have written to the sender in the last 24 hours.")
         keys = 'Enter uses the same, and "-" skips' if self.failed_to else "Enter skips"
         text = clean_pasted(ask_line(f"\nSend a real test to your own {kind} ({keys})"))
         return "" if text == "-" else text or self.failed_to

@@ -11,7 +11,7 @@ provider_template_options = options(
     click.option(
         "--provider-template",
         metavar="NAME",
-        help="Send an SMS with this template that is stored at the provider.",
+        help="Send this template that is stored at the provider.",
     ),
     click.option(
         "--provider-var",

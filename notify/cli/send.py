@@ -78,7 +78,7 @@ _OPTION_GROUPS: Final = {
     "Delivery": "--id --priority --at --zone --expires-at --label --callback",
     "Email": "--html --attach --inline --recipient-name --sender --reply-to --cc --bcc --header"
     " --unsubscribe",
-    "A provider's SMS template": "--provider-template --provider-var --provider-language",
+    "A provider's template, for SMS and WhatsApp": "--provider-template --provider-var --provider-language",
     "People": "--to --tenant --channels",
     "Sending a file": "--file --channel --name --rate --on-error --rejects --yes",
     "Reading that file": "--encoding --sheet --column --skip-column --ignore-extra-columns"
@@ -273,7 +273,7 @@ def _send_file(
     from notify.batches.provider_template_cells import provider_template_cells
     from notify.batches.recipient_file import STDIN, FileFormat
     from notify.cli.send_file import preview_file, send_file
-    from notify.templates.languages import read_language
+    from notify.config.languages import read_language
 
     command = click.get_current_context()
     if path == STDIN and takes_piped_text(command):

@@ -27,6 +27,7 @@ from notify.recipients import all_forms
 
 _SPARED: Final = {
     CauseKind.STOP: "a STOP",
+    CauseKind.MARKETING: "an opt-out of marketing",
     CauseKind.COMPLAINT: "a complaint",
     CauseKind.UNSUBSCRIBE: "an unsubscribe",
     IMPORT: "an imported cause",

@@ -1,4 +1,4 @@
-"""``[[caps]]`` in ``channels/sms.toml``: how many SMS one country or prefix may get."""
+"""``[[caps]]`` in a phone channel's file: how many messages one country or prefix may get."""
 
 import re
 from collections.abc import Iterator
@@ -25,11 +25,11 @@ Destination = Annotated[str, AfterValidator(_country_or_prefix)]
 
 
 class DestinationCap(Strict):
-    """A cap on the SMS to each country or prefix, shared by all workers and providers."""
+    """A cap on a channel's messages to each country or prefix, shared by all workers and providers."""
 
     messages: Whole = Field(ge=0, le=1_000_000)
-    """The maximum number of SMS in the window. Further ones become dead letters with the reason
-    capped. 0 allows none."""
+    """The maximum number of messages in the window. Further ones become dead letters with the
+    reason capped. 0 allows none."""
     per: Duration
     """The length of the sliding window."""
     to: tuple[Destination, ...] | None = Field(default=None, min_length=1)
@@ -46,7 +46,7 @@ class DestinationCap(Strict):
     """The priorities that are counted, together, and capped."""
 
     def groups(self, number: str, country: str, priority: str) -> Iterator[str]:
-        """Yields the country or prefix of each count to which an SMS belongs."""
+        """Yields the country or prefix of each count to which a message belongs."""
 
         def covers(destination: str) -> bool:
             return destination == country or number.startswith(destination)

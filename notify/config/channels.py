@@ -228,11 +228,11 @@ Region = Annotated[str, AfterValidator(_known_region)]
 
 
 class TextSettings(Strict):
-    """How phone numbers are read and texts are rewritten; for channel sms only."""
+    """How phone numbers are read and the texts of SMS are rewritten; in channels/sms.toml only."""
 
     default_region: Region | None = None
-    """The country of numbers without a country code, such as DE. If this is unset, every number
-    needs its code."""
+    """The country of numbers without a country code, such as DE, also for WhatsApp. If this is
+    unset, every number needs its code."""
     max_segments: Annotated[Whole, Field(ge=1, le=255)] = 6
     """An SMS with more segments than this is rejected, because each segment is billed."""
     transliterate: bool = False
@@ -240,8 +240,8 @@ class TextSettings(Strict):
     lets the whole SMS use 160 characters per segment instead of 70."""
 
 
-class SmsSettings(ChannelSettings):
-    """The channel sms, which alone has numbers and segments."""
+class PhoneSettings(ChannelSettings):
+    """A channel whose recipients are phone numbers, which has caps and replies."""
 
     DEFAULTS: ClassVar[Mapping[str, Any]] = {
         # Leaves the processors to the urgent worker and to the servers that it needs.
@@ -251,7 +251,6 @@ class SmsSettings(ChannelSettings):
         "send": {"max_bytes": 16_384},
     }
 
-    texts: TextSettings = TextSettings()
     caps: tuple[DestinationCap, ...] = Field(default=(), max_length=100)
 
     @property
@@ -262,6 +261,12 @@ class SmsSettings(ChannelSettings):
             for each in self.providers
             if isinstance(each, ProfileProvider) and each.replies_callback
         }
+
+
+class SmsSettings(PhoneSettings):
+    """The channel sms, which alone has segments."""
+
+    texts: TextSettings = TextSettings()
 
 
 def _usable_folder(path: Path) -> Path:

@@ -37,7 +37,7 @@ def is_sandbox(
     texts = values.values() if isinstance(values, dict) else ()
     diverted = bool(table.get("sandbox"))
     if isinstance(provider, ProfileProvider):  # A webhook to a fixed URL is not diverted.
-        diverted &= provider.to_recipient or provider.is_push_sandbox
+        diverted &= provider.to_recipient or provider.has_sandbox_service
     return diverted or any(f"{each}/".startswith(f"{url}/") for each in texts)
 
 

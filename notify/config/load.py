@@ -18,7 +18,13 @@ from notify.config.allowlist import half_written
 from notify.config.api_keys import KEY_ID, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.categories import CATEGORIES_FILE, Category
-from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
+from notify.config.channels import (
+    ChannelSettings,
+    EmailSettings,
+    PhoneSettings,
+    SmsSettings,
+    WebhookSettings,
+)
 from notify.config.content import ContentSettings
 from notify.config.destinations import is_sandbox, listed_providers
 from notify.config.entries import API_KEYS
@@ -48,7 +54,7 @@ from notify.config.settings import LogSettings, Settings
 from notify.config.shipped import MAIN_FILE, require_config
 from notify.config.toml_files import misnamed_files, parse_toml, read_toml
 from notify.config.types import Strict, root_causes
-from notify.core.channels import CHANNEL_SPECS, CHANNELS
+from notify.core.channels import CHANNEL_SPECS, CHANNELS, PHONE_CHANNELS, has_phone_numbers
 from notify.core.endpoints import ENDPOINTS_PROVIDER
 from notify.core.guard_retention import DEFAULT_RETENTION
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
@@ -64,6 +70,7 @@ SANDBOX_CONTENT = "NOTIFY_SANDBOX_CONTENT"
 have a table ``[content]``; ``notify up`` uses it."""
 MODELS: Mapping[str, type[ChannelSettings]] = {
     **dict.fromkeys(CHANNELS, ChannelSettings),
+    **dict.fromkeys(PHONE_CHANNELS, PhoneSettings),
     # These channels have defaults and keys of their own.
     "sms": SmsSettings,
     "email": EmailSettings,
@@ -232,7 +239,8 @@ class _Loader:
         categories = dict(self.read_categories())
         api_keys = self.read_api_keys() or {}
         self._check_callbacks_of(api_keys, callbacks)
-        self._check_replies_callbacks(channels.get("sms"), callbacks)
+        for channel in channels.values():
+            self._check_replies_callbacks(channel, callbacks)
         if settings is None or main in self.problems or folder in self.problems:
             raise ConfigError([line for found in self.problems.values() for line in found])
         problems = {
@@ -350,19 +358,19 @@ class _Loader:
                 problem = f"{id}.callback: is not a name in {CALLBACKS_FILE}"
                 self._add_problem(API_KEYS.path(self.root, self.environ), problem)
 
-    def _check_replies_callbacks(self, sms: ChannelSettings | None, known: Container[str]) -> None:
-        """Reports the callbacks that SMS providers name for replies, but that are not configured.
+    def _check_replies_callbacks(self, channel: ChannelSettings, known: Container[str]) -> None:
+        """Reports the callbacks that providers name for replies, but that are not configured.
 
-        A missing callback is no error of the channel, so that SMS and STOP go on working.
+        A missing callback is no error of the channel, so that sending and STOP go on working.
         """
         path = self.root / CALLBACKS_FILE
-        if self.for_application or path in self.problems or not isinstance(sms, SmsSettings):
+        if self.for_application or path in self.problems or not isinstance(channel, PhoneSettings):
             return
-        for provider, name in sms.replies_callbacks.items():
+        for provider, name in channel.replies_callbacks.items():
             if name not in known and name != self.draft_callback:
                 problem = f"is missing, but is the replies_callback of the provider {provider}"
                 self._add_problem(path, f"{name}: {problem}")
-        for each in sms.providers:
+        for each in channel.providers:
             for name in each.replies_routed_to if isinstance(each, ProfileProvider) else ():
                 if name not in known and name != self.draft_callback:
                     problem = f"is missing, but is in replies_routed_to of the provider {each.name}"
@@ -447,7 +455,7 @@ class _Loader:
     def _check_providers(self, path: Path, channel: ChannelSettings) -> None:
         kinds = CHANNEL_SPECS[path.stem].provider_types
         # A text that may have arrived is sent again only if the gateway recognises the repeat.
-        resends_texts = path.stem == "sms" and channel.send.unknown == "resend"
+        resends_texts = has_phone_numbers(path.stem) and channel.send.unknown == "resend"
         for number, provider in enumerate(channel.providers):
             if provider.type not in kinds:
                 names = " or ".join(map(repr, kinds))
@@ -459,8 +467,11 @@ class _Loader:
             ):
                 names = ", ".join(provider.profile.channels)
                 self._add_problem(path, f"providers.{number}.profile: is for channel {names}")
-            elif provider.countries and path.stem != "sms":
-                self._add_problem(path, f"providers.{number}.countries: is for channel sms only")
+            elif provider.countries and not has_phone_numbers(path.stem):
+                names = " or ".join(PHONE_CHANNELS)
+                self._add_problem(
+                    path, f"providers.{number}.countries: is for channel {names} only"
+                )
             elif resends_texts and not getattr(provider, "takes_idempotency_key", False):
                 problem = f"resend needs a provider with takes_idempotency_key, not {provider.name}"
                 self._add_problem(path, f"send.unknown: {problem}")

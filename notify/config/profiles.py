@@ -20,7 +20,7 @@ from notify.config.provider_templates import TEMPLATE_PLACEHOLDERS, TemplateSpec
 from notify.config.proxy_hosts import is_listed
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import Duration, Strict, Whole
-from notify.core.channels import ChannelName
+from notify.core.channels import PHONE_CHANNELS, ChannelName
 from notify.core.outcomes import PROVIDER_FAULTS, FaultScope, Reason, usual_fault
 from notify.core.receipts import ReceiptState
 
@@ -579,6 +579,13 @@ class ReceiptSpec(Strict):
         return self
 
 
+class MarketingSpec(Strict):
+    """The events with which a vendor reports that a recipient stops or resumes marketing."""
+
+    stop: tuple[EventValues, ...] = ()
+    resume: tuple[EventValues, ...] = ()
+
+
 class ReplySpec(Strict):
     """Where a recipient's reply is in an event. Format and signature are those of the receipts."""
 
@@ -586,6 +593,10 @@ class ReplySpec(Strict):
     # An event is a reply if it has these values, and a text or media.
     when: dict[str, Scalar] = Field(default_factory=dict)
     sender: Paths = Field(min_length=1)
+    # What precedes every number. A sender without it has written through another service.
+    number_prefix: str = ""
+    # The vendor's id of a sender whose number it withholds.
+    user_id: Paths = ()
     # The sender's country code, if it has a field of its own.
     country_code: Paths = ()
     to: Paths = ()
@@ -622,6 +633,10 @@ class ReplySpec(Strict):
     ignored: tuple[EventValues, ...] = ()
     # Replies are read only for a provider with a replies_callback.
     needs_callback: bool = False
+    # The further channels for which an opt-out, and its end, are stored.
+    also_for: tuple[ChannelName, ...] = ()
+    # Set if recipients can opt out of marketing alone, by these events or the site's keywords.
+    marketing: MarketingSpec | None = None
     # The response at the provider's URL, instead of receipts.answer.
     xml_answer: str = ""
 
@@ -707,16 +722,18 @@ class Profile(Strict):
     receipts: ReceiptSpec | None = None
     replies: ReplySpec | None = None
 
-    @field_validator("receipts", mode="before")
+    @field_validator("template", "request", "answers", "receipts", "replies", mode="before")
     @classmethod
-    def _inherit_receipts(cls, table: Any) -> Any:
-        """With ``like``, the table starts from that of a built-in profile for mail servers."""
-        if not isinstance(table, dict) or "like" not in table:
-            return table
-        own = dict(table)
-        if (name := own.pop("like")) not in (names := sorted(_mail_names())):
-            raise ValueError(f"like: must be one of {', '.join(names)}")
-        return _read_mail_profile(name)["receipts"] | own
+    def _inherit(cls, table: Any, info: ValidationInfo) -> Any:
+        """With ``like``, a table starts from the same table of a built-in profile."""
+        while isinstance(table, dict) and "like" in table:
+            own = dict(table)
+            name, key = own.pop("like"), info.field_name
+            inherited = tomllib.loads(shipped_text(str(name)) or "").get(key or "")
+            if inherited is None:
+                raise ValueError(f"like: must be the name of a built-in profile that has [{key}]")
+            table = inherited | own
+        return table
 
     @field_validator("suggested_limits")
     @classmethod
@@ -828,8 +845,10 @@ class Profile(Strict):
     def _check_replies(self) -> Self:
         if self.replies is not None and self.receipts is None:
             raise ValueError("replies: needs [receipts], whose URL, format and signature it uses")
-        if self.replies is not None and self.channels != ("sms",):
-            raise ValueError('replies: needs channels = ["sms"]')
+        if self.replies is not None and {*self.channels, *self.replies.also_for} - {
+            *PHONE_CHANNELS
+        }:
+            raise ValueError(f"replies: is only for the channels {' and '.join(PHONE_CHANNELS)}")
         has_fields = self.receipts is not None and self.receipts.format in ("form", "query")
         if self.replies is not None and self.replies.charset and not has_fields:
             raise ValueError("replies.charset: needs the format form or query")

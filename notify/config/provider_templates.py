@@ -1,13 +1,14 @@
 """Templates that are stored at a provider, and which of them a notification is sent with. Pure."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Annotated, Any, Literal, Self, get_args
 
 from pydantic import Field, field_validator, model_validator
 
+from notify.config.languages import matches
 from notify.config.types import Strict, Whole
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend, Reason
@@ -19,12 +20,16 @@ PART_PLACEHOLDERS = frozenset(
     | {f"buttons.{each}" for each in get_args(_ButtonType)}
 )
 TEMPLATE_PLACEHOLDERS = PART_PLACEHOLDERS.union(
-    {"template", "template_language", "variables", "variable_list"}
+    {"template", "template_language", "variables", "variable_list", "message_type", "free_text"}
 )
+FREE_TEXT = {"message_type": "text", "free_text": True}
+"""The values of those placeholders for a message that has no template."""
 _WHITE_SPACE = re.compile(r"\s+")
 _NOT_ON_ONE_LINE = re.compile(r"[\t-\r\x85\u2028\u2029]| {4}")
 TemplateName = Annotated[str, Field(pattern=f"^{TEMPLATE_NAME.pattern}$")]
 _VariableName = Annotated[str, Field(pattern=f"^{VARIABLE_NAME.pattern}$")]
+_Language = Annotated[str, Field(pattern=f"^{LANGUAGE.pattern}$")]
+_LimitedPart = Literal["body", "header", "code", "copy_code"]
 
 
 class TemplateSpec(Strict):
@@ -38,6 +43,33 @@ class TemplateSpec(Strict):
     refuses_empty: bool = False
     # What the provider writes between a language and its region.
     language_separator: Literal["_", "-"] | None = None
+    # The provider's language codes. Another code becomes the nearest of them, such as de for de-DE.
+    languages: tuple[_Language, ...] = ()
+    # A notification without a template is sent as text.
+    free_text: bool = False
+    # The provider fills a missing variable with a sample. So it gets only the templates whose
+    # entries list their variables.
+    fills_gaps: bool = False
+    # The most characters in all values of the body, in a text header, a login code or a coupon.
+    max_characters: dict[_LimitedPart, Whole] = Field(default_factory=dict)
+
+    def problem_with(self, alias: "TemplateAlias", *, has_parts: bool) -> str | None:
+        """Why an entry does not fit a profile whose request has, or lacks, header and buttons."""
+        if not self.fills_gaps:
+            unused = alias.has_parts and not has_parts
+            return "header, buttons and authentication are not used" if unused else None
+        if alias.part_variables and not has_parts:
+            return "list all values in variables, because header and buttons are not used"
+        if not (alias.authentication or "variables" in alias.model_fields_set):
+            return "variables, which may be [], or authentication is required"
+        return None
+
+    def check_size(self, part: _LimitedPart, *values: str) -> None:
+        """Raises ``CannotSend`` if the values are too long for that part of a template."""
+        size, limit = sum(map(len, values)), self.max_characters.get(part)
+        if limit is not None and size > limit:
+            problem = f"takes {limit} characters for a template's {part}, not {size}"
+            raise CannotSend(Reason.UNSUPPORTED, problem)
 
     def cleaned(self, values: Mapping[str, str]) -> Mapping[str, str]:
         """The values as the provider takes them. Raises ``EmptyValues``."""
@@ -51,9 +83,20 @@ class TemplateSpec(Strict):
         """A language code as the provider writes it, such as pt_BR for pt-br."""
         if language is None or self.language_separator is None:
             return language
+        if nearest := _nearest(language, self.languages):
+            return nearest
         first, *rest = re.split("[_-]", language)
         regions = (each.upper() if len(each) == 2 else each for each in rest)
         return self.language_separator.join([first.lower(), *regions])
+
+
+def _nearest(language: str, available: Collection[str]) -> str | None:
+    """The best of these codes for a reader of the language, or None if they can read none."""
+    if language in available:
+        return language
+    codes = {each.replace("_", "-"): each for each in available}
+    found = matches(language.replace("_", "-"), codes) if codes else []
+    return codes[found[0]] if found else None
 
 
 def _on_one_line(space: re.Match[str]) -> str:
@@ -109,12 +152,16 @@ class TemplateButton(_TemplatePart):
 class TemplateAlias(Strict):
     """What a name in ``provider_template`` means at one provider."""
 
-    id: TemplateName
-    """The template's id at the provider. A string instead of the table sets only this key."""
+    id: TemplateName | None = None
+    """The template's id at the provider, unless languages has the ids. A string instead of the
+    table sets only this key."""
+    languages: dict[_Language, TemplateName] = Field(default_factory=dict)
+    """The languages in which the template is approved: a list, or a table with the id of each.
+    Notify chooses the nearest, and refuses a language that has none."""
     variables: tuple[_VariableName, ...] = ()
     """The names of the template's variables, in order. With them, named values can be sent to a
     provider that numbers its variables, and the reverse."""
-    language: Annotated[str, Field(pattern=f"^{LANGUAGE.pattern}$")] | None = None
+    language: _Language | None = None
     """The template's language, if the notification has no provider_language."""
     named: bool | None = None
     """For WhatsApp: whether the template has variables such as {{name}}, instead of {{1}}. By
@@ -129,6 +176,10 @@ class TemplateAlias(Strict):
     @model_validator(mode="before")
     @classmethod
     def _expand_shorthand(cls, value: Any) -> Any:
+        if isinstance(value, dict) and isinstance(languages := value.get("languages"), list):
+            if "id" not in value:
+                raise ValueError("id: is required, unless languages is a table of ids")
+            return value | {"languages": dict.fromkeys(map(str, languages), value["id"])}
         return {"id": value} if isinstance(value, str) else value
 
     @field_validator("buttons")
@@ -144,6 +195,10 @@ class TemplateAlias(Strict):
 
     @model_validator(mode="after")
     def _check(self) -> Self:
+        if self.id is None and not self.languages:
+            raise ValueError("id: is required, unless languages is a table of ids")
+        if self.language and self.languages and self.language not in self.languages:
+            raise ValueError("language: must be one of languages")
         if self.authentication and (self.part_variables or self.named or self.variables[1:]):
             raise ValueError(
                 "authentication: such a template takes only the code; remove header, buttons and"
@@ -177,6 +232,7 @@ class ChosenTemplate:
     def placeholders(self) -> dict[str, Any]:
         """The values of the ``TEMPLATE_PLACEHOLDERS``."""
         return {
+            "message_type": "template",
             "template": self.id,
             "template_language": self.language,
             "variables": dict(self.variables) or None,
@@ -197,13 +253,15 @@ def choose_template(
     ``language``. Raises ``CannotSend`` if the provider has neither.
     """
     name, language = notification.provider_template, values.get("language")
-    if name is not None and (name in aliases or spec.pattern.fullmatch(name)):
+    if name and (name in aliases or (spec.pattern.fullmatch(name) and not spec.fills_gaps)):
         alias = aliases.get(name) or TemplateAlias.model_construct(id=name)
-        language = notification.provider_language or alias.language or language
-        return _fill(alias, spec, notification.provider_variables, language)
+        translation = _translation(alias, spec, notification.provider_language, language)
+        return _fill(alias, spec, notification.provider_variables, *translation)
     if notification.body and (default := values.get("template")):
         if default in aliases and (alias := aliases[default]).authentication:
-            chosen = _fill(alias, spec, {"1": notification.body}, alias.language or language)
+            chosen = _fill(
+                alias, spec, {"1": notification.body}, *_translation(alias, spec, None, language)
+            )
             return replace(chosen, is_default=True)
         variables = spec.cleaned({values.get("parameter") or "1": notification.body})
         return ChosenTemplate(
@@ -213,29 +271,56 @@ def choose_template(
     raise CannotSend(Reason.UNSUPPORTED, cause)
 
 
+def _translation(
+    alias: TemplateAlias, spec: TemplateSpec, requested: str | None, usual: str | None
+) -> tuple[str, str | None]:
+    """Returns the id and the language to send. ``usual`` is the provider's default language.
+
+    Raises ``CannotSend`` if the template is not approved in the requested language.
+    """
+    wanted = requested or alias.language or usual
+    if not (approved := alias.languages):
+        return alias.id or "", spec.spelled(wanted)
+    language = _nearest(wanted, approved) if wanted else None
+    if language is None and requested:
+        problem = f"has the template in {', '.join(approved)}, but not in {requested}"
+        raise CannotSend(Reason.UNSUPPORTED, problem)
+    language = language or next(iter(approved))
+    return approved[language], spec.spelled(language)
+
+
 def _fill(
-    alias: TemplateAlias, spec: TemplateSpec, given: Mapping[str, str], language: str | None
+    alias: TemplateAlias,
+    spec: TemplateSpec,
+    given: Mapping[str, str],
+    id: str,
+    language: str | None,
 ) -> ChosenTemplate:
     """Distributes the values among body, header and buttons. Raises ``CannotSend``."""
-    chosen = partial(ChosenTemplate, id=alias.id, language=spec.spelled(language))
+    chosen = partial(ChosenTemplate, id=id, language=language)
     if alias.authentication:
         name = _code_variable(alias, given)
         code = spec.cleaned({name: given[name]})[name]
+        spec.check_size("code", code)
         return chosen(variables={"1": code}, parts={"buttons.url": [{"index": 0, "value": code}]})
     form = spec.variables
     if form == "either" and alias.named is not None:
         form = "named" if alias.named else "numbered"
     body, by_name = _split(spec.cleaned(given), alias)
+    spec.check_size("body", *body.values())
     parts: dict[str, Any] = {}
     if (header := alias.header) and header.type == "text":
         named = form == "named" or (
             form == "either" and not (alias.variables or is_numbered(given))
         )
+        spec.check_size("header", by_name[header.variable])
         parts["header.text"] = {header.variable if named else "1": by_name[header.variable]}
     elif header:
         parts["header.link"] = by_name[header.variable]
         parts |= {"header.type": header.type, "header.filename": header.filename}
     for button in alias.buttons:
+        if button.type == "copy_code":
+            spec.check_size("copy_code", by_name[button.variable])
         item = {"index": button.index, "value": by_name[button.variable]}
         parts.setdefault(f"buttons.{button.type}", []).append(item)
     return chosen(variables=_convert(body, form, alias.variables), parts=parts)

@@ -16,7 +16,8 @@ from notify.config.purposes import WITHOUT_PURPOSES, describe_lists
 from notify.config.settings import Settings
 from notify.config.types import is_loopback
 from notify.config.vendor_accounts import account_warnings
-from notify.core.channels import CHANNELS
+from notify.core.channels import CHANNELS, PHONE_CHANNELS
+from notify.core.sandbox import SANDBOX_SERVICES
 
 TLS_PORTS: Final = (465, 2465)
 """The ports on which a mail server expects TLS before its greeting."""
@@ -27,9 +28,12 @@ _READING_PORTS: Final = (110, 143, 993, 995)
 _MICROSOFT: Final = ("smtp.office365.com", "outlook.office365.com", "smtp-mail.outlook.com")
 _WITH_CHOICE: Final = tuple(each for each in CHANNELS if each not in WITHOUT_PURPOSES)
 _CHANNELS_OF_KEYS: Final = {
-    **dict.fromkeys(("templates", "replies_callback", "replies_routed_to", "stop_scope"), ("sms",)),
+    **dict.fromkeys(
+        ("templates", "replies_callback", "replies_routed_to", "stop_scope"), PHONE_CHANNELS
+    ),
     **dict.fromkeys(("senders", "ignores"), ("email",)),
-    **dict.fromkeys(("match", "sandbox"), ("webhook", "push")),
+    "match": ("webhook", "push"),
+    "sandbox": ("webhook", *SANDBOX_SERVICES),
     **dict.fromkeys(("weight", "categories", "applications"), _WITH_CHOICE),
 }
 

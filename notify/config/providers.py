@@ -74,6 +74,7 @@ from notify.core.endpoints import ENDPOINTS_PROVIDER, SIGNED, new_secret
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE, Notification
 from notify.core.outcomes import CannotSend
 from notify.core.placeholders import ENDPOINT_HOST
+from notify.core.sandbox import SANDBOX_SERVICES
 
 _LOCAL_CONTACT = re.compile(
     r"(?i)(?:@|://)(?:[^./:?]*|127[0-9.]+|[^/:?]*\.(?:localhost|local|internal))(?:[/:?]|$)"
@@ -127,8 +128,8 @@ class AnyProvider(Strict):
     """The provider's share of the traffic, relative to the other weights. Providers without a
     weight are standbys."""
     countries: tuple[CountryCode, ...] | None = Field(default=None, min_length=1)
-    """For SMS: the country codes that the provider sends to, such as ["+86"]. Other numbers go to
-    the next provider. Without this key, it sends to all countries."""
+    """For SMS and WhatsApp: the country codes that the provider sends to, such as ["+86"]. Other
+    numbers go to the next provider. Without this key, it sends to all countries."""
     senders: SenderPatterns | None = None
     """For email: the senders that the provider accepts besides its own, written like
     senders.allowed. An email from another sender goes to the next provider. Without this key, it
@@ -290,19 +291,19 @@ class ProfileProvider(AnyProvider):
     """Additions and overrides for how the profile reads responses."""
     text: ProviderText = ProviderText()
     templates: dict[TemplateName, TemplateAlias] = Field(default_factory=dict)
-    """For SMS: names that notifications can use as provider_template, each with this provider's
-    template. With them, one name works at several providers."""
+    """For SMS and WhatsApp: names that notifications can use as provider_template, each with this
+    provider's template. With them, one name works at several providers."""
     ignores: tuple[IgnorableFeature, ...] = ()
     """For email: what may be dropped if the profile cannot carry it, such as ["unsubscribe"] for a
     provider that adds its own link. Otherwise such an email goes to the next provider."""
     receipts_topics: tuple[TopicArn, ...] = ()
     """The ARNs of the Amazon SNS topics from which receipts are accepted."""
     replies_callback: str | None = None
-    """For SMS: the name in callbacks.toml that gets every reply, as the event "sms.received".
-    Without it, no reply's text is stored."""
+    """For SMS and WhatsApp: the name in callbacks.toml that gets every reply, as the event
+    "sms.received" or "whatsapp.received". Without it, no reply's text is stored."""
     replies_routed_to: tuple[str, ...] = ()
-    """For SMS: names in callbacks.toml. Each gets the replies to the SMS that named it, and
-    replies_callback gets only the others."""
+    """For SMS and WhatsApp: names in callbacks.toml. Each gets the replies to the messages that
+    named it, and replies_callback gets only the others."""
     click_tracking: bool = True
     """For an email API: false keeps the vendor from rewriting links. With true, the account's
     setting at the vendor applies."""
@@ -318,9 +319,9 @@ class ProfileProvider(AnyProvider):
     schemes: tuple[Literal["https", "http"], ...] = Field(default=("https", "http"), min_length=1)
     """The schemes allowed in recipient URLs."""
     sandbox: HttpUrl | None = None
-    """For development: the URL of a sandbox that receives the webhooks and push notifications for
-    other machines. A push provider then needs no secrets. "notify up" sets it for every webhook
-    provider, with NOTIFY_WEBHOOK_SANDBOX."""
+    """For development: the URL of a sandbox that receives the webhooks, push notifications and
+    WhatsApp messages for other machines. A provider of the last two then needs no secrets. "notify
+    up" sets it for every webhook provider, with NOTIFY_WEBHOOK_SANDBOX."""
     # May contain a password.
     proxy: ProxyUrl = Field(default=None, repr=False)
     """An HTTP proxy, optionally with a user and password."""
@@ -376,7 +377,7 @@ class ProfileProvider(AnyProvider):
         yield from unknown_keys(given, profile.declared_keys)
         spared = ("values.key_id", "secrets.secret_file") if self.aws_role else ()
         for key, required in profile.declared_keys.items():
-            unused = key in spared or (self.is_push_sandbox and key.startswith("secrets."))
+            unused = key in spared or (self.has_sandbox_service and key.startswith("secrets."))
             if required and key not in given and not unused:
                 yield f"{key}: is required by the profile"
         for choice in profile.choices:
@@ -405,14 +406,17 @@ class ProfileProvider(AnyProvider):
             self._check_receipt_key(f"secrets.{self.receipt_spec.secret}_file")
         if self.receipts_topics and not (self.receipt_spec and self.receipt_spec.format == "sns"):
             raise ValueError(f"receipts_topics: is not used by the profile {self.profile.name}")
-        if self.templates and not self.takes_templates:
-            raise ValueError(f"templates: is not used by the profile {self.profile.name}")
+        return self
+
+    @model_validator(mode="after")
+    def _check_templates(self) -> Self:
+        spec, profile = self.profile.template, f"the profile {self.profile.name}"
+        has_parts = not self.placeholders.isdisjoint(PART_PLACEHOLDERS)
         for name, alias in self.templates.items():
-            if alias.has_parts and self.placeholders.isdisjoint(PART_PLACEHOLDERS):
-                raise ValueError(
-                    f"templates.{name}: header, buttons and authentication are not used by the"
-                    f" profile {self.profile.name}"
-                )
+            if spec is None:
+                raise ValueError(f"templates: is not used by {profile}")
+            if problem := spec.problem_with(alias, has_parts=has_parts):
+                raise ValueError(f"templates.{name}: {problem} by {profile}")
         return self
 
     @model_validator(mode="after")
@@ -508,9 +512,9 @@ class ProfileProvider(AnyProvider):
         return self.profile.request.to_recipient and self.url_file is None
 
     @cached_property
-    def is_push_sandbox(self) -> bool:
-        """Whether the sandbox stands in for a push service."""
-        return self.sandbox is not None and self.profile.channels == ("push",)
+    def has_sandbox_service(self) -> bool:
+        """Whether the sandbox stands in for a push service or for WhatsApp."""
+        return self.sandbox is not None and {*self.profile.channels} <= {*SANDBOX_SERVICES}
 
     def cannot_send(self, notification: Notification) -> str | None:
         for code in () if self.countries else self.profile.ambiguous_countries:
@@ -567,7 +571,7 @@ class ProfileProvider(AnyProvider):
     def template_for(self, notification: Notification) -> ChosenTemplate | None:
         """The template to send with, if the provider needs one. Raises ``CannotSend``."""
         spec = self.profile.template
-        if spec is None:
+        if spec is None or (spec.free_text and notification.provider_template is None):
             return None
         return choose_template(notification, spec, self.templates, self._values)
 

@@ -21,6 +21,7 @@ from notify.config.channels import (
     ChannelSettings,
     EmailSettings,
     EndpointSettings,
+    PhoneSettings,
     SmsSettings,
     TextSettings,
     WebhookSettings,
@@ -294,15 +295,22 @@ class SuppressionSettings(Strict):
         *("STOP", "STOPALL", "STOP ALL", "UNSUBSCRIBE", "CANCEL", "END"),
         *("QUIT", "REVOKE", "OPTOUT", "OPT OUT", "ARRET"),
     )
-    """An SMS reply that is one of these suppresses its sender. Case, accents and punctuation do not
+    """A reply that is one of these suppresses its sender. Case, accents and punctuation do not
     matter. Except for CANCEL and END, neither do courtesy, repetition and a signature."""
     start_words: tuple[_Keyword, ...] = ("START", "UNSTOP")
-    """An SMS reply that is one of these removes its sender's earlier opt-out."""
+    """A reply that is one of these removes its sender's earlier opt-out."""
+    marketing_stop_words: tuple[_Keyword, ...] = ("STOP PROMOTIONS",)
+    """A WhatsApp reply or button that is one of these stops only its sender's optional messages."""
+    marketing_resume_words: tuple[_Keyword, ...] = ("RESUME PROMOTIONS",)
+    """A WhatsApp reply or button that is one of these ends that opt-out."""
 
     @model_validator(mode="after")
     def _check_words(self) -> Self:
         if both := sorted({*self.stop_words} & {*self.start_words}):
             raise FieldProblem("start_words", f"{both[0]} is also in stop_words")
+        if both := sorted({*self.marketing_stop_words} & {*self.marketing_resume_words}):
+            problem = f"{both[0]} is also in marketing_stop_words"
+            raise FieldProblem("marketing_resume_words", problem)
         return self
 
 
@@ -485,8 +493,12 @@ class Settings(OldSettings):
     @property
     def forwards_replies(self) -> bool:
         """Whether a provider has a ``replies_callback``."""
-        sms = self.channels.get("sms")
-        return isinstance(sms, SmsSettings) and bool(sms.replies_callbacks)
+        return any(each.replies_callbacks for each in self.phone_channels.values())
+
+    @property
+    def phone_channels(self) -> dict[str, PhoneSettings]:
+        """The configured channels whose recipients are phone numbers."""
+        return {n: each for n, each in self.channels.items() if isinstance(each, PhoneSettings)}
 
     @property
     def keeps_content(self) -> bool:

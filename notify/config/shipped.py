@@ -19,6 +19,7 @@ _CONTENTS: Final = (
     "callbacks.toml",
     "categories.toml",
     "channels",
+    "examples",
     "providers",
     "schedules",
     "templates",

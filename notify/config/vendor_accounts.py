@@ -6,6 +6,7 @@ from itertools import combinations
 from notify.config.profiles import RECEIPT_URL
 from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider
 from notify.config.settings import Settings
+from notify.core.channels import has_phone_numbers
 from notify.core.receipts import DeliveryReceipt
 
 
@@ -37,7 +38,7 @@ def account_warnings(settings: Settings) -> Iterator[str]:
     """Yields warnings of a ``vendor_account`` that is missing, or cannot have its effect."""
     for name, channel in settings.channels.items():
         lines = [*_ineffective(channel.providers)]
-        if name == "sms" and settings.receipts.url:
+        if has_phone_numbers(name) and settings.receipts.url:
             lines += _missing(channel.providers)
         yield from (f"channels/{name}.toml: {each}" for each in lines)
 

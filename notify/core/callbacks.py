@@ -64,7 +64,7 @@ def callback_for(record: NotificationRecord) -> Notification:
     data = {
         "id": record.id,
         "state": record.state.value,
-        "sequence": record.generation * 10 + _RANKS[record.state],
+        "sequence": record.generation * 10 + _RANKS[record.ranked_as],
         "at": record.changed_at.isoformat(),
         "channel": record.channel,
         "provider": record.provider,
@@ -166,7 +166,7 @@ def reply_callback_for(reply: ReplyText, answered: NotificationRecord | None) ->
         "in_reply_to": own.id if own else None,
         "labels": dict(own.labels) if own else {},
     }
-    webhook = _webhook(reply, event, f"sms.{RECEIVED}", reply.at, data)
+    webhook = _webhook(reply, event, f"{reply.channel}.{RECEIVED}", reply.at, data)
     labels = {**webhook.labels, REPLY_FROM_LABEL: reply.sender_key}
     labels[IN_REPLY_TO_LABEL] = answered.id if answered else ""
     webhook = webhook.evolve(labels=labels, created_at=reply.received_at)

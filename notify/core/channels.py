@@ -98,11 +98,19 @@ class ChannelSpec:
     provider_types: tuple[str, ...] = ("profile", "python")
     extras: tuple[str, ...] = ()
     """The optional fields that the channel uses, such as ``attachments`` and ``unsubscribe``."""
+    template_file: str = ""
+    """The file in a template that names a template stored at the provider, and its variables."""
     raw_payload: bool = False
     """Whether ``data`` is the whole payload. A template with data then renders nothing else, and a
     notification needs only some content field, which may be empty."""
     segmented: bool = False
     """Whether providers split a body into segments, and charge for each."""
+    delivery_prevails: bool = False
+    """Whether the receipt ``delivered`` outranks ``undelivered`` in either order, because each of
+    the recipient's devices reports on its own."""
+    needs_opt_in: bool = False
+    """Whether a person's address records their consent to the channel. Replacing the person then
+    changes that address only if it is given."""
     title: str = ""
     """The channel's display name. By default, pages show the capitalised name."""
     position: int = 100
@@ -127,6 +135,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         metrics_port=5,
         extras=PROVIDER_TEMPLATE_FIELDS,
         segmented=True,
+        template_file="sms.json",
         title="SMS",
         position=2,
     ),
@@ -145,7 +154,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("data", "body"),),
         metrics_port=9,
         raw_payload=True,
-        position=5,
+        position=6,
     ),
     # A run. Its template is a workflow, and ``data`` has the variables, which the worker renders.
     "person": ChannelSpec(
@@ -167,7 +176,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("body",),),
         metrics_port=14,
         extras=("collapse_key",),
-        position=3,
+        position=4,
     ),
     "inbox": ChannelSpec(
         recipient=PERSON_ID,
@@ -180,7 +189,19 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("body",),),
         metrics_port=16,
         provider_types=("built-in",),
-        position=4,
+        position=5,
+    ),
+    "whatsapp": ChannelSpec(
+        recipient=PHONE_NUMBER,
+        content={"body": "whatsapp.txt"},
+        required=(("body",),),
+        metrics_port=18,
+        extras=PROVIDER_TEMPLATE_FIELDS,
+        template_file="whatsapp.json",
+        delivery_prevails=True,
+        needs_opt_in=True,
+        title="WhatsApp",
+        position=3,
     ),
 }
 
@@ -198,6 +219,10 @@ ADDRESS_CHANNELS: Final = tuple(
     name for name in PREFERENCE_CHANNELS if CHANNEL_SPECS[name].recipient not in (DEVICE, PERSON_ID)
 )
 """The channels on which a person has one address. Push uses devices, and the inbox uses the id."""
+OPT_IN_CHANNELS: Final = tuple(name for name in CHANNELS if CHANNEL_SPECS[name].needs_opt_in)
+PHONE_CHANNELS: Final = tuple(
+    name for name, spec in CHANNEL_SPECS.items() if spec.recipient is PHONE_NUMBER
+)
 
 # For pydantic, which validates them. Type checkers cannot evaluate a computed Literal.
 if TYPE_CHECKING:
@@ -220,6 +245,15 @@ def recipient_kind(channel: str) -> RecipientKind | None:
 def has_segments(channel: str) -> bool:
     spec = CHANNEL_SPECS.get(channel)
     return spec is not None and spec.segmented
+
+
+def has_phone_numbers(channel: str) -> bool:
+    return channel in PHONE_CHANNELS
+
+
+def delivery_prevails(channel: str) -> bool:
+    spec = CHANNEL_SPECS.get(channel)
+    return spec is not None and spec.delivery_prevails
 
 
 def channel_title(channel: str) -> str:

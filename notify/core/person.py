@@ -10,6 +10,7 @@ from typing import Any, Final, Self
 from notify.core.channels import (
     ADDRESS_CHANNELS,
     DEVICE,
+    OPT_IN_CHANNELS,
     PERSON_ID,
     RECIPIENT_CHECKS,
     recipient_kind,
@@ -20,6 +21,8 @@ from notify.errors import InvalidNotification
 
 PERSON_FIELDS: Final = (*ADDRESS_CHANNELS, "language", "zone", "quiet")
 """The fields that say how and when a person is reached, apart from devices and preferences."""
+REPLACED_FIELDS: Final = tuple(name for name in PERSON_FIELDS if name not in OPT_IN_CHANNELS)
+"""Those that a person loses if they are stored again without them."""
 TO_FIELDS: Final = (*PERSON_FIELDS, "push")
 """The fields that a run's ``to`` may give in place of the stored values."""
 ALL_CHANNELS: Final = "*"

@@ -1,4 +1,4 @@
-"""The fields with which an SMS names a template that is stored at its provider.
+"""The fields with which a message to a phone names a template that is stored at its provider.
 
 Aliyun, Tencent and WhatsApp send only templates that they have approved. These are unrelated to
 Notify's own templates, which are rendered before a notification is published.

@@ -4,8 +4,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
-from typing import Any
+from typing import Any, Final
 
+from notify.core.channels import delivery_prevails
 from notify.core.copies import CopyRecord
 from notify.core.kinds import Kind, kind_from_labels
 
@@ -44,6 +45,9 @@ class State(StrEnum):
     """The notification was not sent, on purpose: the person opted out or was erased, or its step
     had ended. A digest is skipped if all its items were cancelled. With the reason `unreachable`,
     the address was no longer the person's, which counts as a failure."""
+
+
+_SWAPPED: Final = {State.DELIVERED: State.UNDELIVERED, State.UNDELIVERED: State.DELIVERED}
 
 
 class Result(StrEnum):
@@ -112,3 +116,13 @@ class NotificationRecord:
     @property
     def kind(self) -> Kind:
         return kind_from_labels(self.id, self.channel, self.labels)
+
+    @property
+    def ranked_as(self) -> State:
+        """The state whose place the record has in any order of states.
+
+        ``undelivered`` comes last, since an email can bounce after its delivery. On a channel where
+        a delivery prevails, the two change places.
+        """
+        swapped = _SWAPPED.get(self.state)
+        return swapped if swapped and delivery_prevails(self.channel) else self.state

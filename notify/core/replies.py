@@ -15,6 +15,8 @@ from notify.core.untrusted_json import read_json
 from notify.errors import MessageError
 
 VERSION: Final = 1
+_MARKETING_VERSION: Final = 2
+"""The archivers of 0.7 drop such a reply. They would take it for a STOP or a START."""
 REPLY_TYPE: Final = "notify.reply"
 """The AMQP type that tells a reply from a receipt."""
 _TEXT_TYPE: Final = "notify.reply-text"
@@ -22,7 +24,7 @@ _TEXT_TYPE: Final = "notify.reply-text"
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
 class Reply:
-    """An SMS reply that is a stop or start keyword. ``stop`` is false for a START.
+    """A reply that begins or ends an opt-out. ``stop`` is false for a START.
 
     ``identity`` is a hash that the vendor's repeats of this event share.
     """
@@ -34,6 +36,11 @@ class Reply:
     stop: bool
     at: datetime
     identity: str
+    # The messages of 0.7 lack the following fields.
+    marketing: bool = False
+    """Whether it stops or resumes only marketing."""
+    also_for: tuple[str, ...] = ()
+    """The further channels for which it is stored."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
@@ -75,8 +82,9 @@ _FIELD_TYPES: Final = {each: get_type_hints(each) for each in (Reply, ReplyText)
 def encode_reply(reply: Reply | ReplyText) -> Message:
     """Builds the message for the exchange ``notify.receipts``, or ``notify.replies``."""
     kind = REPLY_TYPE if isinstance(reply, Reply) else _TEXT_TYPE
+    version = _MARKETING_VERSION if isinstance(reply, Reply) and reply.marketing else VERSION
     return Message(
-        body=json.dumps({"v": VERSION, **asdict(reply)}, default=datetime.isoformat).encode(),
+        body=json.dumps({"v": version, **asdict(reply)}, default=datetime.isoformat).encode(),
         headers={},
         properties={"content_type": CONTENT_TYPE, "delivery_mode": 2, "type": kind},
         routing_key=f"{reply.channel}.{reply.provider}",
@@ -109,7 +117,9 @@ def _decode(body: bytes, cls: type[_Value]) -> _Value:
                 raise TypeError
             if kind is str and name != "text" and not values[name].isprintable():
                 raise ValueError
-        if values["v"] != VERSION or values["channel"] not in CHANNELS:
+        version = _MARKETING_VERSION if values.get("marketing") else VERSION
+        channels = {values["channel"], *values.get("also_for", ())}
+        if values["v"] != version or not channels.issubset(CHANNELS):
             raise ValueError
         return cls(**{name: values[name] for name in types})
     except (KeyError, OverflowError, TypeError, ValueError):

@@ -4,6 +4,8 @@ import re
 from collections.abc import Container
 from typing import Final
 
+SANDBOX_SERVICES: Final = ("push", "whatsapp")
+"""The channels whose vendors the sandbox plays in their own formats."""
 DIVERTED: Final = "sandbox:"
 """The prefix of the provider's id for a request that the setting ``sandbox`` has diverted."""
 _SANDBOX_ID: Final = re.compile(r"(?:sms|email)-[0-9]{6,}")

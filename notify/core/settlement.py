@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
+from notify.core.channels import delivery_prevails, has_phone_numbers
 from notify.core.copies import CopyRecord
 from notify.core.labels import InternalLabels
 from notify.core.outcomes import PARTLY_ACCEPTED, Reason
@@ -61,9 +62,10 @@ def provider_meant(
 def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> NotificationRecord:
     """Returns the record after these receipts of its generation, whatever their order and repeats.
 
-    The final state that came first stays, except that an email can bounce after it was delivered.
-    Every provider that was tried can prove a delivery, even one that answered with an error. Only
-    the one that had the notification in the end can deny it.
+    The final state that came first stays, except that an email can bounce after it was delivered,
+    and that on some channels a delivery prevails. Every provider that was tried can prove a
+    delivery, even one that answered with an error. Only the one that had the notification in the
+    end can deny it.
 
     A long SMS is delivered when all its parts are, so ``receipts`` must include the earlier
     receipts of its parts. If their number is unknown, the first part counts until another fails.
@@ -75,6 +77,7 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
         if receipt.state is ReceiptState.DELIVERED:
             arrived[receipt.provider].add(receipt.part)
             counts = record.state not in (State.DELIVERED, State.UNDELIVERED)
+            counts |= record.state is State.UNDELIVERED and delivery_prevails(record.channel)
             counts &= not receipt.part or len(arrived[receipt.provider]) >= (parts or 1)
             counts &= not (receipt.part and _was_partly_accepted(record, receipt.provider))
             reason, code = None, None
@@ -172,9 +175,9 @@ def whom_to_suppress(
 
 
 def is_complaint(receipt: DeliveryReceipt) -> bool:
-    """Whether a receipt reports spam. An unsubscribe and an SMS's STOP are no complaints."""
+    """Whether a receipt reports spam. An unsubscribe and a phone's STOP are no complaints."""
     opted_out = receipt.state is ReceiptState.OPTED_OUT
-    return opted_out and not receipt.unsubscribe and receipt.channel != "sms"
+    return opted_out and not receipt.unsubscribe and not has_phone_numbers(receipt.channel)
 
 
 def contradicts(receipt: DeliveryReceipt, state: State) -> bool:

@@ -16,12 +16,14 @@ from enum import StrEnum
 from typing import Final, Literal, cast
 from urllib.parse import quote, unquote
 
-from notify.core.channels import PHONE_NUMBER, recipient_kind
+from notify.core.channels import has_phone_numbers
 from notify.core.times import instant, micros
 
 CAUSE_PREFIX: Final = "cause:"
 OPTED_OUT: Final = "opted_out"
 """The reason of a suppression after a STOP, a complaint or an unsubscribe event."""
+NO_MARKETING: Final = "no_marketing"
+"""The reason of a suppression after an opt-out of WhatsApp's marketing messages."""
 IMPORT: Final = "import"
 """The source of an imported row that names none, and the origin of every imported cause."""
 EARLIER: Final = "earlier"
@@ -54,6 +56,8 @@ class CauseKind(StrEnum):
 
     STOP = "stop"
     """Any opt-out of a phone number that START can lift."""
+    MARKETING = "marketing"
+    """An opt-out of WhatsApp's marketing messages, which START does not lift."""
     COMPLAINT = "complaint"
     UNSUBSCRIBE = "unsubscribe"
     BOUNCE = "bounce"
@@ -62,7 +66,7 @@ class CauseKind(StrEnum):
     """An operator, an application or a file has given another reason."""
 
 
-_PROTECTED: Final = (CauseKind.STOP, CauseKind.COMPLAINT)
+_PROTECTED: Final = (CauseKind.STOP, CauseKind.MARKETING, CauseKind.COMPLAINT)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -93,12 +97,13 @@ class SuppressionCause:
         """Whether it is a STOP or a complaint, which only an operator or the recipient lifts."""
         return self.kind in _PROTECTED
 
+    @property
+    def is_earlier_stop(self) -> bool:
+        """Whether it is a STOP that 0.7 or an earlier release has stored."""
+        return self.kind is CauseKind.STOP and self.origin == EARLIER
+
     def __str__(self) -> str:
         return f"{self.reason} ({self.source}, {self.scope})"
-
-
-def has_phone_numbers(channel: str) -> bool:
-    return recipient_kind(channel) is PHONE_NUMBER
 
 
 def has_scopes(channel: str) -> bool:
@@ -151,7 +156,9 @@ def new_cause(
     """Returns the cause that these notes describe. A STOP's or complaint's time defaults to
     ``since``, and any other cause has none."""
     opted_out = is_opt_out(reason, source, comment)
-    if opted_out and has_phone_numbers(channel):
+    if reason == NO_MARKETING and has_phone_numbers(channel):
+        kind = CauseKind.MARKETING
+    elif opted_out and has_phone_numbers(channel):
         kind = CauseKind.STOP
     elif opted_out and scope == "all":
         kind = CauseKind.COMPLAINT

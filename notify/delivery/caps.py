@@ -1,10 +1,11 @@
-"""Applies the caps on SMS for each country or prefix, which limit the cost of SMS pumping."""
+"""Applies a channel's caps for each country or prefix, which limit the cost of SMS pumping."""
 
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
 from notify.config.caps import DestinationCap
+from notify.core.channels import channel_title
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.core.times import duration_text
@@ -14,14 +15,14 @@ from notify.recipients import canonical, country_of, load_numbering_plans
 
 
 class Capped(PermanentFailure):
-    """The failure of an SMS whose destination has reached a cap.
+    """The failure of a message whose destination has reached a cap.
 
     The detail names no block of numbers, which may be most of a number.
     """
 
-    def __init__(self, cap: DestinationCap, group: str, country: str) -> None:
-        where = f"a block of numbers in {country}" if cap.digits else group
-        limit = f"{cap.messages} SMS per {duration_text(cap.per)}"
+    def __init__(self, cap: DestinationCap, window: CapWindow, country: str) -> None:
+        where = f"a block of numbers in {country}" if cap.digits else window.group
+        limit = f"{cap.messages} {channel_title(window.channel)} per {duration_text(cap.per)}"
         super().__init__(Reason.CAPPED, f"the cap of {limit} for {where} is reached")
         self.country = country
 
@@ -34,7 +35,7 @@ class Counted(NamedTuple):
 
 
 class DestinationCaps:
-    """Counts each SMS before it reserves anything of a provider's limits. Thread-safe."""
+    """Counts each message before it reserves anything of a provider's limits. Thread-safe."""
 
     def __init__(self, limits: Limits, caps: Sequence[DestinationCap]) -> None:
         self._limits = limits
@@ -46,7 +47,7 @@ class DestinationCaps:
         return bool(self._caps)
 
     def take(self, notification: Notification, suppression_key: str) -> Counted | None:
-        """Counts an SMS in all of its windows, or in none.
+        """Counts a message in all of its windows, or in none.
 
         A suppressed recipient is not counted. Raises ``Capped`` and ``LedgerUnavailable``.
         """
@@ -55,27 +56,28 @@ class DestinationCaps:
             return None
         full, counted = self._limits.count_in(list(caps), notification.id, unless=suppression_key)
         if full:
-            raise Capped(caps[full], full.group, country)
+            raise Capped(caps[full], full, country)
         return Counted(notification.id, counted) if counted else None
 
     def give_back(self, counted: Counted | None) -> None:
-        """Takes back the count of an SMS that was not sent after all. Never raises."""
+        """Takes back the count of a message that was not sent after all. Never raises."""
         if counted is not None:
             with suppress(LedgerUnavailable):
                 self._limits.uncount(counted.windows, counted.id)
 
     def uncount(self, notification: Notification) -> None:
-        """Takes an SMS out of its windows, whichever attempt has counted it. Never raises."""
+        """Takes a message out of its windows, whichever attempt has counted it. Never raises."""
         _, caps = self._windows(notification)
         if caps:
             self.give_back(Counted(notification.id, [*caps]))
 
     def _windows(self, notification: Notification) -> tuple[str, dict[CapWindow, DestinationCap]]:
-        """Returns an SMS's country, and the windows in which it counts, each with its cap."""
-        number = canonical(notification.channel, notification.recipient)
+        """Returns a message's country, and the windows in which it counts, each with its cap."""
+        channel = notification.channel
+        number = canonical(channel, notification.recipient)
         country = country_of(number)
         caps = {
-            CapWindow(group, frozenset(cap.priorities), cap.per, cap.messages): cap
+            CapWindow(group, frozenset(cap.priorities), cap.per, cap.messages, channel): cap
             for cap in self._caps
             for group in cap.groups(number, country, notification.priority)
         }

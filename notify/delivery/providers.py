@@ -21,7 +21,7 @@ from dataclasses import replace
 from typing import Any, Final, NamedTuple, cast
 
 from notify.config import ChannelSettings
-from notify.config.channels import SmsSettings
+from notify.config.channels import PhoneSettings
 from notify.config.providers import CallbackProvider
 from notify.config.receipts import ReceiptScope, ReceiptSettings
 from notify.config.routing import capable
@@ -190,7 +190,7 @@ class Providers:
         self._configured = settings.providers
         self._email_apis = {each.name for each in settings.providers if each.is_email_api}
         self._throttle = settings.throttle
-        caps = settings.caps if isinstance(settings, SmsSettings) else ()
+        caps = settings.caps if isinstance(settings, PhoneSettings) else ()
         self._caps = DestinationCaps(self._limits, caps)
         self.health.adopt(settings.providers)
 

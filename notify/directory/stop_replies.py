@@ -1,19 +1,33 @@
-"""STOP and START by the purpose of the provider that got them. No I/O.
+"""STOP and START by the purpose of the provider that got them, and opt-outs of marketing. No I/O.
 
-``providers`` are always those of the suppression's channel.
+``providers`` are those of the channel on which the reply came.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
+from datetime import datetime
+from typing import Final
 
 from notify.config.providers import AnyProvider
 from notify.config.purposes import purpose_name
 from notify.config.routing import candidates
 from notify.core.notification import Notification
 from notify.core.replies import Reply
-from notify.core.suppression_causes import OPTED_OUT, CauseKind, SuppressionCause, new_cause
+from notify.core.suppression_causes import (
+    NO_MARKETING,
+    OPTED_OUT,
+    CauseKind,
+    SuppressionCause,
+    new_cause,
+)
 from notify.core.times import micros
 from notify.directory.suppression_edits import SuppressionEdit
+
+EARLIER_STOPS_OF: Final = {"whatsapp": "sms"}
+"""The channels that obey the STOPs which an earlier release has stored for another channel.
+
+Those releases sent WhatsApp through the channel sms, and did not store where a STOP arrived.
+"""
 
 
 def as_received(cause: SuppressionCause, providers: Sequence[AnyProvider]) -> SuppressionCause:
@@ -33,31 +47,59 @@ def start_marks(
     return [latest, f"{latest}:{purpose_name(found)}"] if found else [latest]
 
 
+def reply_marks(prefix: str, key: str, reply: Reply, providers: Sequence[AnyProvider]) -> list[str]:
+    """Returns the marks for ``carry_out``: that of the reply, and then those of its opposite."""
+    done = f"{prefix}:reply:{key}:{reply.identity}"
+    if reply.marketing:
+        return [done, f"{prefix}:reply:{key}:resume:{_account(reply.provider, providers)}"]
+    return [done, *start_marks(prefix, key, reply.provider, providers)]
+
+
 def is_outdated(cause: SuppressionCause, started: str | None) -> bool:
-    """Whether a cause is a STOP that was sent before the START with this mark."""
-    return cause.kind is CauseKind.STOP and int(started or 0) > (micros(cause.opted_out_at) or 0)
+    """Whether a cause is an opt-out that was sent before the START or resume with this mark."""
+    is_reply = cause.kind in (CauseKind.STOP, CauseKind.MARKETING)
+    return is_reply and int(started or 0) > (micros(cause.opted_out_at) or 0)
 
 
 def carry_out(reply: Reply, providers: Sequence[AnyProvider], edit: SuppressionEdit) -> bool:
-    """Applies a STOP or a START, and returns whether that changes anything.
-
-    The edit's marks are that of the reply, and then the ``start_marks``.
-    """
+    """Applies a reply to an edit with its ``reply_marks``; returns whether anything changes."""
     done, *starts = edit.marks
     if edit.marks[done]:
         return False
     edit.marks[done] = "1"
     if reply.stop:
         comment = f"replied {reply.keyword}"[:64]
-        notes = {"reason": OPTED_OUT, "source": reply.provider[:32], "comment": comment}
-        stop = new_cause(reply.channel, scope="all", since=edit.now, opted_out_at=reply.at, **notes)
+        stop = new_cause(
+            edit.channel,
+            reason=NO_MARKETING if reply.marketing else OPTED_OUT,
+            source=reply.provider[:32],
+            comment=comment,
+            scope="optional" if reply.marketing else "all",
+            since=edit.now,
+            opted_out_at=reply.at,
+        )
         if not is_outdated(stop, edit.marks[starts[-1]]):
             edit.add(as_received(stop, providers), reply.sender, comment)
         return bool(edit.changes)
     for each in starts:
         edit.marks[each] = str(max(micros(reply.at), int(edit.marks[each] or 0)))
     lifted = (each for each in edit.causes if _is_lifted_by(reply, each, providers))
-    return edit.lift(lifted, "recipient (START)")
+    return edit.lift(lifted, f"recipient ({'resume' if reply.marketing else 'START'})")
+
+
+def confine_earlier_stops(edit: SuppressionEdit, by: str, before: datetime | None) -> bool:
+    """Confines an earlier release's STOPs to their own channel, and returns whether there were any.
+
+    A STOP that was not sent ``before`` that time stays as it is.
+    """
+    earlier = [
+        each
+        for each in edit.causes
+        if each.is_earlier_stop and not (before and (each.opted_out_at or each.since) >= before)
+    ]
+    for each in earlier:
+        edit.add(replace(each, origin=""), edit.fields["recipient"], edit.fields["by"])
+    return edit.lift(earlier, by)
 
 
 def covers_own_message(
@@ -73,8 +115,12 @@ def covers_own_message(
 
 
 def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[AnyProvider]) -> bool:
-    if cause.kind is not CauseKind.STOP or not cause.opted_out_at or cause.opted_out_at >= start.at:
+    kind = CauseKind.MARKETING if start.marketing else CauseKind.STOP
+    if cause.kind is not kind or not cause.opted_out_at or cause.opted_out_at >= start.at:
         return False
+    if start.marketing:  # The person may have resumed only the messages of another business.
+        is_same = _account(cause.source, providers) == _account(start.provider, providers)
+        return is_same or (bool(providers) and _named(cause.source, providers) is None)
     if not cause.purpose or cause.source == start.provider:
         return True
     purpose, purposes = cause.purpose, {each.name: purpose_name(each) for each in providers}
@@ -82,6 +128,11 @@ def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[Any
         purpose = purposes.get(cause.source, "")
     # Without any provider, the channel's file is invalid, which says nothing about its purposes.
     return purposes.get(start.provider) == purpose if purpose else bool(providers)
+
+
+def _account(name: str, providers: Sequence[AnyProvider]) -> str:
+    found = _named(name, providers)
+    return (found and found.vendor_account) or name
 
 
 def _named(name: str, providers: Sequence[AnyProvider]) -> AnyProvider | None:

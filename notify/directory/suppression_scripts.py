@@ -63,6 +63,13 @@ return for_each_member(function(k)
 end)
 """)
 
+# The same for one recipient, with a third key: an entry on another channel. Returns the time of the
+# erasure, or "", and the fields of each entry.
+STANDING_ON_TWO: Final = Script("""
+local function fields(key) return redis.call('HGETALL', key) end
+return {redis.call('GET', KEYS[2]) or '', fields(KEYS[1]), fields(KEYS[3])}
+""")
+
 READ: Final = Script(
     _PRELUDE
     + _SEE

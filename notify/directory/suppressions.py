@@ -12,8 +12,8 @@ from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
-from itertools import islice
-from typing import Any, Final, Literal, NamedTuple, cast
+from itertools import islice, product
+from typing import Any, Final, Literal, NamedTuple, TypeVar, cast
 
 from notify.config import ChannelSettings, EndpointSettings
 from notify.config.providers import AnyProvider
@@ -32,9 +32,11 @@ from notify.core.required_email import is_required_email
 from notify.core.suppression_causes import (
     SuppressionCause,
     SuppressionScope,
+    entry_of,
     has_scopes,
     new_cause,
     read_causes,
+    with_causes,
 )
 from notify.core.times import instant
 from notify.directory import stop_replies
@@ -47,6 +49,7 @@ from notify.redis_client.connection import Command, Script, SharedRedis, transla
 
 # The reason for an endpoint that was given up after nothing but failures.
 ENDPOINT_FAILING: Final = "endpoint_failing"
+_T = TypeVar("_T")
 _PAGE: Final = 500
 _WEBHOOK: Final = "webhook"
 _EMAIL: Final = "email"
@@ -205,21 +208,46 @@ class SuppressionList:
             values = self._redis.client.hgetall(f"{self._suppressions}:{channel}:{key}")
         return self._read(channel, key, cast("dict[str, str]", values))
 
-    def get_command(
-        self, channel: str, recipient: str, stopping: Notification | None = None
-    ) -> Command[Suppression | None]:
-        """Like ``get``, as a command that can share a round trip.
-
-        With ``stopping``, the reply is None unless the suppression stops that notification.
-        """
+    def get_command(self, channel: str, recipient: str) -> Command[Suppression | None]:
+        """Like ``get``, as a command that can share a round trip."""
         name = hash_recipient(channel, recipient)
-
-        def parse(values: Mapping[str, str]) -> Suppression | None:
-            found = self._read(channel, name, values)
-            return None if found and stopping and not self.stops(found, stopping) else found
-
+        parse = partial(self._read, channel, name)
         key = f"{self._suppressions}:{channel}:{name}"
         return Command("HGETALL", key, parse=parse, read_only=True)
+
+    def in_force(self, recipients: Sequence[tuple[str, str]]) -> list[Suppression | None]:
+        """Like ``get_many``, including the STOPs that a channel takes over from another."""
+        commands = [
+            self._with_earlier_stops(channel, recipient, lambda found, _: found)
+            if channel in stop_replies.EARLIER_STOPS_OF
+            else self.get_command(channel, recipient)
+            for channel, recipient in recipients
+        ]
+        self._redis.execute(*commands)
+        return [command.reply for command in commands]
+
+    def _with_earlier_stops(
+        self, channel: str, recipient: str, result: Callable[[Suppression | None, str], _T]
+    ) -> Command[_T]:
+        """Reads a recipient's suppression, with the causes from ``EARLIER_STOPS_OF``.
+
+        ``result`` gets that, and the mark of the recipient's erasure.
+        """
+        other = stop_replies.EARLIER_STOPS_OF[channel]
+        name = hash_recipient(channel, recipient)
+
+        def parse(reply: Sequence[Any]) -> _T:
+            fields, theirs = map(_as_fields, reply[1:])
+            for cause in (each for each in read_causes(other, theirs) if each.is_earlier_stop):
+                fields = with_causes(channel, fields, entry_of(channel, cause, recipient, ""))
+            return result(self._read(channel, name, fields), reply[0])
+
+        keys = (
+            f"{self._suppressions}:{channel}:{name}",
+            mark_key(self._prefix, name),
+            f"{self._suppressions}:{other}:{hash_recipient(other, recipient)}",
+        )
+        return scripts.STANDING_ON_TWO.command(keys, (), parse, read_only=True)
 
     def status_command(
         self, recipient: str, notification: Notification
@@ -232,17 +260,24 @@ class SuppressionList:
         def parse(reply: Sequence[str]) -> RecipientStatus:
             if not reply:
                 return _UNHINDERED
-            found = self._read(channel, name, dict(zip(reply[1::2], reply[2::2], strict=True)))
-            erased_at = read_mark(reply[0])
-            return RecipientStatus(
-                found if found and self.stops(found, notification) else None,
-                erased_at is not None and notification.created_at <= erased_at,
-            )
+            found = self._read(channel, name, _as_fields(reply[1:]))
+            return self._status(notification, found, reply[0])
 
+        if channel in stop_replies.EARLIER_STOPS_OF:
+            return self._with_earlier_stops(channel, recipient, partial(self._status, notification))
         # The callback with a reply is erased with the number that has replied.
         sender = InternalLabels(notification.labels).reply_from if channel == _WEBHOOK else None
         keys = f"{self._suppressions}:{channel}:{name}", mark_key(self._prefix, sender or name)
         return scripts.STANDING.command(keys, (), parse, read_only=True)
+
+    def _status(
+        self, notification: Notification, found: Suppression | None, mark: str
+    ) -> RecipientStatus:
+        erased_at = read_mark(mark)
+        return RecipientStatus(
+            found if found and self.stops(found, notification) else None,
+            erased_at is not None and notification.created_at <= erased_at,
+        )
 
     def stopping(self, notification: Notification) -> Suppression | None:
         """Returns the suppression of the recipient, if it stops this notification."""
@@ -250,9 +285,9 @@ class SuppressionList:
 
     def stopping_many(self, notifications: Sequence[Notification]) -> list[Suppression | None]:
         """Like ``stopping``, in one round trip."""
-        commands = [self.get_command(each.channel, each.recipient, each) for each in notifications]
-        self._redis.execute(*commands)
-        return [command.reply for command in commands]
+        found = self.in_force([(each.channel, each.recipient) for each in notifications])
+        pairs = zip(found, notifications, strict=True)
+        return [each if each and self.stops(each, own) else None for each, own in pairs]
 
     def stops(self, suppression: Suppression, notification: Notification) -> bool:
         """Whether the notification is within the suppression's scope."""
@@ -385,16 +420,27 @@ class SuppressionList:
 
         Each form of the number gets its own entry, so that a send still needs only one lookup.
         """
-        channel, requests = reply.channel, []
-        for form in all_forms(channel, reply.sender):
+        providers, requests = self._providers(reply.channel), []
+        channels, forms = (reply.channel, *reply.also_for), all_forms(reply.channel, reply.sender)
+        for channel, form in product(channels, forms):
             name = hash_recipient(channel, form)
-            done = f"{self._prefix}:reply:{name}:{reply.identity}"
-            marks = done, *self._start_marks(channel, name, reply.provider)
-            of_form = replace(reply, sender=form)
-            decide = partial(stop_replies.carry_out, of_form, self._providers(channel))
+            marks = stop_replies.reply_marks(self._prefix, name, reply, providers)
+            decide = partial(stop_replies.carry_out, replace(reply, sender=form), providers)
             requests.append(EditRequest(channel, name, decide, marks))
-        changed = self.editor.run_many(requests)
-        return any(changed)
+        changed = any(self.editor.run_many(requests))
+        if not (reply.stop or reply.marketing):
+            changed |= self._end_earlier_stops(reply.channel, forms, "recipient (START)", reply.at)
+        return changed
+
+    def _end_earlier_stops(
+        self, channel: str, forms: Sequence[str], by: str, before: datetime | None = None
+    ) -> bool:
+        """Frees a channel from the STOPs that it takes over, which stay for their own channel."""
+        if (other := stop_replies.EARLIER_STOPS_OF.get(channel)) is None:
+            return False
+        decide = partial(stop_replies.confine_earlier_stops, by=by, before=before)
+        requests = [EditRequest(other, hash_recipient(other, each), decide) for each in forms]
+        return any(self.editor.run_many(requests))
 
     # What operators and applications do.
 
@@ -447,13 +493,14 @@ class SuppressionList:
 
         Returns False if there was none. Removing a mere failure ends no opt-out of another form.
         """
-        keys = [hash_recipient(channel, each) for each in all_forms(channel, recipient)]
+        forms = all_forms(channel, recipient)
+        keys = [hash_recipient(channel, each) for each in forms]
         if keys[1:] and (named := self.get_by_key(channel, keys[0])) and not named.protected:
             others = {key: self.get_by_key(channel, key) for key in keys[1:]}
             keys = [keys[0], *(key for key, each in others.items() if each and not each.protected)]
         clear = partial(SuppressionEdit.clear, by=by)
         removed = self.editor.run_many([EditRequest(channel, key, clear) for key in keys])
-        return any(removed)
+        return self._end_earlier_stops(channel, forms, by) or any(removed)
 
     def remove_unprotected(self, channel: str, key: str, *, by: str) -> _Removal:
         """Like ``remove``, by the hash. It leaves a STOP or a complaint, even a new one."""
@@ -591,6 +638,10 @@ class SuppressionList:
             opted_out_at=instant(values["locked"]) if "locked" in values else None,
             causes=tuple(causes),
         )
+
+
+def _as_fields(flat: Sequence[str]) -> dict[str, str]:
+    return dict(zip(flat[::2], flat[1::2], strict=True))
 
 
 def check_scope(channel: str, scope: str) -> None:

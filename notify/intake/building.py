@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from notify.compat.intake import former_variables
 from notify.config import EmailSettings, Settings
+from notify.config.languages import requested_language
 from notify.config.senders import SenderList
 from notify.config.zonenames import zone
 from notify.core.clock import site_now
@@ -29,7 +30,6 @@ from notify.intake.sms import prepare_sms
 from notify.intake.template_category import with_template_category
 from notify.providers.http.content import check_fits
 from notify.recipients import read_recipient
-from notify.templates.languages import requested_language
 
 if TYPE_CHECKING:
     from notify.templates import Templates

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
+from notify.config.languages import read_language
 from notify.config.zonenames import zone
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.person import check_to
@@ -11,7 +12,6 @@ from notify.core.quiet_hours import parse_quiet_hours, size_problem
 from notify.core.recipient_syntax import trim
 from notify.errors import InvalidNotification
 from notify.recipients import canonical, read_recipient
-from notify.templates.languages import read_language
 
 
 def read_to(to: Any, region: str | None, prefix: str = "to.") -> dict[str, Any]:

@@ -1,9 +1,10 @@
-"""Prepares an SMS for publishing: its number, its characters and its segments."""
+"""Prepares a message to a phone for publishing: its number, and an SMS's segments."""
 
 import re
 from typing import Any, Final
 
 from notify.config import Settings
+from notify.core.channels import has_phone_numbers
 from notify.core.notification import Notification
 from notify.core.segments import character_name, prepare_text
 from notify.errors import InvalidNotification
@@ -15,18 +16,18 @@ _SEPTETS_PER_SEGMENT: Final = 153
 
 
 def prepare_sms(notification: Notification, settings: Settings) -> Notification:
-    """Normalises the number and the body of an SMS; other channels are left unchanged.
+    """Normalises a phone number, and the body of an SMS. All else is left unchanged.
 
     This happens before the hash is computed, so that a repeated publish has the same hash
     however it was written, and the worker sends exactly what was published. It is idempotent.
     Raises ``InvalidNotification`` for an impossible number or too many segments.
     """
-    if notification.channel != "sms":
+    if not has_phone_numbers(notification.channel):
         return notification
     number = normalise_phone(notification.recipient).number
     texts = settings.texts
     body = notification.body
-    if body is None:  # it has only a provider's template
+    if body is None or notification.channel != "sms":  # it has no text with segments
         changed = notification.evolve(recipient=number)
         return changed.for_request(notification.request_hash)
     # Most messages are short and plain, and need neither counting nor rewriting.

@@ -519,7 +519,8 @@ class Limits:
 
     def _window_key(self, window: CapWindow) -> str:
         """Leaves out the cap itself, so that raising it keeps the count."""
-        name = _hash(window.group, str(window.per), *sorted(window.priorities))
+        channel = {window.channel} - {"sms"}  # The keys of SMS are shared with earlier releases.
+        name = _hash(window.group, str(window.per), *sorted(window.priorities), *channel)
         return f"{self._prefix}:cap:{name}"
 
     def _receiver_keys(self, url: str) -> list[str]:

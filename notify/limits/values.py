@@ -211,3 +211,4 @@ class CapWindow(NamedTuple):
     priorities: frozenset[str]
     per: float
     messages: int
+    channel: str = "sms"

@@ -137,10 +137,18 @@ def free_address() -> str:
     return f"{LOOPBACK}:{choose(['port'])['port']}"
 
 
-def replies_urls(settings: Settings) -> list[str]:
-    """Returns the receipt URL of each SMS provider, which takes its replies too."""
-    scopes = (ReceiptScope("sms", each.name) for each in settings.channel("sms").providers)
+def replies_urls(settings: Settings, channel: str = "sms") -> list[str]:
+    """Returns the receipt URL of each of a channel's providers, which takes its replies too."""
+    scopes = (ReceiptScope(channel, each.name) for each in settings.channel(channel).providers)
     return [(each and each.url) or "" for each in map(settings.receipts.address, scopes)]
+
+
+def enter_urls(sandbox: Sandbox, settings: Settings) -> None:
+    """Gives the sandbox the URLs that an operator would enter at the vendors."""
+    if "sms" in settings.channels:
+        sandbox.post_replies_to(*replies_urls(settings))
+    if "whatsapp" in settings.channels:
+        sandbox.post_whatsapp_to(replies_urls(settings, "whatsapp")[0])
 
 
 def callback_events(received: Iterable[Received]) -> list[dict[str, Any]]:

@@ -40,8 +40,8 @@ from notify.local.application import (
     CALLBACK_PATH,
     SampleApplication,
     callback_events,
+    enter_urls,
     free_address,
-    replies_urls,
 )
 from notify.local.demo_people import PeopleStory, is_for_a_person, write_people_config
 from notify.local.linked_config import LINKED_CONFIG, link_config
@@ -149,7 +149,7 @@ def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> b
             **shop.environ,
         }
         settings = load_settings(environ=environ)
-        sandbox.post_replies_to(*replies_urls(settings))
+        enter_urls(sandbox, settings)
         stack.enter_context(own_virtual_host(settings))
         announce(f"RabbitMQ: {len(provision.wanted(settings).queues)} quorum queues declared")
         logs, wanted = directory / "log", commands() | {"api": api_with_viewer(sandbox)}

@@ -24,7 +24,7 @@ from notify.config.purpose_checks import purpose_problems
 from notify.config.server_certificate import read_certificate
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import ConfigError
-from notify.local.application import SampleApplication, replies_urls
+from notify.local.application import SampleApplication, enter_urls
 from notify.local.changed_files import ChangedFiles
 from notify.local.forks import ForkedService
 from notify.local.linked_config import LINKED_CONFIG, follow_channels, link_config, sync_api_keys
@@ -123,7 +123,7 @@ def run_up(
         environ |= application.environ
         running = load_settings(config, environ)
         if "NOTIFY_RECEIPTS_URL" in application.environ:
-            sandbox.post_replies_to(*replies_urls(running))
+            enter_urls(sandbox, running)
         console = settings.console.listen or _CONSOLE
         environ["NOTIFY_CONSOLE_LISTEN"] = _reserve_address(console, stack)
         environ |= _smtp_environ(settings, stack)
@@ -222,10 +222,11 @@ def _smtp_environ(settings: Settings, held: ExitStack) -> dict[str, str]:
 
 def _needs_local_receipts(settings: Settings, sandbox: Sandbox) -> bool:
     """Whether to ask for receipts at a loopback URL, for which a real gateway may refuse a text."""
-    if settings.receipts.url or not settings.archive.keep_sent or "sms" not in settings.channels:
+    providers = [each for own in settings.phone_channels.values() for each in own.providers]
+    if settings.receipts.url or not settings.archive.keep_sent or not providers:
         return False
     environ = {"NOTIFY_SANDBOX_HTTP": sandbox.http_url}
-    return all(is_sandbox(each, environ) for each in settings.channel("sms").providers)
+    return all(is_sandbox(each, environ) for each in providers)
 
 
 def _follow_logs(logs: Path, names: Iterable[str], *, verbose: bool) -> Iterator[None]:

@@ -293,7 +293,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         _NOT_DELIVERED,
     ),
     Reason.CAPPED: Explanation(
-        "the cap on SMS to its country or prefix was reached, or its recipient's throttle",
+        "the cap on messages to its country or prefix was reached, or its recipient's throttle",
         "if it is not part of an attack, raise the cap or wait until it has room, then replay it",
         "capped",
     ),

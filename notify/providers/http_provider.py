@@ -18,6 +18,7 @@ from urllib.parse import quote, unquote, urlsplit
 from notify.compat.providers import has_old_rules, with_old_rules
 from notify.config import AttachmentSettings
 from notify.config.profiles import PLACEHOLDERS, RECEIPT_URL, TOKEN, ResponseSpec
+from notify.config.provider_templates import FREE_TEXT
 from notify.config.providers import HTTP, NEEDS_BOTOCORE, CallbackProvider, ProfileProvider
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import is_loopback
@@ -33,7 +34,7 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.core.sandbox import DIVERTED
+from notify.core.sandbox import DIVERTED, SANDBOX_SERVICES
 from notify.core.traces import TRACEPARENT
 from notify.errors import ConfigError, InvalidNotification
 from notify.providers.failures import CHOSEN_SENDER
@@ -125,13 +126,13 @@ class HttpProvider:
             http2=settings.profile.request.http2,
             max_idle=settings.profile.request.max_idle,
         )
-        self._sandbox = settings.sandbox if publishers_url or settings.is_push_sandbox else None
+        self._sandbox = settings.sandbox if publishers_url or settings.has_sandbox_service else None
         self._sandbox_client = HttpClient() if self._sandbox else self._client
         self._role = _aws_role(settings, clock) if settings.aws_role else None
         self._tokens: TokenCache | None = None
         if (endpoint := settings.profile.token) is not None:
             client, divert = self._client, None
-            if self._sandbox and settings.is_push_sandbox:
+            if self._sandbox and settings.has_sandbox_service:
                 client, divert = self._sandbox_client, partial(for_sandbox, sandbox=self._sandbox)
             try:
                 self._tokens = profile_tokens(endpoint, settings.given, client, clock, divert)
@@ -294,7 +295,7 @@ class HttpProvider:
             url = urlsplit(request.url)
             if is_loopback(url.hostname or ""):
                 return self._client.send(request, deadline)
-            if notification.channel == "push":
+            if notification.channel in SANDBOX_SERVICES:
                 diverted = for_sandbox(request, self._sandbox, notification)
             else:
                 # Quoted, so that ".." in the path cannot lead to another route of the sandbox.
@@ -448,6 +449,8 @@ class RequestComposer:
             values |= push_values(notification)
         if template := self._template_for(notification):
             values |= template.placeholders()
+        elif profile.template is not None:
+            values |= FREE_TEXT
         if receipts_to and receipts_to.url and profile.receipts:
             values[RECEIPT_URL] = receipts_to.url + profile.receipts.url_suffix
         if receipts_to:

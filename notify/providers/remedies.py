@@ -92,7 +92,7 @@ def needs_template(provider: AnyProvider | None) -> bool:
     """Whether the provider cannot send a notification that has only a body."""
     if not isinstance(provider, ProfileProvider) or provider.profile.template is None:
         return False
-    return not provider.given.get("value.template")
+    return not (provider.profile.template.free_text or provider.given.get("value.template"))
 
 
 def diagnose(

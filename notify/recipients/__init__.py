@@ -6,7 +6,7 @@ syntax, with ``core.recipient_syntax``.
 
 from notify.recipients.identity import canonical, destination, hash_recipient
 from notify.recipients.masking import mask
-from notify.recipients.number_forms import all_forms, other_forms
+from notify.recipients.number_forms import all_forms, on_all_channels, other_forms
 from notify.recipients.phones import (
     Phone,
     country_of,
@@ -30,6 +30,7 @@ __all__ = [
     "mask",
     "national_digits",
     "normalise_phone",
+    "on_all_channels",
     "other_forms",
     "read_recipient",
 ]

@@ -6,7 +6,7 @@ The forms have different hashes, so whatever concerns the phone as a whole is do
 import re
 from typing import Final
 
-from notify.core.channels import PHONE_NUMBER, recipient_kind
+from notify.core.channels import PHONE_CHANNELS, has_phone_numbers
 
 # Each pattern has what precedes the optional digit, that digit, and what follows it.
 _OPTIONAL_DIGITS: Final = (
@@ -21,7 +21,7 @@ _OPTIONAL_DIGITS: Final = (
 
 def other_forms(channel: str, recipient: str) -> tuple[str, ...]:
     """Returns the other numbers in E.164 that stand for the same phone. Usually there are none."""
-    if recipient_kind(channel) is PHONE_NUMBER:
+    if has_phone_numbers(channel):
         for digit, pattern in _OPTIONAL_DIGITS:
             if found := pattern.fullmatch(recipient):
                 return (found[1] + ("" if found[2] else digit) + found[3],)
@@ -31,3 +31,12 @@ def other_forms(channel: str, recipient: str) -> tuple[str, ...]:
 def all_forms(channel: str, recipient: str) -> tuple[str, ...]:
     """Returns the recipient, followed by its ``other_forms``."""
     return recipient, *other_forms(channel, recipient)
+
+
+def on_all_channels(channel: str, recipient: str) -> list[tuple[str, str]]:
+    """Returns each channel and form that reach the same recipient, beginning with the given one.
+
+    A phone number is the same recipient on every phone channel.
+    """
+    channels = dict.fromkeys((channel, *(PHONE_CHANNELS if has_phone_numbers(channel) else ())))
+    return [(each, form) for each in channels for form in all_forms(channel, recipient)]

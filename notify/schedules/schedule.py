@@ -21,6 +21,7 @@ from pydantic_core import PydanticSerializationError
 
 from notify.compat.schedules.definitions import with_new_keys
 from notify.config import Settings
+from notify.config.languages import read_language
 from notify.config.types import Duration, Strict, Whole, parse_duration
 from notify.core.attachments import read_attachments
 from notify.core.broadcasts import MAX_BROADCAST_ID, read_topic
@@ -50,7 +51,6 @@ from notify.schedules.json_problems import json_problems
 from notify.schedules.names import application_of
 from notify.schedules.recurrence import Recurrence
 from notify.templates import Templates
-from notify.templates.languages import read_language
 
 ON_TIME: Final = 30.0
 """Lateness in seconds that is no misfire, because a takeover by another beat may cause it."""

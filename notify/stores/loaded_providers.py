@@ -36,7 +36,7 @@ def _fingerprint(provider: AnyProvider) -> str:
     facts = [getattr(provider, key, None) for key in _KEYS]
     facts += [[each.host, each.path] for each in provider.matches]
     if isinstance(provider, ProfileProvider):
-        facts += [provider.profile.name, provider.is_push_sandbox, sorted(provider.secrets)]
+        facts += [provider.profile.name, provider.has_sandbox_service, sorted(provider.secrets)]
         facts.append((provider.proxy or "").rpartition("@")[2])
     if isinstance(provider, SmtpProvider):
         dkim, login = provider.dkim, provider.oauth2

@@ -141,7 +141,7 @@ class WorkerMetrics(ProcessMetrics):
         )
         self.sms_capped = self._counter(
             "notify_sms_capped",
-            "SMS that were not sent because a cap for their country or prefix was reached",
+            "SMS and WhatsApp messages that a cap for their country or prefix has stopped",
             "country",
         )
         self.flood_capped = self._counter(

@@ -102,7 +102,11 @@ class Reloader:
         pending = [key for key in differing(self._settings, new) if self._concerns(key)]
         begins_replies = new.forwards_replies and not self._settings.forwards_replies
         if begins_replies and SET_OF_CHANNELS in self._sections:  # They have a queue of their own.
-            pending = pending or ["channels.sms.providers"]
+            pending = pending or [
+                f"channels.{name}.providers"
+                for name, each in new.phone_channels.items()
+                if each.replies_callbacks
+            ]
         begins_content = new.keeps_content and not self._settings.keeps_content
         if begins_content and SET_OF_CHANNELS in self._sections:  # It has a queue of its own, too.
             pending = pending or [

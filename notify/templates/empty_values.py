@@ -1,4 +1,4 @@
-"""Finds the values in ``sms.json`` that can be empty, for providers that refuse such a value."""
+"""Finds the values for a provider's template that can be empty, if the provider refuses that."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -6,7 +6,7 @@ from itertools import product
 
 from notify.config import ProfileProvider, Settings
 from notify.config.provider_templates import EmptyValues
-from notify.core.channels import NULL_RECIPIENTS
+from notify.core.channels import CHANNEL_SPECS, NULL_RECIPIENTS
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend
 from notify.errors import InvalidNotification
@@ -17,20 +17,21 @@ from notify.templates.template import Template
 
 def empty_value_warnings(settings: Settings, templates: Templates) -> list[str]:
     """Returns a warning for each such value and provider. The templates must be valid."""
-    providers = settings.channel("sms").providers if "sms" in settings.channels else ()
+    providers = [(n, each) for n, own in settings.phone_channels.items() for each in own.providers]
     warnings: list[str] = []
-    for provider, name in product(providers, templates.names()):
+    for (channel, provider), name in product(providers, templates.names()):
         if isinstance(provider, ProfileProvider) and provider.takes_templates:
+            file = CHANNEL_SPECS[channel].template_file
             warnings += (
-                f"template {name}: the value {variable} in sms.json can be empty, which the"
+                f"template {name}: the value {variable} in {file} can be empty, which the"
                 f" provider {provider.name} refuses; give it a default, or make it required"
-                for variable in dict.fromkeys(_refused(templates.get(name), provider))
+                for variable in dict.fromkeys(_refused(templates.get(name), channel, provider))
             )
     return warnings
 
 
-def _refused(template: Template, provider: ProfileProvider) -> Iterator[str]:
-    for notification in _sparse_samples(template):
+def _refused(template: Template, channel: str, provider: ProfileProvider) -> Iterator[str]:
+    for notification in _sparse_samples(template, channel):
         try:
             provider.template_for(notification)
         except EmptyValues as failure:
@@ -39,18 +40,20 @@ def _refused(template: Template, provider: ProfileProvider) -> Iterator[str]:
             continue  # It is meant for another provider.
 
 
-def _sparse_samples(template: Template) -> Iterator[Notification]:
-    """The SMS in each language, without optional values, for a person who has no name."""
+def _sparse_samples(template: Template, channel: str) -> Iterator[Notification]:
+    """The message in each language, without optional values, for a person who has no name."""
     required = {name: each.sample for name, each in template.variables.items() if each.required}
     needs_tenant = template.workflow and template.workflow.requires_tenant
     for language in (None, *template.languages):
         with suppress(InvalidNotification):
             content = template.preview(
-                "sms",
+                channel,
                 required,
                 language=language,
                 person={},
                 tenant={"id": SAMPLE_TENANT.id} if needs_tenant else {},
                 preferences_url=SAMPLE_URL,
             )
-            yield Notification(channel="sms", recipient=NULL_RECIPIENTS["sms"], **content.fields)
+            yield Notification(
+                channel=channel, recipient=NULL_RECIPIENTS[channel], **content.fields
+            )

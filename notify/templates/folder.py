@@ -7,17 +7,20 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from notify.config.languages import read_language
 from notify.core.channels import CHANNEL_SPECS
 from notify.errors import ConfigError
 from notify.templates.formats import find_locale
-from notify.templates.languages import read_language
 
 DECLARATION: Final = "template.toml"
 WORKFLOW: Final = "workflow.toml"
-PROVIDER_TEMPLATE: Final = "sms.json"
-"""Names a template that is stored at an SMS provider, and gives its variables."""
 CONTENT: Final = sorted(
-    {PROVIDER_TEMPLATE}.union(*(each.content.values() for each in CHANNEL_SPECS.values()))
+    {
+        name
+        for e in CHANNEL_SPECS.values()
+        for name in (*e.content.values(), e.template_file)
+        if name
+    }
 )
 # What editors, archivers and file managers leave behind.
 _LEFTOVER: Final = re.compile(
@@ -45,8 +48,8 @@ class TemplateFolder:
         """The path of the file for each content field; empty if a required file is missing."""
         spec, files = CHANNEL_SPECS[channel], self.files(subfolder)
         paths = {name: files[file] for name, file in spec.content.items() if file in files}
-        if "provider_template" in spec.extras and PROVIDER_TEMPLATE in files:
-            return paths | {"provider_template": files[PROVIDER_TEMPLATE]}
+        if spec.template_file in files:
+            return paths | {"provider_template": files[spec.template_file]}
         if spec.raw_payload and spec.content["data"] in self.texts:
             # The receiver expects this payload in every language.
             paths = {name: path for name, path in paths.items() if name == "data"}
@@ -165,7 +168,7 @@ def _translation_problems(folder: TemplateFolder, subfolder: str) -> Iterator[st
         own, translated = folder.content(channel), folder.content(channel, subfolder)
         lacks_approved = translated and "provider_template" in own.keys() - translated.keys()
         if lacks_approved or 0 < len(missing) < len(groups):
-            names = PROVIDER_TEMPLATE if lacks_approved else " or ".join(missing[0])
+            names = spec.template_file if lacks_approved else " or ".join(missing[0])
             yield f"{names} is missing; all files for {channel} come from the same folder"
             return
     for name, path in files.items():

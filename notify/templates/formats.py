@@ -17,8 +17,8 @@ from jinja2 import TemplateRuntimeError, pass_context
 from jinja2.runtime import Context
 
 from notify.compat import old_keyword
+from notify.config.languages import fallbacks
 from notify.config.zonenames import zone
-from notify.templates.languages import fallbacks
 from notify.templates.links import unmark
 
 if TYPE_CHECKING:

@@ -12,6 +12,13 @@ from typing import Any, Final, TypeVar
 from pydantic import Field, StrictBool, TypeAdapter, ValidationError, field_validator
 
 from notify.config import zonenames
+from notify.config.languages import (
+    fallbacks,
+    is_same_language,
+    matches,
+    read_language,
+    requested_language,
+)
 from notify.config.toml_files import parse_toml
 from notify.config.types import Duration, Strict, describe_error, root_causes
 from notify.core.fitting import largest_fitting
@@ -26,13 +33,6 @@ from notify.templates.environment import OutputTooLong, TemplateEnvironment
 from notify.templates.finishing import finish
 from notify.templates.folder import DECLARATION, WORKFLOW, folder_of, read_folder, read_text
 from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
-from notify.templates.languages import (
-    fallbacks,
-    is_same_language,
-    matches,
-    read_language,
-    requested_language,
-)
 from notify.templates.packing import pack, version_of
 from notify.templates.profiles import person_values, tenant_values
 from notify.templates.samples import person_for_preview, tenant_for_preview

@@ -163,7 +163,8 @@ class Workflow(Strict):
             if channel not in with_content:
                 spec = CHANNEL_SPECS[channel]
                 groups = (" or ".join(spec.content[name] for name in g) for g in spec.required)
-                yield f"{channel} has no content; add {', and '.join(groups)}"
+                approved = f" or {spec.template_file}" if spec.template_file else ""
+                yield f"{channel} has no content; add {', and '.join(groups)}{approved}"
         yield from self._digest_problems()
         used = set(self.always)
         for number, step in enumerate(self.steps, 1):

@@ -342,7 +342,7 @@ class Router:
     def _read_suppressions(self, evaluation: Evaluation) -> None:
         person, channels = evaluation.person, evaluation.workflow.channels
         addresses = [(channel, each) for channel in channels for each in person.recipients(channel)]
-        found = self._suppressions.get_many(addresses) if addresses else []
+        found = self._suppressions.in_force(addresses) if addresses else []
         evaluation.suppressions = dict(zip(addresses, found, strict=True))
 
     def _would_send(self, evaluation: Evaluation) -> bool:

@@ -34,6 +34,7 @@ scrape_configs:
         labels: {process: api}
       # If you run separate workers for each channel: 9469 for sms-urgent, then sms-normal,
       # email-urgent, email-normal, webhook-urgent and webhook-normal. The urgent workers of
-      # person, push and inbox have 9476, 9478 and 9480, and their normal workers the next port.
+      # person, push, inbox and whatsapp have 9476, 9478, 9480 and 9482, and their normal workers
+      # the next port.
       # - targets: ["127.0.0.1:9469"]
       #   labels: {process: worker-sms-urgent}

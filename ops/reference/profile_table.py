@@ -46,11 +46,13 @@ CHECKED_AGAINST = {
     "telnyx": "Tests with the SDK `telnyx`",
     "tencent": "Tests with the SDK `tencentcloud-sdk-python-sms`",
     "twilio": "Tests with the SDK `twilio`",
+    "twilio-whatsapp": "Tests with the SDK `twilio`",
     "vonage": "Tests with the SDK `vonage`",
     "web-push": "Tests with npm's `http_ece`",
     "wecom": DOCUMENTATION,
     "wecom-app": DOCUMENTATION,
     "whatsapp": "The source of Meta's Node.js SDK, and tests with the third-party library `pywa`",
+    "whatsapp-cloud": "Documentation, and tests with the third-party library `pywa`",
 }
 COLUMNS = (
     *("Profile", "Channel", "Receipts", "Replies", "Idempotency key", "Attachments"),

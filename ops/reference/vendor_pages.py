@@ -11,7 +11,13 @@ from notify.cli.provider_answers import option_for
 from notify.config.profiles import RECEIPT_URL, CodeRule, Profile, shipped, shipped_names
 from notify.config.providers_add.forms import Form, form_of, short_name
 
-_CHANNELS: Final = {"email": "Email", "sms": "SMS", "push": "Push", "webhook": "Chat and webhooks"}
+_CHANNELS: Final = {
+    "email": "Email",
+    "sms": "SMS",
+    "whatsapp": "WhatsApp",
+    "push": "Push",
+    "webhook": "Chat and webhooks",
+}
 _GUIDES: Final = "../../guides"
 
 
@@ -98,7 +104,7 @@ def _receipts(profile: Profile) -> Iterator[str]:
     if profile.replies:
         yield f"For [STOP and START]({_GUIDES}/opt-outs.md), {enter} for incoming messages."
         if profile.replies.needs_callback:
-            yield "Replies are read only if the provider has a `replies_callback`."
+            yield "Without a `replies_callback`, only opt-outs of marketing are read."
 
 
 def _code_row(rule: CodeRule) -> tuple[str, ...]:

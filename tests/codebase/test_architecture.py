@@ -21,7 +21,7 @@ OWNERS = {
     "aiosmtpd": {"testing", "web"},
     "alembic": {"archive"},
     "amqp": {"worker"},
-    "babel": {"templates"},
+    "babel": {"config", "templates"},
     "botocore": {"providers"},
     "celery": {"worker", "schedules"},
     "certifi": {"providers"},

@@ -65,6 +65,7 @@ class WriteTurn:
         self.partitions = partitions
         self.change = self._start = block * _BLOCK
         self.counted: list[NotificationRecord] = []
+        self.corrected: list[NotificationRecord] = []
         self.failures: list[tuple[int, str, str]] = []
         self.deliveries = DeliveryChanges()
         self._earlier = [*map(_key, range(_first_block(counter), block))]
@@ -87,6 +88,7 @@ class WriteTurn:
         if not connection.execute(not_passed.values(value=self.change)).rowcount:
             raise NeedsAllPartitions
         count_changes(connection, self.counted)
+        count_changes(connection, self.corrected, -1)
         count_failures(connection, self.failures)
 
 

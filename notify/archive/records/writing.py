@@ -242,12 +242,15 @@ def _merge(
         change += 1
         numbers[key] = numbers[key][0] if key in numbers else change, change
 
+    corrected = [old for old, new in replaced if old and _was_delivered_after_all(old, new)]
     if turn := current_turn(connection):
         turn.advance(change)
+        turn.corrected += corrected
         turn.counted += counted
         turn.failures += failures
     else:
         count_changes(connection, counted)
+        count_changes(connection, corrected, -1)
         count_failures(connection, failures)
         connection.execute(_COUNT, {"value": change})
     with delivery_changes(connection) as deliveries:
@@ -298,6 +301,10 @@ def _write_changes(
         connection.execute(update(NOTIFICATION_LABELS).where(theirs).values(state=str(state)))
 
 
+def _was_delivered_after_all(old: NotificationRecord, new: NotificationRecord) -> bool:
+    return old.state is State.UNDELIVERED and new.state is State.DELIVERED
+
+
 def _progress(record: NotificationRecord) -> tuple[int, datetime]:
     """Returns a sort key for how far a record has advanced.
 
@@ -305,7 +312,8 @@ def _progress(record: NotificationRecord) -> tuple[int, datetime]:
     """
     withdrawn = record.state is State.CANCELLED and left_its_digest(record.attempts)
     expired = lacks_its_items(record) and record.kind is Kind.RUN
-    return len(STATES) if withdrawn or expired else STATES.index(record.state), record.changed_at
+    place = len(STATES) if withdrawn or expired else STATES.index(record.ranked_as)
+    return place, record.changed_at
 
 
 def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool:

@@ -33,7 +33,8 @@ class ViewedMessage:
         """The status that it reports, if it is one of Notify's own callbacks."""
         match self.received.channel, self.json:
             case "webhook", {"type": str(kind), "data": {"id": str(), "state": str()} as data}:
-                return dict(data) if kind.startswith(("notification.", "sms.received")) else None
+                is_ours = kind.startswith("notification.") or kind.endswith(".received")
+                return dict(data) if is_ours else None
         return None
 
     @property

@@ -10,6 +10,7 @@ from fastapi import APIRouter, Depends, FastAPI, Form, Request, Response
 from fastapi.responses import HTMLResponse, PlainTextResponse
 
 from notify.config.links import LINKS_PATH
+from notify.core.channels import has_phone_numbers
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.segments import character_name, count
 from notify.errors import InvalidInput, NotFound
@@ -37,7 +38,7 @@ router = APIRouter(prefix="/sandbox", dependencies=[Depends(Requires("operator")
 # The console serves the browser's routes too, so that its origin need not be in inbox.origins.
 _OWN_API: Final = "/sandbox/api"
 _NAMED_CHARACTERS: Final = 8
-ShownKind = Literal["", "email", "sms", "push", "webhook", "callback"]
+ShownKind = Literal["", "email", "sms", "whatsapp", "push", "webhook", "callback"]
 
 
 def add_viewer(console: FastAPI, sandbox_url: str) -> None:
@@ -96,7 +97,7 @@ def _details(arrival: ViewedMessage) -> dict[str, Any]:
             # What forces UCS-2 is often invisible, or looks like an ordinary character.
             named = [each if each.isalpha() else character_name(each) for each in size.forced_by]
             return {"size": size, "forced_by": named[:_NAMED_CHARACTERS]}
-        case "push":
+        case "push" | "whatsapp":
             return {"payload": parse_json(b64decode(received.raw))}
     return {"payload": arrival.json}
 
@@ -159,9 +160,12 @@ def email_file(feed: _Feed, number: int, index: int) -> Response:
 def reply(
     request: Request, feed: _Feed, number: int, text: Annotated[str, Form(min_length=1)]
 ) -> Response:
-    sender = _of_channel(feed, number, "sms").received.recipient
+    received = feed.get(number).received
+    if not has_phone_numbers(received.channel):
+        raise NotFound("this message cannot be answered")
+    sender = received.recipient
     record_action(request, "sandbox reply", f"to message {number}", f"from {mask(sender)}")
-    feed.sandbox.reply(sender, text)
+    feed.sandbox.reply(sender, text, channel=received.channel)
     return redirect(url("/sandbox", show=number), f"{mask(sender)} has replied.")
 
 

@@ -5,7 +5,7 @@ from typing import Final
 
 from notify.config import Settings
 from notify.config.api_keys import check_application_name
-from notify.core.channels import recipient_kind
+from notify.core.channels import has_phone_numbers, recipient_kind
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.labels import APPLICATION_LABEL, CONDITIONS_LABEL, PERSON_LABEL, is_own_label
 from notify.core.runs import PERSON
@@ -25,10 +25,10 @@ _MISLEADING: Final = {
 }
 
 
-def hash_of_recipient(text: str, settings: Settings) -> str:
+def hashes_of_recipient(text: str, settings: Settings) -> list[str]:
     """Returns the hash of an address in any spelling, of ``person:ID`` or of ``inbox:ID``.
 
-    Raises ``UsageError``.
+    A phone number has one for each of the site's phone channels. Raises ``UsageError``.
     """
     channel, _, recipient = text.strip().partition(":")
     if channel not in (PERSON, INBOX_CHANNEL):
@@ -40,7 +40,8 @@ def hash_of_recipient(text: str, settings: Settings) -> str:
     kind = recipient_kind(channel)
     if kind and (problem := kind.problem(recipient)):
         raise UsageError(f"--recipient: {problem}")
-    return hash_recipient(channel, recipient)
+    phones = settings.phone_channels if has_phone_numbers(channel) else ()
+    return [hash_recipient(each, recipient) for each in dict.fromkeys((channel, *phones))]
 
 
 def check_target(kind: str, value: str, schedules: Schedules) -> None:

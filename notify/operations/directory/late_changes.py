@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from notify.core.changes import ERASED, person_subject
-from notify.core.person import PERSON_FIELDS, Person, person_key
+from notify.core.person import PERSON_FIELDS, REPLACED_FIELDS, Person, person_key
 from notify.intake.person_changes import read_fields, read_own_properties
 from notify.operations.directory.consent import history
 from notify.stores import Stores
@@ -48,7 +48,7 @@ def would_undo_newer(
 def _has_already(
     person: Person, given: Mapping[str, Any], stores: Stores, *, replace: bool
 ) -> bool:
-    fields = dict.fromkeys(PERSON_FIELDS if replace else ()) | dict(given)
+    fields = dict.fromkeys(REPLACED_FIELDS if replace else ()) | dict(given)
     properties: Mapping[str, Any] = person.properties
     if "properties" in fields:
         new = fields.pop("properties")

@@ -7,8 +7,7 @@ from itertools import islice
 from types import EllipsisType
 from typing import Any, Final, cast
 
-from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.person import Person, Preference, person_key
+from notify.core.person import REPLACED_FIELDS, Person, Preference, person_key
 from notify.core.properties import PropertyValue
 from notify.core.tenant import Tenant, read_tenant_id
 from notify.directory.people import Choices, PersonUpdate
@@ -63,11 +62,11 @@ class People(DirectoryEditor):
     ) -> Person:
         """Stores a person. Fields that are left out are removed; preferences and devices stay.
 
-        ``name`` and ``properties`` are replaced only if they are given. An address on any further
-        channel is given under that channel's name.
+        ``name``, ``properties`` and ``whatsapp`` are replaced only if they are given. An address on
+        a further channel, such as that one, is given under the channel's name.
         """
         addresses |= {"email": email, "sms": sms, "webhook": webhook}
-        addresses = dict.fromkeys(ADDRESS_CHANNELS) | addresses
+        addresses = dict.fromkeys(REPLACED_FIELDS) | addresses
         fields: dict[str, Any] = {**addresses, "language": language, "zone": zone, "quiet": quiet}
         fields |= {} if name is ... else {"name": name}
         return self._set(id, fields, properties, replace=properties is not ...)

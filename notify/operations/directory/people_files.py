@@ -16,11 +16,12 @@ from notify.batches.recipient_cells import (
 )
 from notify.config import Settings
 from notify.config.zonenames import usual_spelling
-from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
+from notify.core.channels import ADDRESS_CHANNELS, OPT_IN_CHANNELS, PREFERENCE_CHANNELS
 from notify.core.person import (
     ALL_CHANNELS,
     MAX_DEVICES,
     PERSON_FIELDS,
+    REPLACED_FIELDS,
     Person,
     Preference,
     RegisteredDevice,
@@ -53,7 +54,10 @@ from notify.operations.spreadsheets import (
 )
 from notify.tables import NULLS, Columns, Notation, Table, TableRow, cell_text, plain_name
 
-COLUMNS: Final = ("id", "key", *PERSON_FIELDS, "devices", "preferences", "name", "properties")
+COLUMNS: Final = (
+    *("id", "key", *REPLACED_FIELDS, "devices", "preferences", "name", "properties"),
+    *OPT_IN_CHANNELS,  # They come last, so that the columns of earlier exports keep their places.
+)
 ID_HEADINGS: Final = ("person", "person_id", "user_id")
 _OTHER_HEADINGS: Final = {
     "id": ID_HEADINGS,
@@ -290,7 +294,7 @@ def write_people(people: Iterable[Person], file: TextIO) -> int:
     writer.writerow(COLUMNS)
     for person in people:
         facts = person_facts(person, reveal=True)
-        texts = (facts[name] or "" for name in (*ADDRESS_CHANNELS, "language", "zone"))
+        texts = (facts[name] or "" for name in REPLACED_FIELDS if name != "quiet")
         writer.writerow(
             (
                 id_cell(person.id or ""),
@@ -299,6 +303,7 @@ def write_people(people: Iterable[Person], file: TextIO) -> int:
                 _json_cell(facts["preferences"] + facts["tenant_preferences"]),
                 name_cell(person.name or ""),
                 _json_cell(facts["properties"]),
+                *(reversible_cell(facts[name] or "") for name in OPT_IN_CHANNELS),
             )
         )
         count += 1

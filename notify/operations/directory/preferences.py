@@ -7,12 +7,12 @@ from typing import Any
 
 from notify.config import Settings
 from notify.config.categories import Category, effective_choice
+from notify.config.languages import matches
 from notify.core.channels import ADDRESS_CHANNELS, PERSON_ID, PREFERENCE_CHANNELS, recipient_kind
 from notify.core.person import Person
 from notify.core.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates import Templates
-from notify.templates.languages import matches
 
 
 def offered_channels(settings: Settings, templates: Templates) -> dict[str, list[str]]:

@@ -23,7 +23,7 @@ from notify.core.changes import (
     person_subject,
     suppression_subject,
 )
-from notify.core.channels import ADDRESS_CHANNELS
+from notify.core.channels import ADDRESS_CHANNELS, has_phone_numbers
 from notify.core.clock import site_now
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
@@ -307,8 +307,9 @@ class PersonalData:
         except ManagementUnavailable:
             return None
         channels = () if person.people else self._settings.channels
-        may_have_replied = person.channel == "sms" and self._settings.forwards_replies
-        own = (person.channel, "webhook") if may_have_replied else (person.channel,)
+        own = {each.channel for each in person.parts}
+        if has_phone_numbers(person.channel) and self._settings.forwards_replies:
+            own.add("webhook")
         others = tuple(f"notify.{name}." for name in channels if name not in own)
         counts = {
             name: status.ready + status.unacknowledged + status.held_back

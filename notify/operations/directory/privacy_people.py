@@ -111,7 +111,7 @@ class PeopleData:
         others = {each.key: each for each in subject.other_forms}
         for address in found.values():
             forms = {each.key: each for each in (address, *address.other_forms)}
-            if not any(self._is_shared((address.channel, key), keys) for key in forms):
+            if not any(self._is_shared((each.channel, key), keys) for key, each in forms.items()):
                 others |= forms
         others.pop(subject.key, None)
         return replace(subject, others=(*others.values(),), people=keys, former=former)
@@ -125,7 +125,7 @@ class PeopleData:
             # Some applications use an email address as the id.
             if person.id and address.is_in(person.id):
                 named.append(person)
-            if _has_address(person, address):
+            if _channels_with(person, address):
                 owners.append(person)
         whole = owners.copy() if len(owners) == 1 else []
         keys = {key for each in labels if (key := InternalLabels(each).person)}
@@ -231,9 +231,13 @@ def _without_address(person: Person, subject: DataSubject) -> PersonUpdate:
     update = PersonUpdate(key=person.key, action="address erased")
     if subject.channel == "push":
         return replace(update, unregister=[subject.recipient])
-    return replace(update, fields={subject.channel: None})
+    return replace(update, fields=dict.fromkeys(_channels_with(person, subject)))
 
 
-def _has_address(person: Person, subject: DataSubject) -> bool:
-    channel, keys = subject.channel, [each.key for each in (subject, *subject.other_forms)]
-    return any(hash_recipient(channel, each) in keys for each in person.recipients(channel))
+def _channels_with(person: Person, subject: DataSubject) -> list[str]:
+    """Returns the channels on which the person has the subject's own address."""
+    return [
+        form.channel
+        for form in (subject, *subject.other_forms)
+        if form.key in (hash_recipient(form.channel, e) for e in person.recipients(form.channel))
+    ]

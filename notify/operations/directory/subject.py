@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
+from itertools import starmap
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -26,7 +27,7 @@ from notify.recipients import (
     destination,
     hash_recipient,
     national_digits,
-    other_forms,
+    on_all_channels,
     read_recipient,
 )
 
@@ -71,9 +72,13 @@ class DataSubject:
 
     @cached_property
     def other_forms(self) -> tuple["DataSubject", ...]:
-        """The other numbers that stand for the same phone."""
-        forms = other_forms(self.channel, self.recipient)
-        return tuple(subject_for(self.channel, each) for each in forms)
+        """The other channels and numbers that stand for the same phone."""
+        return tuple(starmap(subject_for, on_all_channels(self.channel, self.recipient)[1:]))
+
+    @cached_property
+    def _searched(self) -> list["DataSubject"]:
+        """The ``parts`` with different patterns. A number has the same on every channel."""
+        return [*{each.patterns: each for each in self.parts}.values()]
 
     @cached_property
     def keys(self) -> list[str]:
@@ -88,7 +93,7 @@ class DataSubject:
     def is_in(self, text: str) -> bool:
         """Whether a text names them, in any spelling."""
         folded = normalized("NFC", text)
-        return self._matches(folded) or any(each._matches(folded) for each in self.others)
+        return any(each._matches(folded) for each in self._searched)
 
     def _matches(self, folded: str) -> bool:
         number = recipient_kind(self.channel) is PHONE_NUMBER
@@ -99,7 +104,7 @@ class DataSubject:
     def without(self, text: str) -> str:
         """The text with each mention of them replaced."""
         folded = normalized("NFC", text)
-        for pattern in (pattern for part in self.parts for pattern in part.patterns):
+        for pattern in (pattern for part in self._searched for pattern in part.patterns):
             folded = pattern.sub(ERASED, folded)
         return folded
 

@@ -225,7 +225,8 @@ def _check_settings_for_go_live(settings: Settings) -> Iterator[Finding]:
     findings = (critical("providers-real", problem) for problem in problems)
     yield from unless_fine("providers-real", findings, "no provider points to this machine")
 
-    throttles = {n: c.throttle for n, c in settings.channels.items() if n in ("sms", "email")}
+    personal = (*settings.phone_channels, "email")
+    throttles = {n: c.throttle for n, c in settings.channels.items() if n in personal}
     unlimited = (
         note("flood-limit", f"channels/{name}.toml: no [throttle] archives a flood")
         for name, each in throttles.items()

@@ -151,7 +151,7 @@ def examine_letter(
     try:
         ledger = stores.ledger.record(letter.id) if letter.id else None
         if letter.reason in _SUPPRESSIONS and letter.channel and letter.recipient:
-            found = stores.suppressions.get(letter.channel, letter.recipient)
+            (found,) = stores.suppressions.in_force([(letter.channel, letter.recipient)])
             unsuppressed = found is None or _is_spared(content, found, stores)
         if letter.kind is Kind.DELIVERY and (named := read_address(letter.recipient or "")):
             endpoint = stores.endpoints.get(*named)

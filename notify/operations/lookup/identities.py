@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from notify.core.channels import ADDRESS_CHANNELS
+from notify.core.channels import ADDRESS_CHANNELS, has_phone_numbers
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.person import Person
-from notify.recipients import all_forms, hash_recipient
+from notify.recipients import hash_recipient, on_all_channels
 
 _CHANNELS: Final = (*ADDRESS_CHANNELS, "push", INBOX_CHANNEL)
 
@@ -31,7 +31,7 @@ class Identities:
     @property
     def numbers(self) -> list[str]:
         """The hashes of the phone numbers, in each form that a reply can come from."""
-        return [key for key, (channel, _) in self.addresses.items() if channel == "sms"]
+        return [key for key, (channel, _) in self.addresses.items() if has_phone_numbers(channel)]
 
 
 def identities_of(people: Sequence[Person], typed: Iterable[tuple[str, str]] = ()) -> Identities:
@@ -43,6 +43,6 @@ def identities_of(people: Sequence[Person], typed: Iterable[tuple[str, str]] = (
     addresses = [*typed]
     if len(people) == 1:
         addresses += ((name, each) for name in _CHANNELS for each in people[0].recipients(name))
-    forms = ((channel, form) for channel, each in addresses for form in all_forms(channel, each))
+    forms = (form for each in addresses for form in on_all_channels(*each))
     hashed = {hash_recipient(*each): each for each in forms}
     return Identities(people=people, addresses=hashed)

@@ -11,7 +11,7 @@ from typing import Final
 
 from notify.archive import RecordFilter, RecordStore
 from notify.config import Settings
-from notify.config.channels import SmsSettings
+from notify.core.channels import has_phone_numbers
 from notify.core.kinds import Kind
 from notify.core.labels import IN_REPLY_TO_LABEL, REPLY_FROM_LABEL, InternalLabels
 from notify.core.record import NotificationRecord, State
@@ -59,7 +59,7 @@ class ReplyList:
 def replies_from(who: Identities, stores: Stores, limit: int) -> ReplyList:
     """Returns the latest replies from these phone numbers. Raises ``StoreUnavailable``."""
     if not who.numbers:
-        if "sms" in stores.settings.channels:
+        if stores.settings.phone_channels:
             return ReplyList(gaps=["To see replies, search for the person's phone number."])
         return ReplyList()
     found = replies_among(
@@ -72,7 +72,7 @@ def replies_from(who: Identities, stores: Stores, limit: int) -> ReplyList:
 
 def replies_to(story: Story, records: RecordStore) -> ReplyList:
     """Returns the replies to an SMS, and its number's later ones whose SMS was not recorded."""
-    if not (sms := story.record) or sms.channel != "sms":
+    if not (sms := story.record) or not has_phone_numbers(sms.channel):
         return ReplyList()
     # An id may be used again, so only what followed this use of it counts.
     since, limit = min(each.created_at for each in (sms, *story.records)), _IN_A_TIMELINE + 1
@@ -113,11 +113,13 @@ def _latest(found: Sequence[RecordedReply], limit: int, *gaps: str) -> ReplyList
 
 def _unrecorded(settings: Settings) -> Iterator[str]:
     """Says which replies leave no record on this site."""
-    sms = settings.channels.get("sms")
-    if not isinstance(sms, SmsSettings) or not sms.replies_callbacks:
-        yield "Replies are not recorded, because no SMS provider has a replies_callback."
+    if not settings.forwards_replies:
+        yield "Replies are not recorded, because no provider has a replies_callback."
         return
-    if others := [each.name for each in sms.providers if each.name not in sms.replies_callbacks]:
+    channels = settings.phone_channels.values()
+    if others := [
+        e.name for c in channels for e in c.providers if e.name not in c.replies_callbacks
+    ]:
         yield f"Replies through {', '.join(others)} are not recorded: that needs replies_callback."
     if not settings.archive.keep_sent:
         yield "Replies that were passed on are not recorded, because archive.keep_sent is 0."

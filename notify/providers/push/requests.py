@@ -33,7 +33,7 @@ def push_values(notification: Notification) -> dict[str, Any]:
 def for_sandbox(
     request: Request, sandbox: str, notification: Notification | None = None
 ) -> Request:
-    """Addresses a request to the sandbox's ``/push/HOST/PATH``.
+    """Addresses a request to the sandbox's ``/CHANNEL/HOST/PATH``.
 
     Two more headers tell the sandbox what the services themselves never learn, so that tests can
     look up a request by its device's address and its id.
@@ -44,4 +44,5 @@ def for_sandbox(
         headers["X-Sandbox-Id"] = notification.id
     # Quoted, so that ".." in the path cannot lead to another route of the sandbox.
     target = quote(f"{url.hostname}{url.path}", safe="")
-    return replace(request, url=f"{sandbox.rstrip('/')}/push/{target}", headers=headers)
+    channel = notification.channel if notification else "push"
+    return replace(request, url=f"{sandbox.rstrip('/')}/{channel}/{target}", headers=headers)

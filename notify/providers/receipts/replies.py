@@ -6,14 +6,14 @@ A reply's text is never logged, and is kept only for a provider with a ``replies
 import hashlib
 from datetime import datetime
 from enum import StrEnum
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from notify.config import AnyProvider, ProfileProvider, Settings
 from notify.config.profiles import ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
 from notify.config.vendor_accounts import on_same_account
 from notify.core.clock import site_now
-from notify.core.keywords import find_button_keyword, find_keyword
+from notify.core.keywords import find_button_keyword, find_keyword, keyword_form
 from notify.core.replies import Reply, ReplyText
 from notify.providers.http.answers import first
 from notify.providers.receipts import reply_fields as fields
@@ -36,6 +36,14 @@ class UnreadableReply(StrEnum):
     SIGNATURE = "signature"
     URL = "url"
     """It came to the URL of one notification, which must not be enough to speak for any number."""
+
+
+class _Keyword(NamedTuple):
+    """The word with which a reply begins or ends an opt-out."""
+
+    word: str
+    stop: bool
+    marketing: bool = False
 
 
 ReplyResult = Reply | ReplyText | IgnoredEvent | UnreadableReply
@@ -64,10 +72,14 @@ def read_reply(
         return [IgnoredEvent.IGNORED]
     provider = _written_to(event, provider, spec, scope.channel, settings)
     scope = scope._replace(provider=provider.name)
-    if spec.needs_callback and not provider.replies_callback:
+    keyword = _find_keyword(event, spec, settings) if fits else None
+    is_wanted = provider.replies_callback or not spec.needs_callback
+    if not (is_wanted or (keyword and keyword.marketing)):
         return [IgnoredEvent.IGNORED]
-    if has_text or (fits and fields.has_media(event, spec)):
-        return _translate(event, provider, spec, scope, settings, now)
+    has_content = has_text or (fits and fields.has_media(event, spec))
+    if has_content or keyword:
+        results = _translate(event, provider, spec, scope, settings, keyword, now)
+        return results if has_content else results[:1]
     return [UnreadableReply.TEXT if fits and first(event, spec.sender) else UnreadableReply.FORMAT]
 
 
@@ -95,27 +107,49 @@ def _is_receipt(event: Any, spec: ReplySpec, receipts: ReceiptSpec) -> bool:
     return has_id and first(event, spec.sender) is None
 
 
+def _is_partial(event: Any, spec: ReplySpec) -> bool:
+    is_marked = any(has_values(event, each) for each in spec.ignored)
+    return is_marked or (fields.read_count(event, spec.part_count) or 1) > 1
+
+
+def _find_keyword(event: Any, spec: ReplySpec, settings: Settings) -> _Keyword | None:
+    """Judges what the vendor has recognized, or else the text or the button's label."""
+    if _is_partial(event, spec):
+        return None
+    words, recognized = settings.suppressions, fields.read_text(event, spec.keyword)
+    judged = (recognized or fields.read_text(event, (*spec.text, *spec.button)) or "")[:_MAX_TEXT]
+    is_tapped = not recognized and fields.read_button_payload(event, spec) is not None
+    find = find_button_keyword if is_tapped else find_keyword
+    if word := find(judged, words.stop_words, words.start_words):
+        return _Keyword(word, stop=word in words.stop_words)
+    if spec.marketing is None:
+        return None
+    for word, reports in (("STOP", spec.marketing.stop), ("RESUME", spec.marketing.resume)):
+        if any(has_values(event, each) for each in reports):
+            return _Keyword(f"{word} MARKETING", stop=word == "STOP", marketing=True)
+    word = keyword_form(judged)
+    if word in (*words.marketing_stop_words, *words.marketing_resume_words):
+        return _Keyword(word, stop=word in words.marketing_stop_words, marketing=True)
+    return None
+
+
 def _translate(
     event: Any,
     provider: ProfileProvider,
     spec: ReplySpec,
     scope: ReceiptScope,
     settings: Settings,
+    keyword: _Keyword | None,
     now: datetime,
 ) -> list[ReplyResult]:
-    words, region = settings.suppressions, settings.texts.default_region
+    region = settings.texts.default_region
     text = fields.read_text(event, (*spec.text, *spec.button)) or ""
     payload = fields.read_button_payload(event, spec)
-    recognized = fields.read_text(event, spec.keyword)
-    judged = (recognized or text)[:_MAX_TEXT]
-    find = find_keyword if recognized or payload is None else find_button_keyword
     position, count = (fields.read_count(event, e) for e in (spec.part_number, spec.part_count))
-    is_marked = any(has_values(event, each) for each in spec.ignored)
-    partial = is_marked or (count or 1) > 1
-    keyword = None if partial else find(judged, words.stop_words, words.start_words)
+    partial = _is_partial(event, spec)
     sender = fields.read_sender(event, spec, region)
     if sender is None:
-        if keyword or not fields.is_from_no_phone(event, spec):
+        if (keyword and keyword.stop) or not fields.is_from_no_phone(event, spec):
             return [UnreadableReply.SENDER]
         return [IgnoredEvent.UNIDENTIFIED]
     id, at = first(event, spec.id), read_time(first(event, spec.at), spec.zone, now)
@@ -125,16 +159,19 @@ def _translate(
             channel=scope.channel,
             provider=scope.provider,
             sender=sender,
-            keyword=keyword,
-            stop=keyword in words.stop_words,
+            keyword=keyword.word,
+            stop=keyword.stop,
             at=at,
-            identity=_identity(scope.provider, keyword, id or at.isoformat()),
+            identity=_identity(scope.provider, keyword.word, id or at.isoformat()),
+            marketing=keyword.marketing,
+            also_for=spec.also_for,
         )
     if not provider.replies_callback:
         return [effect]
     # Two replies may share a time, and the parts of a long one may share an id.
     distinction = text if partial or not id else ""
-    if partial and not is_marked:  # a marked part has the identity that 0.6 gives it
+    # A marked part has the identity that 0.6 gives it.
+    if partial and not any(has_values(event, each) for each in spec.ignored):
         distinction += f" {position}"
     forwarded = ReplyText(
         channel=scope.channel,
@@ -151,7 +188,9 @@ def _translate(
         part_reference=fields.read_field(event, spec.part_reference) or None,
         part_number=position,
         part_count=count,
-        keyword=keyword and ("stop" if keyword in words.stop_words else "start"),
+        keyword=("stop" if keyword.stop else "start")
+        if keyword and not keyword.marketing
+        else None,
         at=at,
         received_at=site_now(),
         identity=_identity(scope.provider, sender, id or at.isoformat(), distinction),

@@ -14,6 +14,8 @@ from notify.recipients import other_forms, read_recipient
 _MAX_FIELD: Final = 100
 # A short code, a name, or an address in a chat service.
 _NO_PHONE: Final = re.compile(r"\+?[0-9]{3,6}|(?=.*[^\W\d])[^:]{1,11}|(?:whatsapp|messenger):.+")
+# What WhatsApp reports for a person who hides their number.
+_USER_ID: Final = re.compile(r"[A-Z]{2}\.[A-Za-z0-9.]+")
 _CODECS: Final = {"UTF-8": "utf-8", "UTF-16BE": "utf-16-be", "ISO-8859-1": "latin-1"}
 
 
@@ -71,6 +73,11 @@ def read_sender(event: Any, spec: ReplySpec, region: str | None) -> str | None:
     """Returns the number in E.164 form, or None for a short code, a name or anything else."""
     value = first(event, spec.sender)
     given = str(value).strip().removeprefix("rcs:") if type(value) in (str, int) else ""
+    if not given.startswith(spec.number_prefix):
+        return None
+    given = given.removeprefix(spec.number_prefix)
+    if _USER_ID.fullmatch(given):
+        return None
     if not given.startswith("+"):
         given = read_field(event, spec.country_code) + given
     spellings = _spellings(given, spec)
@@ -85,13 +92,19 @@ def read_sender(event: Any, spec: ReplySpec, region: str | None) -> str | None:
 
 
 def is_from_no_phone(event: Any, spec: ReplySpec) -> bool:
-    """Whether the sender is readable, but is not one to which Notify can send an SMS."""
+    """Whether the sender is readable, but is not one to which the provider can send."""
+    sender = first(event, spec.sender)
+    if not sender:
+        return bool(first(event, spec.user_id))
+    if spec.number_prefix:
+        own = str(sender).removeprefix(spec.number_prefix)
+        return own == sender or _USER_ID.fullmatch(own) is not None
     return _NO_PHONE.fullmatch(read_field(event, spec.sender)) is not None
 
 
 def read_destination(event: Any, spec: ReplySpec, region: str | None) -> str | None:
     """Returns the number that was written to in E.164 form, and anything else as it is given."""
-    given = read_field(event, spec.to).removeprefix("rcs:")
+    given = read_field(event, spec.to).removeprefix("rcs:").removeprefix(spec.number_prefix)
     return _look_up(_spellings(given, spec), spec.region or region) or given or None
 
 
@@ -101,7 +114,8 @@ def is_addressed_to(
     """Whether a reply was written to the provider that has these values."""
 
     def spellings(text: str) -> set[str]:
-        bare = text.removeprefix("rcs:").strip("【】")  # a Chinese signature may have its brackets
+        bare = text.removeprefix("rcs:").removeprefix(spec.number_prefix)
+        bare = bare.strip("【】")  # a Chinese signature may have its brackets
         # A vendor's API may take another form of a number than its webhooks have.
         forms = (*_spellings(bare, spec), "+" + bare.lstrip("+"))
         number = _look_up(forms, spec.region or region)

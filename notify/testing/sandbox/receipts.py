@@ -17,6 +17,7 @@ from uuid import uuid4
 
 from notify.errors import InvalidInput
 from notify.testing.sandbox.records import Received
+from notify.testing.sandbox.whatsapp import reply_event, status_event
 
 _TIMEOUT: Final = 10.0
 _RETRY_EVERY: Final = 1.0
@@ -63,7 +64,7 @@ class PostedReceipt:
 
 
 class ReceiptSender:
-    """Posts receipts in the format of the profile ``generic-http``, until ``stopping`` is set.
+    """Posts receipts for the profiles generic-http and whatsapp-cloud, until ``stopping`` is set.
 
     As vendors do, it repeats one that gets no answer or a 5xx: each second, for five minutes.
     """
@@ -72,19 +73,23 @@ class ReceiptSender:
         self._stopping = stopping
         self.posted: list[PostedReceipt] = []
         self.replies_urls: tuple[str, ...] = ()
+        self.whatsapp_url = ""
         self._latest_urls: dict[str, str] = {}
 
     def reply(self, sender: str, text: str, fields: Mapping[str, object]) -> None:
         """Posts a reply through the provider of the number's latest SMS, or else through the first.
 
-        Raises ``InvalidInput`` unless it is taken.
+        With the field ``channel`` "whatsapp", it goes to ``whatsapp_url``. Raises ``InvalidInput``
+        unless it is taken.
         """
         url = self._latest_urls.get(sender)
         if url is None or url not in self.replies_urls:
             url = next(iter(self.replies_urls), "")
+        body = {"type": "reply", "id": uuid4().hex, "from": sender, "text": text, **fields}
+        if fields.get("channel") == "whatsapp":
+            url, body = self.whatsapp_url, reply_event(sender, text, fields.get("button_payload"))
         if not url.startswith("http://"):
             raise InvalidInput("no URL for replies is set; notify up sets it for its SMS provider")
-        body = {"type": "reply", "id": uuid4().hex, "from": sender, "text": text, **fields}
         if (status := _post_json(url, body)) != 200:
             raise InvalidInput(f"the reply was not taken: {status or 'no response'}")
 
@@ -122,6 +127,8 @@ class ReceiptSender:
         body = {"id": provider_id, "status": receipt.status}
         if receipt.code:
             body["code"] = receipt.code
+        if text.channel == "whatsapp":
+            body = status_event(text.recipient, text.id, receipt.status)
         at = time.time()
         answered = _post_json(url, body, forged=receipt.forged)
         self.posted.append(

@@ -12,7 +12,7 @@ from typing import BinaryIO, Final, Literal, Self
 
 from notify.errors import InvalidInput
 
-Channel = Literal["sms", "email", "webhook", "push"]
+Channel = Literal["sms", "email", "webhook", "push", "whatsapp"]
 
 PAGE: Final = 2000
 

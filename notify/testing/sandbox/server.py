@@ -85,10 +85,15 @@ class Sandbox:
         """
         self._gateway.receipts.replies_urls = (url, *others)
 
+    def post_whatsapp_to(self, url: str) -> None:
+        """Sets where WhatsApp's receipts and replies go: ``notify providers receipts`` prints it."""
+        self._gateway.receipts.whatsapp_url = url
+
     def reply(self, sender: str, text: str, **fields: str | int) -> None:
         """Answers an SMS as the number ``sender``. Returns when Notify has taken the reply.
 
-        ``fields`` are further fields of the event, such as ``to`` and ``has_media``.
+        ``fields`` are further fields of the event, such as ``to`` and ``has_media``. With
+        ``channel="whatsapp"``, the reply comes by WhatsApp.
         """
         self._gateway.receipts.reply(sender, text, fields)
 

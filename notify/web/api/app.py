@@ -38,7 +38,7 @@ from notify.web.api.receipt_keys import ReceiptKeys
 from notify.web.preferences import routes as preferences
 from notify.web.services import Services
 
-_DESCRIPTION: Final = """Sends SMS, email, push notifications, inbox items and webhooks, to
+_DESCRIPTION: Final = """Sends SMS, WhatsApp, email, push, inbox items and webhooks, to
 addresses or to people, and reports their delivery status.
 
 Give each notification an id. Retrying a request is then always safe: it is delivered once.

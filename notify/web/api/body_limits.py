@@ -17,7 +17,8 @@ from notify.web.api.people_models import PersonFields, PreferenceChanges, Tenant
 from notify.web.api.schedule_models import NewSchedule
 
 MAX_BODY: Final = 10_000_000
-RECEIPT_LIMITS: Final = BodyLimits(size=1_000_000, values=200_000)
+# Meta posts up to 3 MB.
+RECEIPT_LIMITS: Final = BodyLimits(size=3 * 2**20, values=200_000)
 _SMALL: Final = BodyLimits(size=65_536, values=100)
 _SMALL_LISTS: Final = BodyLimits(size=65_536, values=2_000)
 _IDS: Final = BodyLimits(size=1_048_576, values=5_000)

@@ -219,7 +219,7 @@ class SmsReply(BaseModel):
 class SmsReplyBody(BaseModel):
     """An event in the format of Standard Webhooks."""
 
-    type: Literal["sms.received"]
+    type: Literal["sms.received", "whatsapp.received"]
     timestamp: datetime
     data: SmsReply
 

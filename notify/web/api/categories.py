@@ -9,8 +9,8 @@ from fastapi import APIRouter, Query
 from pydantic import AfterValidator, Field
 
 from notify.config.categories import ChoiceSource
+from notify.config.languages import read_language
 from notify.operations.directory.preferences import categories_with_defaults
-from notify.templates.languages import read_language
 from notify.web.api.access import AnyReaderKey, KeyedRoute, PeopleKey
 from notify.web.api.inputs import TenantId
 from notify.web.api.models import _Answer, _Request

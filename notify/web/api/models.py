@@ -215,8 +215,9 @@ class NewNotification(_Request):
     """For the channel `person`: the run uses only those of its workflow's channels that are listed
     here. That includes `always`."""
     provider_template: Annotated[str | None, BeforeValidator(integer_as_text)] = None
-    """For an SMS: a template that is stored at the provider, by its id there or by a name from the
-    provider's configuration. `body` is then optional, and is sent by providers that lack it."""
+    """For SMS and WhatsApp: a template that is stored at the provider, by its id there or by a name
+    from the provider's configuration. `body` is then optional, and SMS providers that lack the
+    template send it."""
     provider_variables: ProviderVariables = Field(default_factory=dict, examples=[{"code": "0552"}])
     """Up to 50 strings or integers for that template, by name or as a list."""
     provider_language: str | None = Field(default=None, examples=["en_US"])

@@ -14,7 +14,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from pydantic import Field
 
 from notify.archive.actions import note_action
-from notify.core.channels import channel_title
+from notify.core.channels import channel_title, has_phone_numbers
 from notify.core.exact_json import json_writer
 from notify.core.family import message_ids
 from notify.core.history import failure_cause
@@ -157,6 +157,7 @@ _TEMPLATES: Final = Environment(
     auto_reload=False,
 )
 _TEMPLATES.globals.update(
+    has_phone_numbers=has_phone_numbers,
     BROADCAST_LABEL=BROADCAST_LABEL,
     internal=InternalLabels,
     has_internal_prefix=has_internal_prefix,

@@ -68,6 +68,7 @@ _OF_DELIVERIES: Final[dict[str, str]] = {
 _LONG_HEX: Final = re.compile(r"([0-9a-f]{6})[0-9a-f]{14,}")
 _NOUNS: Final = {
     "sms": "SMS",
+    "whatsapp": "WhatsApp message",
     "push": "push notification",
     "inbox": "inbox item",
     Kind.RUN: "workflow run",

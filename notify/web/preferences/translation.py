@@ -8,11 +8,11 @@ from functools import cache
 from importlib.resources import files
 from typing import Final
 
+from notify.config.languages import fallbacks, matches, read_language
 from notify.config.preference_page import PageTexts
 from notify.core.channels import PREFERENCE_CHANNELS, channel_title
 from notify.operations.directory.preferences import translated
 from notify.templates.formats import text_direction
-from notify.templates.languages import fallbacks, matches, read_language
 
 _DEFAULT: Final = "en"
 _ACCEPTED: Final = re.compile(

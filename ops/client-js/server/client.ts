@@ -254,7 +254,7 @@ export class Client {
 
   /**
    * Stores a person. Fields that are left out are removed; preferences and devices stay.
-   * `name` and `properties` are replaced only if they are given.
+   * `name`, `properties` and `whatsapp` are replaced only if they are given.
    */
   async putPerson(id: Id, fields: Schemas["PersonFields"] = {}): Promise<Person> {
     return this.#transport.call("PUT", personPath(id), { body: fields });

@@ -16,7 +16,7 @@ def verify_callback(
     """Returns the event in a raw request body, or raises ``InvalidCallback``.
 
     The request's timestamp may be off by ``tolerance`` seconds. A ``secret`` that is empty or not
-    base64 raises ``ValueError``. An SMS reply is a ``ReplyEvent``.
+    base64 raises ``ValueError``. A reply by SMS or WhatsApp is a ``ReplyEvent``.
     """
     found = {name.lower(): value for name, value in headers.items()}
     try:

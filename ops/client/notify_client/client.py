@@ -307,8 +307,8 @@ class Client:
     ) -> Person:
         """Stores a person. Fields that are left out are removed; preferences and devices stay.
 
-        ``name`` and ``properties`` are replaced only if they are given. ``addresses`` are by
-        channel, for the server's channels that have no keyword here.
+        ``name``, ``properties`` and ``whatsapp`` are replaced only if they are given. ``addresses``
+        are by channel, for the server's channels that have no keyword here.
         """
         return Person.from_json(self._send("PUT", person_path(id), {**(addresses or {}), **fields}))
 

@@ -36,6 +36,7 @@ _CHATS: Final = "discord|google-chat|mattermost|slack|teams"
 # Without a template, a channel needs one field of each group.
 _REQUIRED: Final[Mapping[str, list[list[str]]]] = {
     "sms": [["body", "provider_template"]],
+    "whatsapp": [["body", "provider_template"]],
     "email": [["subject"], ["body", "html"]],
     "inbox": [["body"]],
     "person": [["template"]],

@@ -10,6 +10,9 @@ from notify_client.fake_checks import check_fields, check_profile
 from notify_client.people import PersonFields
 
 _FIELDS: Final = tuple(PersonFields.__annotations__)
+_ADDRESSES: Final = ("email", "sms", "whatsapp", "webhook")
+# Replacing a person changes these only if they are given.
+_KEPT: Final = ("name", "properties", "whatsapp")
 
 
 class FakePeople:
@@ -62,15 +65,13 @@ class FakePeople:
 
     def can_be_reached(self, id: str, channel: str) -> bool:
         given = self._fields.get(id, {})
-        known = {name for name in ("email", "sms", "webhook", *self.channels) if given.get(name)}
+        known = {name for name in (*_ADDRESSES, *self.channels) if given.get(name)}
         known |= {"push"} if self._devices_of(id) else set()
         return channel == "inbox" or channel in known or not known
 
     def _store(self, id: str, content: Mapping[str, Any], *, replace: bool) -> None:
         old = self._fields.get(id, {})
-        new = ({name: old.get(name) for name in ("name", "properties")} if replace else old) | {
-            **content
-        }
+        new = ({name: old.get(name) for name in _KEPT} if replace else old) | {**content}
         if not replace and content.get("properties") is not None:
             new["properties"] = {**(old.get("properties") or {}), **content["properties"]}
         self._fields[id] = new

@@ -25,6 +25,7 @@ class PersonFields(TypedDict, total=False):
     properties: Properties | None
     email: str | None
     sms: str | None
+    whatsapp: str | None
     webhook: str | None
     language: str | None
     zone: str | None
@@ -64,6 +65,7 @@ class Person:
     properties: Mapping[str, Any] = field(default_factory=dict)
     email: str | None = None
     sms: str | None = None
+    whatsapp: str | None = None
     webhook: str | None = None
     language: str | None = None
     zone: str | None = None
@@ -86,6 +88,7 @@ class Person:
                 name: values[name] for name in ("id", "email", "sms", "webhook", "language", "zone")
             },
             _reported={name: each for name, each in values.items() if not hasattr(cls, name)},
+            whatsapp=values.get("whatsapp"),
             name=values.get("name"),
             properties=values.get("properties", {}),
             quiet=tuple(values["quiet"]),

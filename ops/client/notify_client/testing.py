@@ -151,15 +151,16 @@ class FakeClient(Client):
         part_number: int | None = None,
         part_count: int | None = None,
         button_payload: str | None = None,
+        channel: Literal["sms", "whatsapp"] = "sms",
     ) -> tuple[bytes, dict[str, str]]:
-        """Like ``callback``, for an SMS reply. It suppresses nobody, whatever its ``keyword``."""
+        """Like ``callback``, for a reply. It suppresses nobody, whatever its ``keyword``."""
         answered = self._server.find(in_reply_to) if in_reply_to else {}
         data = {
             "id": f"status:{uuid4().hex}",
             "state": "received",
             "sequence": 0,
             "at": datetime.now(UTC).isoformat(),
-            "channel": "sms",
+            "channel": channel,
             "provider": "fake",
             "reason": None,
             "sender": sender,
@@ -175,7 +176,7 @@ class FakeClient(Client):
             "in_reply_to": answered.get("id"),
             "labels": answered.get("labels", {}),
         }
-        return _signed("sms", data, secret)
+        return _signed(channel, data, secret)
 
 
 def _signed(kind: str, data: Mapping[str, Any], secret: str) -> tuple[bytes, dict[str, str]]:

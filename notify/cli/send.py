@@ -78,7 +78,7 @@ _OPTION_GROUPS: Final = {
     "Delivery": "--id --priority --at --zone --expires-at --label --callback",
     "Email": "--html --attach --inline --recipient-name --sender --reply-to --cc --bcc --header"
     " --unsubscribe",
-    "A provider's template, for SMS and WhatsApp": "--provider-template --provider-var --provider-language",
+    "A provider's template": "--provider-template --provider-var --provider-language",
     "People": "--to --tenant --channels",
     "Sending a file": "--file --channel --name --rate --on-error --rejects --yes",
     "Reading that file": "--encoding --sheet --column --skip-column --ignore-extra-columns"

@@ -25,7 +25,7 @@ Destination = Annotated[str, AfterValidator(_country_or_prefix)]
 
 
 class DestinationCap(Strict):
-    """A cap on a channel's messages to each country or prefix, shared by all workers and providers."""
+    """A cap on the messages to each country or prefix, shared by all workers and providers."""
 
     messages: Whole = Field(ge=0, le=1_000_000)
     """The maximum number of messages in the window. Further ones become dead letters with the

@@ -587,7 +587,7 @@ class ProfileProvider(AnyProvider):
         contact = self._values.get("contact", "")
         if self.profile.request.signer == "web-push" and _LOCAL_CONTACT.search(contact):
             return "set values.contact to a public address; Apple refuses every push with this one"
-        if self.profile.suggested_limits and not self.limits.any:
+        if self.profile.suggested_limits and not (self.limits.any or self.has_sandbox_service):
             limits = assignment("limits", self.profile.suggested_limits)
             return f"set {limits}, to stay within the vendor's usual limits"
         if self.countries or not self.profile.ambiguous_countries:

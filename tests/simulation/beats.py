@@ -64,7 +64,7 @@ class Arrivals:
 
 
 class BeatWorld(World):
-    purposes_share = 0
+    purposes_share = whatsapp_share = 0
 
     def __init__(self, site, seed):
         super().__init__(site, seed, Arrivals(self))

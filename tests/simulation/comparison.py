@@ -210,7 +210,7 @@ class Comparison:
     def _check_status(self, id):
         model, story = self.model, self.stories[id]
         final = SENT_STATES if id in self.arrived else (*UNSENT, State.ROUTED)
-        if model.receipts.get(id, {}).get(story.generation - 1) == State.UNDELIVERED:
+        if (id, story.generation - 1) in model.denied:
             final += (*UNSENT,)  # It was replayed after its receipt had denied the arrival.
         if self.is_in_doubt(id):
             stopped = (State.CANCELLED,) if story.may_have_arrived else ()

@@ -6,11 +6,13 @@ Only the model and the observer are asked. What Notify reports is never an excus
 from collections import Counter
 from itertools import combinations
 
+from notify.core.channels import has_phone_numbers
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.labels import UNTIL_LABEL
 from notify.core.receipts import ReceiptState
 from tests.simulation.delays import PATIENCE, unexplained_wait
 from tests.simulation.model import IN_QUIET_HOURS, NO_EXCUSES
+from tests.simulation.routes import PERSONAL_CHANNELS
 
 
 class Excuses:
@@ -25,7 +27,7 @@ class Excuses:
             if envelope.kind not in (*PARENT_KINDS, Kind.HEARTBEAT):
                 self._check_sent_once(id, envelope.notification.channel)
                 self._require(self._of_message(id, envelope), "never arrived", id)
-                if envelope.notification.channel in ("sms", "email"):
+                if envelope.notification.channel in PERSONAL_CHANNELS:
                     self._check_in_time(id, envelope)
         for target in self.model.targets.values():
             if target.person:
@@ -62,14 +64,13 @@ class Excuses:
 
     def _check_sent_once(self, id, channel):
         """An arrival may be repeated only if Notify cannot know of it, or a receipt denies it."""
-        receipts = self.model.receipts.get(id, {})
         sent = [
             each
             for each in self.deliveries[id]
-            if each.status == 200 and receipts.get(each.generation) is not ReceiptState.UNDELIVERED
+            if each.status == 200 and (id, each.generation) not in self.model.denied
         ]
         for first, second in combinations(sorted(sent, key=lambda each: each.sending_at), 2):
-            if channel != "sms" and (
+            if not has_phone_numbers(channel) and (
                 first.is_unanswered or first.was_interrupted(first.sending_at)
             ):
                 self.used["resent"] += 1
@@ -83,7 +84,7 @@ class Excuses:
         A claim without an outcome is enough to stop an SMS. So is the mark of a redelivery, once a
         worker has noticed the loss.
         """
-        if first.notification.channel != "sms":
+        if not has_phone_numbers(first.notification.channel):
             return first.is_forgotten
         return first.has_lost_its_claim and (first.is_loss_unnoticed or not second.follows(first))
 
@@ -98,7 +99,7 @@ class Excuses:
         unwanted = [model.cancelled_at(id, e, or_asked=True) or e.id in model.left for e in targets]
         if (targets and all(unwanted)) or self.observer.obstacles[id] - NO_EXCUSES:
             return "unwanted"
-        if notification.channel == "sms" and any(map(self._causes_doubt, latest)):
+        if has_phone_numbers(notification.channel) and any(map(self._causes_doubt, latest)):
             return "in doubt"
         if self.is_poison(id):
             return "poison"

@@ -49,7 +49,7 @@ class History:
     """``log`` has a line for each thing that has happened, to explain a failure."""
 
     tenant_share, collision_share, channels_share = 0.2, 0.08, 0.15
-    population = 3
+    population, every_step = 3, EVERY_STEP
 
     def __init__(self, notify, seed, model=None, kinds=KINDS_OF_WORKFLOW):
         self.notify, self.site, self.queues = notify, notify.site, notify.queues
@@ -338,10 +338,12 @@ class History:
         text = "{% for i in items %}#{{ i.code }} {% endfor %}" if is_digest else "#{{ code }} "
         text += "".join(f"{{{{ {each} }}}}" for each in variables[1:])
         files = {"template.toml": f'description = "{self.random.random()}"\n{declared}'}
-        files |= dict.fromkeys(("sms.txt", "de/sms.txt", "text.txt", "inbox.txt"), text)
+        files |= dict.fromkeys(
+            ("sms.txt", "de/sms.txt", "text.txt", "inbox.txt", "whatsapp.txt"), text
+        )
         always = self.random.choice(["", 'always = ["inbox"]'])
         rule = 'digest = { wait = "30m", max_items = 100 }' if is_digest else always
-        steps = self.random.choice(EVERY_STEP if "steps" in name else STEPS)
+        steps = self.random.choice(self.every_step if "steps" in name else STEPS)
         if "-if" in name:
             steps = steps.replace('["sms"]', SMS_IF_PAID)
             rule = CHOICE_OF_DIGESTS if is_digest else rule
@@ -354,7 +356,7 @@ class History:
 
     def _note_version(self, workflow, steps, rule, variables):
         parts = steps, rule, steps.rpartition("{")[0]
-        channels = ({*re.findall(r'"(sms|email|inbox)"', each)} for each in parts)
+        channels = ({*re.findall(r'"(sms|whatsapp|email|inbox)"', each)} for each in parts)
         version = self.versions[workflow] = Version(*channels, variables)
         for target in self.model.targets.values():
             if target.workflow == workflow:

@@ -39,6 +39,7 @@ class ModelPerson:
     id: str
     sms: str | None
     email: str | None
+    whatsapp: str | None = None
     on: bool = True
     paid: bool = False
     quiet: tuple = ()
@@ -90,7 +91,7 @@ class Model:
         self.tick = count(1).__next__
         self.requests, self.values, self.targets = {}, {}, {}
         self.stopped = set()
-        """The numbers that have replied STOP."""
+        """The channels and numbers that have replied STOP."""
         self.published, self.published_at = {}, {}
         self.taken = set()
         """The derived ids that unrelated notifications have."""
@@ -103,6 +104,8 @@ class Model:
         self.replayed, self.arrivals, self.problems = set(), [], []
         self.receipts = {}
         """What providers have reported of each id, by its generation."""
+        self.denied = set()
+        """The ids and generations with a failed receipt. On WhatsApp, a delivery may follow."""
 
     def expect(self, holds, problem, id):
         if not holds:
@@ -165,8 +168,9 @@ class Model:
         if (person := target.person) is None:
             return {"webhook"} if target.path in self.disabled | gone else set()
         has_sms = person.sms and (person.paid or "-if" not in target.workflow)
-        has_sms = has_sms and person.sms not in self.stopped
+        has_sms = has_sms and ("sms", person.sms) not in self.stopped
         usable = {"sms": has_sms, "email": person.email, "inbox": True}
+        usable["whatsapp"] = person.whatsapp and ("whatsapp", person.whatsapp) not in self.stopped
         wanted = self.requests[target.request].get("channels", usable) if person.on else ()
         return {each for each in usable if not (usable[each] and each in wanted)}
 
@@ -227,7 +231,7 @@ class Model:
     def _rules(self, notification, target, now):
         channel, person = notification.channel, target.person
         yield target.request not in self.without_tenant, "its tenant was deleted"
-        yield notification.recipient not in self.stopped, "sent after a STOP"
+        yield (channel, notification.recipient) not in self.stopped, "sent after a STOP"
         if person is None:
             yield target.path not in self.disabled, "sent to a disabled endpoint"
             return

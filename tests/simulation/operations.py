@@ -7,6 +7,7 @@ nothing where a fault has left both results possible.
 from collections import Counter
 from contextlib import contextmanager
 
+from notify.core.channels import has_phone_numbers
 from notify.core.family import ancestor_ids, parent_id
 from notify.core.kinds import PARENT_KINDS, Kind
 
@@ -118,7 +119,7 @@ class Operations:
         if id not in model.published or not self._is_intact(id) or id in model.receipts:
             return None
         latest = [e for e in self.deliveries[id] if e.generation == envelope.generation]
-        if own.channel == "sms" and any(each.is_unanswered for each in latest):
+        if has_phone_numbers(own.channel) and any(each.is_unanswered for each in latest):
             return False
         if own.expires_at and own.expires_at.timestamp() < self.world.now:
             return False
@@ -134,7 +135,7 @@ class Operations:
             or (not resends and self.excuses.is_in_doubt(id))
             or any(e.is_cut_off and self.excuses.has_met_a_loss(id) for e in latest)
             or self._has_arrived(id)
-            or own.recipient in model.stopped
+            or (own.channel, own.recipient) in model.stopped
             or paths & (model.disabled | self.observer.gone)
             or (paths and family & model.without_tenant)
         )

@@ -1,9 +1,12 @@
 """Which providers and which callback URL belong to each application, and a check of their use."""
 
+from notify.core.channels import PHONE_CHANNELS
 from notify.core.kinds import Kind
 from tests.simulation.model import application_of
 
 SHARED_SMS, DEDICATED_SMS = ("texts", "standby"), "bank-texts"
+WHATSAPP = "chats"
+PERSONAL_CHANNELS = (*PHONE_CHANNELS, "email")
 
 
 def callback_path(application):
@@ -11,11 +14,13 @@ def callback_path(application):
 
 
 def providers_for(notification, world):
-    """The providers that may send an SMS or an email, or the one that evaluates a run."""
+    """The providers that may send a message to a person, or the one that evaluates a run."""
     if notification.channel == "person":
         return ("router",)
     if notification.channel == "email":
         return ("mails",)
+    if notification.channel == "whatsapp":
+        return (WHATSAPP,)
     is_dedicated = world.has_purposes and application_of(notification.id) == "bank"
     return (DEDICATED_SMS,) if is_dedicated else SHARED_SMS
 
@@ -24,7 +29,7 @@ def check_routes(world):
     model, observer = world.model, world.observer
     for id, deliveries in observer.deliveries.items():
         for each in deliveries:
-            if each.notification.channel in ("sms", "email"):
+            if each.notification.channel in PERSONAL_CHANNELS:
                 used = {request.provider for request in each.requests}
                 allowed = {*providers_for(each.notification, world)}
                 model.expect(used <= allowed, "went to a provider that is not for it", id)

@@ -24,7 +24,7 @@ from notify.templates import Template
 from notify.templates.folder import read_folder
 from tests.simulation.clock import START, Clock
 from tests.simulation.model import LETTERS
-from tests.simulation.routes import DEDICATED_SMS, callback_path
+from tests.simulation.routes import DEDICATED_SMS, WHATSAPP, callback_path
 from tests.simulation.world import World
 from tests.support.deployment import PROVIDERS, new_archive
 from tests.support.link_settings import links_environ
@@ -36,6 +36,13 @@ _CHANNEL = f'[retry]\ncap = "20s"\njitter = 0\n{_SEND}'
 _BREAKER = 'breaker = { minimum = 3, longest = "20s" }\n'
 _SMS = PROVIDERS["sms"].replace("takes_idempotency_key = true\n", _BREAKER)
 _DEDICATED = _SMS.replace('"texts"', f'"{DEDICATED_SMS}"') + 'applications = ["bank"]\n'
+_WHATSAPP = f"""[[providers]]
+name = "{WHATSAPP}"
+type = "profile"
+profile = "whatsapp-cloud"
+values = {{ phone_number_id = "1", language = "en" }}
+sandbox = "${{NOTIFY_SANDBOX_HTTP}}"
+{_BREAKER}"""
 _FILES = {
     "categories.toml": CATEGORIES,
     "channels/sms.toml": _CHANNEL + _SMS + _SMS.replace('"texts"', '"standby"'),
@@ -84,6 +91,10 @@ class Site(ExitStack):
             "NOTIFY_WEBHOOK_ALLOW": "127.0.0.0/8",
         }
         self.settings = load_settings(environ=environ)
+        (optional := self.config / "channels/whatsapp.toml").write_text(_CHANNEL + _WHATSAPP)
+        self.with_whatsapp = load_settings(environ=environ)
+        assert not self.with_whatsapp.problems, self.with_whatsapp.problems
+        optional.unlink()
         (self.config / "channels/sms.toml").write_text(_FILES["channels/sms.toml"] + _DEDICATED)
         self.with_purposes = load_settings(environ=environ)
         assert not self.with_purposes.problems, self.with_purposes.problems

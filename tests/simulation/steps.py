@@ -77,12 +77,12 @@ def _check_fallback(first, second, world):
     sent = [e for e in observer.deliveries[first.id] if e.status == 200 and e.generation == 1]
     if not sent or observer.first_loss_at < latest:
         return
-    receipt = model.receipts.get(first.id, {}).get(1)
-    if receipt is not ReceiptState.UNDELIVERED and not any(each.was_interrupted() for each in sent):
+    receipt, is_denied = model.receipts.get(first.id, {}).get(1), (first.id, 1) in model.denied
+    if not is_denied and not any(each.was_interrupted() for each in sent):
         has_waited = latest >= _beginning(first, observer)[0] + WAIT
         model.expect(has_waited, "its step began too early", second.id)
     _check_in_time(second, max(_beginning(first, observer)[1] + WAIT, sent[0].ended_at), world)
-    if receipt is ReceiptState.DELIVERED:
+    if receipt is ReceiptState.DELIVERED and not is_denied:
         known_at = max(observer.receipt_times[first.id, 1], sent[0].ended_at)
         is_applied = any(known_at < start and end < earliest for start, end in observer.idle_rounds)
         model.expect(not is_applied, "its step began after the person was reached", second.id)

@@ -67,6 +67,7 @@ def test_that_holds_for_every_kind_under_every_fault():
         "of the second application",
         "of the second tenant",
         "by purpose",
+        "by WhatsApp",
         "past a broken provider",
     }
     assert counted("demands", output) == {

@@ -8,6 +8,7 @@ from starlette.datastructures import QueryParams
 
 from notify import Client, Notification, People, Schedules
 from notify.broker.topology import DEAD, RECEIPTS, direct_to_queue
+from notify.core.channels import has_phone_numbers
 from notify.core.message import encode
 from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
 from notify.core.replies import Reply, encode_reply
@@ -17,7 +18,7 @@ from notify.web.api.problems import ProblemError
 from notify.web.api.tracking import cancel_labelled, cancel_notification
 from tests.simulation.history import ENDPOINTS, KINDS_OF_WORKFLOW, History
 from tests.simulation.model import ModelPerson, Target, application_of
-from tests.simulation.routes import DEDICATED_SMS, SHARED_SMS
+from tests.simulation.routes import DEDICATED_SMS, SHARED_SMS, WHATSAPP
 from tests.simulation.steps import WAIT
 
 _OUTAGES = [
@@ -25,6 +26,9 @@ _OUTAGES = [
     ["texts", DEDICATED_SMS],
     ["mails"],
     ["hooks", "endpoints", "callback-shop"],
+]
+_WHATSAPP_FIRST = [
+    '[{ send = ["whatsapp"], until = "delivered", wait = "20m" }, { send = ["sms"] }]'
 ]
 # The numbers of requests, with their weights. Short histories find the most for their cost.
 _SIZES = {1: 40, 2: 14, 3: 4, 8: 1}
@@ -93,6 +97,9 @@ class SimulatedHistory(History):
         self.stores.ledger.mark()
         kinds = world.random.sample(KINDS_OF_WORKFLOW, world.random.choice([1, 1, 1, 2]))
         self.is_plain = world.random.random() < _PLAIN_SHARE
+        self._phones = ["sms", "whatsapp", "whatsapp"] if world.has_whatsapp else ["sms"] * 3
+        if world.has_whatsapp:
+            self.every_step, kinds = _WHATSAPP_FIRST, dict.fromkeys(["plain-steps", *kinds[1:]])
         super().__init__(notify, seed, world.model, () if self.is_plain else kinds)
 
     def close(self):
@@ -133,6 +140,7 @@ class SimulatedHistory(History):
                 "of urgent runs": any(each.person and model.is_urgent(each) for each in targets),
                 "of the second application": application_of(id) == "bank",
                 "of the second tenant": f"other{self.seed}" in tenants,
+                "by WhatsApp": channel == "whatsapp",
                 "by purpose": provider == DEDICATED_SMS,
                 "past a broken provider": channel == "sms"
                 and "broken provider" in self.world.faults,
@@ -141,10 +149,11 @@ class SimulatedHistory(History):
         return counts
 
     def _report_deliveries(self):
-        """Most of the SMS for which a run waits get a receipt."""
+        """Most of the messages for which a run waits get a receipt."""
         new, self._seen = self.model.arrivals[self._seen :], len(self.model.arrivals)
         for id, channel, targets in new:
-            if channel == "sms" and targets[0].sends_every_step and self.random.random() < 0.6:
+            is_awaited = has_phone_numbers(channel) and targets[0].sends_every_step
+            if is_awaited and self.random.random() < 0.6:
                 self.receipt(id)
 
     def _can_change(self):
@@ -188,7 +197,7 @@ class SimulatedHistory(History):
     def send_plain(self):
         id, values, fields = self._request()
         fields["tenant"], person = None, self._person()
-        channel = self.random.choice(["sms", "sms", "sms", "email", "email"])
+        channel = self.random.choice([*self._phones, "email", "email"])
         address = getattr(person, channel) or getattr(self._addresses(), channel)
         more = {"subject": "Hello"} if channel == "email" else {}
         if self.random.random() < 0.3:
@@ -213,19 +222,28 @@ class SimulatedHistory(History):
         self.queues.publish(*direct_to_queue(encode(envelope, now=now)))
 
     def receipt(self, id=None):
-        """A provider reports on an SMS that it has accepted, perhaps again."""
+        """A provider reports on a message that it has accepted, perhaps again.
+
+        WhatsApp may contradict itself, and the message has then arrived.
+        """
         deliveries = self.world.observer.deliveries
-        if ids := [each.id for each in self.model.arrivals if each.channel == "sms"]:
+        if ids := [each.id for each in self.model.arrivals if has_phone_numbers(each.channel)]:
             id, now = id or self.random.choice(ids[-3:]), self.queues.now()
             sent = [each for each in deliveries[id] if each.status == 200][-1]
             state = self.random.choices([ReceiptState.DELIVERED, ReceiptState.UNDELIVERED], [3, 2])[
                 0
             ]
-            generation = sent.generation
-            state = self.model.receipts.setdefault(id, {}).setdefault(generation, state)
+            generation, channel = sent.generation, sent.notification.channel
+            reported = self.model.receipts.setdefault(id, {})
+            if channel == "whatsapp" and state is ReceiptState.DELIVERED:
+                reported[generation] = state
+            final = reported.setdefault(generation, state)
+            state = state if channel == "whatsapp" else final
+            if final is ReceiptState.UNDELIVERED:
+                self.model.denied.add((id, generation))
             self._note("a receipt says", id, state)
             receipt = DeliveryReceipt(
-                channel="sms",
+                channel=channel,
                 provider=sent.provider,
                 state=state,
                 at=now,
@@ -239,19 +257,20 @@ class SimulatedHistory(History):
 
     def reply(self):
         """Somebody replies STOP, or START after a STOP. The API applies that, and publishes it."""
-        if number := self._person().sms:
-            self.model.stopped ^= {number}
-            is_stop = number in self.model.stopped
+        channel = self.random.choice(self._phones) if self.world.has_whatsapp else "sms"
+        if number := getattr(self._person(), channel):
+            self.model.stopped ^= {(channel, number)}
+            is_stop = (channel, number) in self.model.stopped
             reply = Reply(
-                channel="sms",
-                provider="texts",
+                channel=channel,
+                provider="texts" if channel == "sms" else WHATSAPP,
                 sender=number,
                 keyword="STOP" if is_stop else "START",
                 stop=is_stop,
                 at=self.queues.now(),
                 identity=str(self.model.tick()),
             )
-            self._note(number, "replies", reply.keyword)
+            self._note(number, "replies", reply.keyword, "by", channel)
             self.stores.suppressions.apply_reply(reply)
             self.queues.publish(RECEIPTS, encode_reply(reply))
 
@@ -297,7 +316,8 @@ class SimulatedHistory(History):
         self._note("refusing", path, 410)
 
     def fail_provider(self):
-        world, providers = self.world, self.random.choice(_OUTAGES)
+        world = self.world
+        providers = self.random.choice(_OUTAGES + [[WHATSAPP]] * world.has_whatsapp)
         seconds = self.random.choice([10, 10, 40, 150])
         for name in providers:
             down_until = world.gateways.down_until
@@ -331,7 +351,11 @@ class SimulatedHistory(History):
     def _create_person(self, id):
         if self.is_plain:
             return ModelPerson(id, **vars(self._addresses()))
-        return super()._create_person(id)
+        person = super()._create_person(id)
+        if self.world.has_whatsapp and self.random.random() < 0.85:
+            person.whatsapp = person.sms
+            self.site.people.update(id, whatsapp=person.whatsapp)
+        return person
 
     def _timed(self, text):
         """Short waits take fewer evaluations, and end during more faults."""
@@ -339,7 +363,8 @@ class SimulatedHistory(History):
 
     def _addresses(self):
         number = next(self._numbers)
-        return SimpleNamespace(sms=f"+49170123{number}", email=f"u{number}@example.com")
+        phone = f"+49170123{number}"
+        return SimpleNamespace(sms=phone, whatsapp=phone, email=f"u{number}@example.com")
 
     def _request(self, workflow=None):
         id, values, fields = super()._request(workflow)

@@ -18,13 +18,16 @@ _MISSED_HEARTBEATS = 20
 class World:
     """Each seed has its own mix of faults, so that rare ones also occur together."""
 
-    purposes_share = 0.2
+    purposes_share, whatsapp_share = 0.2, 0.2
 
     def __init__(self, site, seed, model=None):
         self.random = dice = random.Random(f"world {seed}")
         # A provider that works for others keeps the queues from pausing, so most seeds have none.
         self.has_purposes = dice.random() < self.purposes_share
         self.site, self.settings = site, site.with_purposes if self.has_purposes else site.settings
+        draw = random.Random(f"whatsapp {seed}").random()
+        self.has_whatsapp = not self.has_purposes and draw < self.whatsapp_share
+        self.settings = site.with_whatsapp if self.has_whatsapp else self.settings
         self.scheduler, self.model, self.log = Scheduler(site.clock, dice), model or Model(), []
         self.observer, self.faults = Observer(self), Counter()
         self.broker, self.gateways = Broker(self), Gateways(self, site.http_url)

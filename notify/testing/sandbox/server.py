@@ -86,7 +86,7 @@ class Sandbox:
         self._gateway.receipts.replies_urls = (url, *others)
 
     def post_whatsapp_to(self, url: str) -> None:
-        """Sets where WhatsApp's receipts and replies go: ``notify providers receipts`` prints it."""
+        """Like ``post_replies_to``, for WhatsApp's receipts and replies."""
         self._gateway.receipts.whatsapp_url = url
 
     def reply(self, sender: str, text: str, **fields: str | int) -> None:

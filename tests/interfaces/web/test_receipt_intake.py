@@ -235,7 +235,8 @@ def test_hostile_bodies_are_refused(site: Deployment) -> None:
     too_many = b"[" + b"{}," * 5000 + b"{}]"
     for body in (b"", b"\xff\xfe\x00", b"null", b"[1]", b"[" * 99_999, b"9" * 9999, too_many):
         assert post(url, data=body).status_code == 400, body[:20]
-    assert post(url, data=iter([b" " * 1_000_001])).status_code == 413
+    assert post(url, data=iter([b" " * (3 * 2**20 + 1)])).status_code == 413
+    assert post(url, data=b"[]".ljust(3 * 2**20)).status_code == 200
     assert post(url, data=b"[" + b"{}," * 300_000 + b"{}]").status_code == 413
     assert post(url, json=[]).status_code == 200
     assert queued(site) == []

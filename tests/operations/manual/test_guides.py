@@ -51,18 +51,20 @@ def shell(
 ) -> Callable[..., Ran]:
     """In a folder with what the guides speak of."""
     providers = {"sms": GATEWAYS}
-    if page.stem == "push":
-        shipped = (ROOT / "config/channels/optional/push.toml").read_text()
-        providers["push"] = shipped[shipped.index("[[providers]]") :]
+    if page.stem in ("push", "whatsapp"):
+        shipped = (ROOT / f"config/channels/optional/{page.stem}.toml").read_text()
+        providers[page.stem] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
-    if page.stem in ("workflows", "conditions", "tenants", "topics"):
+    if page.stem in ("workflows", "conditions", "tenants", "topics", "whatsapp"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
     if page.stem == "customer-webhooks":
         deployment.environ["NOTIFY_ENCRYPTION_KEY"] = "secret" * 8
     config = Path(deployment.environ["NOTIFY_CONFIG"])
     shutil.copytree(ROOT / "config" / "templates", config / "templates")
+    if page.stem == "whatsapp":
+        shutil.copytree(ROOT / "config" / "examples", config / "templates", dirs_exist_ok=True)
     shutil.copy(ROOT / "config" / "categories.toml", config)
     (tmp_path / "invoices").mkdir()
     (tmp_path / "invoices" / "7.pdf").write_bytes(b"%PDF-1.7")

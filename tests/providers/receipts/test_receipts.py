@@ -29,6 +29,7 @@ from tests.support.providers.receipt_examples import (
     MAIL_SERVERS,
     MAIN,
     NOW,
+    WHATSAPP,
     content_of,
     posted,
     provider_named,
@@ -43,7 +44,7 @@ __all__ = ["settings"]
 
 def test_every_shipped_profile_with_receipts_has_examples() -> None:
     reporting = {name for name in shipped_names() if shipped(name).receipts}
-    reporting -= {f"{name}-api" for name in MAIL_SERVERS}
+    reporting -= {f"{name}-api" for name in MAIL_SERVERS} | {*WHATSAPP}
     named = {*GATEWAYS, *EMAIL_APIS, *MAIL_SERVERS}
     assert {*EXAMPLES, "dsn", "sendgrid"} == named == {*reporting, *EMAIL_APIS, *MAIL_SERVERS}
 

@@ -15,7 +15,14 @@ from notify.core.replies import decode_reply_text, encode_reply
 from notify.errors import ForgedReceipt, MessageError
 from notify.providers.receipts.reply_fields import read_sender
 from notify.recipients import read_recipient
-from tests.support.providers.receipt_examples import EXAMPLES, GATEWAYS, KEY, posted, settings
+from tests.support.providers.receipt_examples import (
+    EXAMPLES,
+    GATEWAYS,
+    KEY,
+    WHATSAPP,
+    posted,
+    settings,
+)
 from tests.support.providers.reply_reading import read_replies
 
 __all__ = ["settings"]
@@ -138,7 +145,7 @@ def stops_of(name):
 
 
 def test_every_sms_vendor_with_a_webhook_has_cases():
-    reading = {name for name in shipped_names() if shipped(name).replies}
+    reading = {name for name in shipped_names() if shipped(name).replies} - {*WHATSAPP}
     assert {each[0] for each in STOPS} == reading == set(GATEWAYS)
 
 

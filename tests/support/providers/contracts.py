@@ -25,7 +25,8 @@ NAMES: Final = sorted(path.stem for path in FOLDER.glob("*.toml"))
 
 @cache
 def contract(name: str) -> dict[str, Any]:
-    return tomllib.loads((FOLDER / f"{name}.toml").read_text(encoding="utf-8"))
+    own = tomllib.loads((FOLDER / f"{name}.toml").read_text(encoding="utf-8"))
+    return contract(own["like"]) | own if "like" in own else own
 
 
 def cases(kind: str) -> list[Any]:

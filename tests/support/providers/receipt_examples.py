@@ -32,6 +32,8 @@ GATEWAYS = {
     "kannel": 'values = {api = "http://127.0.0.1", username = "u"}\nsecrets.password_file = "key"',
     "whatsapp": 'values = {phone_number_id = "1", language = "de"}\nsecrets.token_file = "key"',
 }
+# These read their receipts like the profiles whatsapp and twilio, and are tested by those samples.
+WHATSAPP = {"whatsapp-cloud": GATEWAYS["whatsapp"], "twilio-whatsapp": GATEWAYS["twilio"]}
 # The other email APIs are tested by the samples of their mail servers.
 EMAIL_APIS = {"sendgrid-api": 'values.sender = "n@example.com"\nsecrets.api_key_file = "key"'}
 PUBLIC_KEY = SecretStr(
@@ -64,23 +66,25 @@ def with_secrets(root: Path) -> Path:
 @pytest.fixture(scope="module")
 def settings(tmp_path_factory: pytest.TempPathFactory) -> Settings:
     """Each shipped profile with receipts has a provider of its name."""
-    texts, mails = (
+    texts, chats, mails = (
         "".join(
             f'[[providers]]\nname = "{name}"\ntype = "profile"\nprofile = "{name}"\n{keys}\n'
             for name, keys in profiles.items()
         )
-        for profiles in (GATEWAYS, EMAIL_APIS)
+        for profiles in (GATEWAYS, WHATSAPP, EMAIL_APIS)
     )
     mails += "".join(
         f'{EMAIL.replace("mails", name)}receipts = "{name}"\n{keys}\n'
         for name, keys in MAIL_SERVERS.items()
     )
     files = {"notify.toml": MAIN, "channels/sms.toml": texts, "channels/email.toml": mails}
+    files["channels/whatsapp.toml"] = chats
     return load(with_secrets(tmp_path_factory.mktemp("config")), files)
 
 
 def provider_named(settings: Settings, name: str) -> tuple[ReceiptScope, Any]:
-    scope = ReceiptScope("sms" if name in GATEWAYS else "email", name)
+    channel = "sms" if name in GATEWAYS else "whatsapp" if name in WHATSAPP else "email"
+    scope = ReceiptScope(channel, name)
     providers = settings.channel(scope.channel).providers
     return scope, next(each for each in providers if each.name == name)
 

@@ -1,0 +1,287 @@
+"""WhatsApp first, then SMS: the shipped example on a real site, with both vendors' formats."""
+
+import json
+import shutil
+import time
+from itertools import count
+from urllib.parse import parse_qsl, urlencode
+
+import pytest
+import requests
+
+from notify import Notification
+from notify.local.application import enter_urls, replies_urls
+from notify.testing.sandbox import Answer
+from tests.support.deployment import PROVIDERS, ROOT
+from tests.support.plugins.budgets import check_budget
+from tests.support.providers import whatsapp_events as meta
+from tests.support.providers.receipt_signing import Meta
+from tests.support.providers.vendor_api import running_vendor
+from tests.support.waiting import eventually
+from tests.support.workflows.people_site import people_site
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
+
+KEY, SID, LOGIN = "k" * 44, f"HX{'0' * 32}", "whatsapp-login"
+# Each provider serves one country.
+WHATSAPP = """
+[[caps]]
+to = ["+4915155"]
+messages = 1
+per = "1h"
+
+[[providers]]
+name = "sandbox"
+type = "profile"
+profile = "whatsapp-cloud"
+countries = ["+4915"]
+values = {{ phone_number_id = "2", language = "en_US" }}
+sandbox = "${{NOTIFY_SANDBOX_HTTP}}"
+
+[[providers]]
+name = "meta"
+type = "profile"
+profile = "whatsapp-cloud"
+countries = ["+4917"]
+values = {{ api = "{api}", phone_number_id = "1", language = "en_US" }}
+secrets = {{ token_file = "{key}", app_secret_file = "{key}" }}
+templates.login = {{ id = "login_code", authentication = true, languages = ["en_US", "de"] }}
+
+[[providers]]
+name = "twilio"
+type = "profile"
+profile = "twilio-whatsapp"
+countries = ["+44"]
+values = {{ api = "{api}", account = "AC1", sender = "+15005550006" }}
+secrets.auth_token_file = "{key}"
+templates.login = {{ authentication = true, languages = {{ en = "{sid}" }} }}
+"""
+_numbers = count(1000)
+
+
+class Cloud:
+    """Plays Meta towards one new person."""
+
+    start, provider = "+49170123", 1
+
+    def __init__(self, site):
+        self.site, self.number = site, f"{self.start}{next(_numbers)}"
+        self.id, self.url = (
+            f"u{self.number[-4:]}",
+            replies_urls(site.settings, "whatsapp")[self.provider],
+        )
+        site.people.put(self.id, sms=self.number, whatsapp=self.number)
+
+    def run(self, workflow=LOGIN, priority="urgent"):
+        id = f"run-{next(_numbers)}"
+        return self.site.client.send_to(
+            self.id, workflow, {"code": "0552"}, id=id, priority=priority
+        )
+
+    def requests(self):
+        return [each for each in self.site.vendor.seen if self.number[1:].encode() in each.body]
+
+    def report(self, id, status):
+        self._post(meta.status(self.number, id, status, 131026 if status == "failed" else None))
+
+    def stop_marketing(self):
+        self._post(meta.preference(self.number, "stop"))
+
+    def _post(self, event):
+        from pywa.utils import webhook_updates_validator
+
+        headers = Meta(KEY).headers(body := json.dumps(event).encode())
+        assert webhook_updates_validator(KEY, body, headers["x-hub-signature-256"])
+        assert requests.post(self.url, body, headers=headers, timeout=60).status_code == 200
+
+
+class Twilio(Cloud):
+    start, provider = "+44740012", 2
+
+    def report(self, id, status):
+        url = dict(parse_qsl(self.requests()[-1].body.decode()))["StatusCallback"]
+        code = {"ErrorCode": "63024"} if status == "failed" else {}
+        self._post({"MessageSid": "SM1", "MessageStatus": status, **code}, url.partition("#")[0])
+
+    def stop_marketing(self):
+        label = dict.fromkeys(("Body", "ButtonText"), "Stop promotions")
+        self._post({"MessageSid": "SM2", "From": f"whatsapp:{self.number}", **label}, self.url)
+
+    def _post(self, form, url):
+        from twilio.request_validator import RequestValidator
+
+        headers = {"X-Twilio-Signature": RequestValidator(KEY).compute_signature(url, form)}
+        assert requests.post(url, urlencode(form), headers=headers, timeout=60).status_code == 200
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory, servers):
+    directory = tmp_path_factory.mktemp("whatsapp")
+    (directory / "key").write_text(KEY)
+    with running_vendor() as vendor:
+        vendor.answers(200, {"sid": "SM1", "messages": [{"id": "wamid.1"}]})
+        providers = {"whatsapp": WHATSAPP.format(api=vendor.url, key=directory / "key", sid=SID)}
+        providers["sms"] = WHATSAPP.partition("[[providers]]")[0] + PROVIDERS["sms"]
+        # The shortest delay is the default one, which decides how soon a run sees a receipt.
+        with people_site(directory, servers, providers=providers, retry_delays=[5, 20]) as site:
+            for name, wait in ((LOGIN, "5m"), ("impatient", "5s")):
+                path = shutil.copytree(
+                    ROOT / "config/examples" / LOGIN, site.config / "templates" / name
+                )
+                text = (path / "workflow.toml").read_text()
+                (path / "workflow.toml").write_text(text.replace('"30s"', f'"{wait}"'))
+            site.vendor = vendor
+            site.campaign = site.workflow(
+                'steps = [{ send = ["whatsapp"] }]', files={"whatsapp.txt": "Sale"}
+            )
+            site.reload()
+            enter_urls(site.sandbox, site.settings)
+            for priority in ("urgent", "normal"):
+                site.start_worker(priority)
+            site.deployment.archiver()
+            site.deployment.api()
+            yield site
+
+
+@pytest.fixture
+def people(site):
+    return Cloud(site), Twilio(site)
+
+
+def until_result(site, run, result):
+    def has_result():
+        return [each.result for each in site.stores.records.get(run)] == [result]
+
+    eventually(has_result, f"{run} is {result}", 60)
+
+
+@pytest.mark.budgeted
+def test_a_failed_receipt_is_followed_by_an_sms(site, people):
+    runs = {who: who.run() for who in people}
+    for who, run in runs.items():
+        site.until_state(f"{run}:whatsapp", "sent")
+        who.report(f"{run}:whatsapp", "failed")
+    reported = time.time()
+    for who, run in runs.items():
+        (sms,) = site.sandbox.wait_for(1, 60, who.number)
+        check_budget(sms.at - reported, 15)
+        assert (sms.channel, "0552" in sms.body, len(who.requests())) == ("sms", True, 1)
+        assert site.until_archived(f"{run}:whatsapp", "undelivered").reason == "recipient_refused"
+        assert site.stores.suppressions.get("whatsapp", who.number) is None
+
+
+def test_without_a_receipt_the_sms_follows_after_the_wait(site, people):
+    began = time.time()
+    for who in people:
+        who.run("impatient")
+    for who in people:
+        (sms,) = site.sandbox.wait_for(1, 60, who.number)
+        assert sms.at - began >= 5 and len(who.requests()) == 1
+
+
+def test_a_delivered_code_is_followed_by_no_sms(site, people):
+    runs = {who: who.run() for who in people}
+    for who, run in runs.items():
+        site.until_state(f"{run}:whatsapp", "sent")
+        who.report(f"{run}:whatsapp", "read")
+        who.report(f"{run}:whatsapp", "failed")
+    for who, run in runs.items():
+        until_result(site, run, "reached")
+        assert site.ledger.record(f"{run}:sms") is None and not site.sandbox.received(who.number)
+
+
+def test_a_late_delivery_corrects_the_result(site, people):
+    for who in people:
+        run = who.run(site.campaign)
+        site.until_state(f"{run}:whatsapp", "sent")
+        who.report(f"{run}:whatsapp", "failed")
+        until_result(site, run, "missed")
+        who.report(f"{run}:whatsapp", "delivered")
+        until_result(site, run, "reached")
+
+
+def test_an_opt_out_of_marketing_stops_a_campaign_and_spares_a_login_code(site, people):
+    for who in people:
+        who.stop_marketing()
+        assert site.until_archived(who.run(site.campaign, "bulk"), "skipped").reason == "opted_out"
+        plain = Notification(channel="whatsapp", recipient=who.number, body="Sale")
+        site.client.send(plain)
+        assert site.until_archived(plain.id, "failed").reason == "suppressed"
+        assert not who.requests() and not site.stores.suppressions.get("sms", who.number)
+        site.until_state(f"{who.run()}:whatsapp", "sent")
+
+
+def send_on_both(site, number):
+    sent = [Notification(channel=e, recipient=number, body="Hi") for e in ("sms", "whatsapp")]
+    return [site.client.send(each) for each in sent]
+
+
+def test_a_number_is_found_exported_and_erased_on_both_channels(site):
+    number, cli = "+4915112345678", site.deployment.cli
+    for id in ("ada", "bo"):  # They share the number, so each loses only that.
+        site.people.put(
+            id, email=f"{id}@example.com", **{"sms" if id == "ada" else "whatsapp": number}
+        )
+    ids = send_on_both(site, number)
+    for id in ids:
+        site.until_archived(id, "delivered")
+    site.sandbox.reply(number, "STOP", channel="whatsapp")
+    found = cli("find", number, "--json").stdout
+    exported = cli("privacy", "find", number, "--export").stdout
+    assert all(id in found and id in exported for id in ids)
+
+    assert cli("privacy", "erase", number, "--yes").returncode == 0
+    assert [site.stores.records.get(id) for id in ids] == [[], []]
+    assert [[*site.people.get(id).addresses] for id in ("ada", "bo")] == [["email"], ["email"]]
+    assert number not in repr(site.stores.suppressions.get("whatsapp", number).recipient)
+
+
+def test_the_sandbox_reports_a_number_without_whatsapp(site):
+    number = "+4915112345679"
+    site.sandbox.script(number, Answer(receipts="undelivered"))
+    fields = {"provider_template": "hello", "provider_variables": ["Ada"]}
+    id = site.client.send(Notification(channel="whatsapp", recipient=number, **fields))
+    assert site.until_archived(id, "undelivered").code == "131026"
+    (seen,) = site.sandbox.received(number)
+    assert (seen.id, seen.subject, seen.body) == (id, "hello (en_US)", "body: Ada")
+
+
+def test_each_channel_counts_for_its_own_cap(site):
+    for id in send_on_both(site, "+4915155000001"):
+        site.until_state(id, "sent")
+    for id in send_on_both(site, "+4915155000002"):
+        assert site.until_archived(id, "failed").reason == "capped"
+
+
+def test_cancelling_a_number_covers_both_channels(site):
+    number, cli = "+4915112345670", site.deployment.cli
+    assert cli("cancel", "--recipient", number, "--for", "1h", "--yes").returncode == 0
+    for id in send_on_both(site, number):
+        site.until_archived(id, "cancelled")
+    assert cli("cancel", "--recipient", number, "--lift", "--yes").returncode == 0
+    assert not site.ledger.cancellations()
+    assert "is not cancelled" in cli("cancel", "--recipient", number, "--lift").stderr
+
+
+def test_a_put_changes_the_whatsapp_number_only_if_it_is_given(site):
+    from notify_client import Client
+    from notify_client.testing import FakeClient
+
+    key = site.deployment.api_key("shop", "--scope", "people")
+    with Client(site.deployment.api_url, key) as real:
+        eventually(
+            lambda: (
+                requests.get(
+                    f"{site.deployment.api_url}/v1/people/x",
+                    headers={"Authorization": f"Bearer {key}"},
+                    timeout=60,
+                ).status_code
+                == 404
+            ),
+            "the key",
+        )
+        for client in (real, FakeClient()):
+            client.put_person("cy", sms="+491701234567", whatsapp="+491701234567")
+            kept = client.put_person("cy", email="cy@example.com")
+            assert (kept.sms, kept.whatsapp[-2:]) == (None, "67")
+            assert client.put_person("cy", whatsapp=None).whatsapp is None

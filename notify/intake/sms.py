@@ -4,7 +4,7 @@ import re
 from typing import Any, Final
 
 from notify.config import Settings
-from notify.core.channels import has_phone_numbers
+from notify.core.channels import has_phone_numbers, has_segments
 from notify.core.notification import Notification
 from notify.core.segments import character_name, prepare_text
 from notify.errors import InvalidNotification
@@ -27,7 +27,7 @@ def prepare_sms(notification: Notification, settings: Settings) -> Notification:
     number = normalise_phone(notification.recipient).number
     texts = settings.texts
     body = notification.body
-    if body is None or notification.channel != "sms":  # it has no text with segments
+    if body is None or not has_segments(notification.channel):
         changed = notification.evolve(recipient=number)
         return changed.for_request(notification.request_hash)
     # Most messages are short and plain, and need neither counting nor rewriting.

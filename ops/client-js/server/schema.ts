@@ -1464,7 +1464,7 @@ export interface components {
          * Channel
          * @enum {string}
          */
-        Channel: "sms" | "email" | "webhook" | "person" | "push" | "inbox";
+        Channel: "sms" | "email" | "webhook" | "person" | "push" | "inbox" | "whatsapp";
         /** ChannelPreference */
         ChannelPreference: {
             /** Enabled */
@@ -2316,7 +2316,7 @@ export interface components {
             language?: string | null;
             /**
              * To
-             * @description For the channel `person`: `email`, `sms`, `webhook`, `push` (a list), `language`, `zone` or
+             * @description For the channel `person`: `email`, `sms`, `whatsapp`, `webhook`, `push` (a list), `language`, `zone` or
              *     `quiet`, which replace the person's stored ones for this notification. Needs the scope
              *     `people`.
              * @example {
@@ -2346,8 +2346,9 @@ export interface components {
             channels?: components["schemas"]["Channel"][] | null;
             /**
              * Provider Template
-             * @description For an SMS: a template that is stored at the provider, by its id there or by a name from the
-             *     provider's configuration. `body` is then optional, and is sent by providers that lack it.
+             * @description For SMS and WhatsApp: a template that is stored at the provider, by its id there or by a name
+             *     from the provider's configuration. `body` is then optional, and SMS providers that lack the
+             *     template send it.
              */
             provider_template?: string | null;
             /**
@@ -2595,7 +2596,7 @@ export interface components {
             language?: string | null;
             /**
              * To
-             * @description For the channel `person`: `email`, `sms`, `webhook`, `push` (a list), `language`, `zone` or
+             * @description For the channel `person`: `email`, `sms`, `whatsapp`, `webhook`, `push` (a list), `language`, `zone` or
              *     `quiet`, which replace the person's stored ones for this notification. Needs the scope
              *     `people`.
              * @example {
@@ -2625,8 +2626,9 @@ export interface components {
             channels?: components["schemas"]["Channel"][] | null;
             /**
              * Provider Template
-             * @description For an SMS: a template that is stored at the provider, by its id there or by a name from the
-             *     provider's configuration. `body` is then optional, and is sent by providers that lack it.
+             * @description For SMS and WhatsApp: a template that is stored at the provider, by its id there or by a name
+             *     from the provider's configuration. `body` is then optional, and SMS providers that lack the
+             *     template send it.
              */
             provider_template?: string | null;
             /**
@@ -3181,6 +3183,11 @@ export interface components {
              */
             sms?: string | null;
             /**
+             * Whatsapp
+             * @example +491701234567
+             */
+            whatsapp?: string | null;
+            /**
              * Webhook
              * @example https://example.com/hook
              */
@@ -3229,8 +3236,8 @@ export interface components {
         };
         /**
          * PersonFields
-         * @description A field that is null or empty is removed. So is one that is left out, except for `name` and
-         *     `properties`.
+         * @description A field that is null or empty is removed. So is one that is left out, except for `name`,
+         *     `properties` and `whatsapp`.
          */
         PersonFields: {
             /**
@@ -3243,6 +3250,11 @@ export interface components {
              * @example +491701234567
              */
             sms?: string | null;
+            /**
+             * Whatsapp
+             * @example +491701234567
+             */
+            whatsapp?: string | null;
             /**
              * Webhook
              * @example https://example.com/hook
@@ -3759,9 +3771,9 @@ export interface components {
         SmsReplyBody: {
             /**
              * Type
-             * @constant
+             * @enum {string}
              */
-            type: "sms.received";
+            type: "sms.received" | "whatsapp.received";
             /**
              * Timestamp
              * Format: date-time
@@ -3801,6 +3813,8 @@ export interface components {
             email: string | null;
             /** Sms */
             sms: string | null;
+            /** Whatsapp */
+            whatsapp: string | null;
             /** Webhook */
             webhook: string | null;
             /** Name */

@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from datetime import timedelta
 from itertools import permutations
 
@@ -95,6 +96,14 @@ def test_order_repeats_and_the_moment_of_counting_make_no_difference(records):
         assert sums(records) == {"sms": (number, 2 * number, 0)}, order
     with records.reading() as connection:
         assert connection.exec_driver_sql("SELECT count(*) FROM usage_unsent").scalar() == 0
+
+
+def test_a_whatsapp_message_counts_once_also_after_a_late_delivery(records):
+    records.add([sent("n", channel="whatsapp")])
+    for state in ("undelivered", "delivered"):
+        records.add_receipts([replace(receipt("n", state), channel="whatsapp")])
+        catch_up(records)
+        assert (records.get("n")[0].state, sums(records)) == (state, {"whatsapp": (1, 0, 0)})
 
 
 def test_a_replay_and_a_later_use_of_the_id_count_on_their_own_days(records):

@@ -227,7 +227,7 @@ def test_a_number_is_found_exported_and_erased_on_both_channels(site):
         site.until_archived(id, "delivered")
     site.sandbox.reply(number, "STOP", channel="whatsapp")
     found = cli("find", number, "--json").stdout
-    exported = cli("privacy", "find", number, "--export").stdout
+    exported = cli("privacy", "show", number, "--reveal").stdout
     assert all(id in found and id in exported for id in ids)
 
     assert cli("privacy", "erase", number, "--yes").returncode == 0

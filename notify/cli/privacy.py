@@ -201,7 +201,7 @@ def erased(
     """
     person = _person(context, recipient, channel)
     with PersonalData(context.settings) as data:
-        rows = [_erasure(each) for each in data.archive.erasures(person=person.key)]
+        rows = [_erasure(each) for each in data.archive.erasures(person=person.proof_key)]
     shown = mask(person.recipient)
     lines = [f"{shown} was erased at {row['at']} UTC" for row in rows]
     show({"erased": rows}, "\n".join(lines) or f"{shown}: no erasure is recorded", as_json=as_json)

@@ -45,7 +45,7 @@ from notify.config.types import (
     read_sentinel_url,
 )
 from notify.config.web import ApiSettings, ConsoleSettings, SmtpSettings
-from notify.core.channels import CHANNEL_SPECS, CHANNELS, ChannelName
+from notify.core.channels import CHANNEL_SPECS, CHANNELS, ChannelName, has_phone_numbers
 from notify.core.guard_retention import DEFAULT_RETENTION, Retentions
 from notify.core.keywords import keyword_form
 from notify.core.notification import PRIORITIES
@@ -504,6 +504,11 @@ class Settings(OldSettings):
     def keeps_content(self) -> bool:
         """Whether a channel keeps the content of sent messages."""
         return any(each.content.keep for each in self.channels.values())
+
+    def channels_like(self, channel: str) -> list[str]:
+        """Returns the channel, and the configured ones that reach the same phone numbers."""
+        others = self.phone_channels if has_phone_numbers(channel) else ()
+        return [*dict.fromkeys((channel, *others))]
 
     def queues(self) -> list[tuple[str, str]]:
         """Every (channel, priority) in a fixed order, of channels whose file is wrong too."""

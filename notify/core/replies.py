@@ -7,7 +7,7 @@ STOP and START use the queue of receipts. Texts have a queue of their own, becau
 import json
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
-from typing import Final, TypeVar, get_type_hints
+from typing import Any, Final, TypeVar, get_type_hints
 
 from notify.core.channels import CHANNELS
 from notify.core.message import CONTENT_TYPE, Message
@@ -106,7 +106,7 @@ def decode_reply_text(body: bytes) -> ReplyText:
 
 def _decode(body: bytes, cls: type[_Value]) -> _Value:
     try:
-        values = read_json(body)
+        values: Any = read_json(body)
         types = {name: kind for name, kind in _FIELD_TYPES[cls].items() if name in values}
         for name, kind in types.items():
             if kind is datetime:
@@ -122,5 +122,5 @@ def _decode(body: bytes, cls: type[_Value]) -> _Value:
         if values["v"] != version or not channels.issubset(CHANNELS):
             raise ValueError
         return cls(**{name: values[name] for name in types})
-    except (KeyError, OverflowError, TypeError, ValueError):
+    except (AttributeError, KeyError, OverflowError, TypeError, ValueError):
         raise MessageError(f"it is not a reply of version {VERSION}") from None

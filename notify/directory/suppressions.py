@@ -427,7 +427,7 @@ class SuppressionList:
             marks = stop_replies.reply_marks(self._prefix, name, reply, providers)
             decide = partial(stop_replies.carry_out, replace(reply, sender=form), providers)
             requests.append(EditRequest(channel, name, decide, marks))
-        changed = any(self.editor.run_many(requests))
+        changed = True in self.editor.run_many(requests)
         if not (reply.stop or reply.marketing):
             changed |= self._end_earlier_stops(reply.channel, forms, "recipient (START)", reply.at)
         return changed
@@ -440,7 +440,7 @@ class SuppressionList:
             return False
         decide = partial(stop_replies.confine_earlier_stops, by=by, before=before)
         requests = [EditRequest(other, hash_recipient(other, each), decide) for each in forms]
-        return any(self.editor.run_many(requests))
+        return True in self.editor.run_many(requests)
 
     # What operators and applications do.
 

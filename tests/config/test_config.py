@@ -65,7 +65,7 @@ def test_the_reference_has_every_key_with_meaning_and_default() -> None:
         for (key, of), row in rows.items()
     )
     assert rows["send.deadline", "email"]["default"] == '"30s"'
-    assert rows["retry.give_up_after.urgent", "sms"]["default"] == '"15m"'
+    assert rows["retry.give_up_after.urgent", "sms, whatsapp"]["default"] == '"15m"'
     assert rows["throttle.per_recipient.messages", everywhere]["default"] == "required"
     assert rows["texts.default_region", "sms"]["default"] == ""
     assert rows["providers.host", "type smtp"]["default"] == "required"

@@ -9,13 +9,13 @@ from notify.broker.topology import work_queue
 from notify.config import PROCESSES
 from notify.config.settings import MetricsSettings
 from notify.core.channels import (
-    ADDRESS_CHANNELS,
     CHANNEL_NAME,
     CHANNEL_SPECS,
     PERSON_ID,
     PREFERENCE_CHANNELS,
 )
 from notify.core.notification import PRIORITIES, Notification
+from notify.operations.directory.people_files import COLUMNS
 from notify.recipients import channel_of
 from tests.support.source_code import ROOT
 
@@ -64,9 +64,10 @@ def test_the_shipped_policies_cover_a_channels_queues(channel: str) -> None:
 
 
 def test_addresses_and_preferences_keep_their_order():
-    """It is that of the preference page, and of the columns of an export."""
-    assert ADDRESS_CHANNELS[:3] == ("email", "sms", "webhook")
-    assert PREFERENCE_CHANNELS[:5] == ("email", "sms", "push", "inbox", "webhook")
+    """It is that of the preference page. The columns of an earlier export keep their places."""
+    assert PREFERENCE_CHANNELS[:6] == ("email", "sms", "whatsapp", "push", "inbox", "webhook")
+    earlier = "id key email sms webhook language zone quiet devices preferences name properties"
+    assert [*COLUMNS] == [*earlier.split(), "whatsapp"]
 
 
 @pytest.mark.parametrize("channel", PREFERENCE_CHANNELS)

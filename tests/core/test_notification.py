@@ -94,6 +94,7 @@ BAD_IDS: list[Any] = [
     None,
     b"a",
 ]
+BAD_RECIPIENTS["whatsapp"] = BAD_RECIPIENTS["sms"]
 BAD_DATA: list[Any] = [
     math.nan,
     {"deep": [math.inf]},

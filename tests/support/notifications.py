@@ -16,6 +16,7 @@ CREATED: Final = datetime(2027, 3, 1, 9, 0, tzinfo=UTC)
 
 VALID: Final[dict[str, dict[str, Any]]] = {
     "sms": {"channel": "sms", "recipient": PHONE, "body": BODY},
+    "whatsapp": {"channel": "whatsapp", "recipient": PHONE, "body": BODY},
     "email": {"channel": "email", "recipient": ADDRESS, "subject": "Code", "body": BODY},
     "webhook": {"channel": "webhook", "recipient": URL, "data": {"code": 314159}},
     "person": {"channel": "person", "recipient": "u42", "template": "login", "data": {"code": "1"}},

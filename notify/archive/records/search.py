@@ -22,7 +22,7 @@ from notify.archive.columns import clean
 from notify.archive.records.listing import Criterion, Listing, ListPosition, select_positions
 from notify.archive.records.rows import CHANGES, MAX_TEXT, STATES, label_key, record_from_row
 from notify.archive.schema import META, NOTIFICATION_LABELS, NOTIFICATIONS
-from notify.core.channels import CHANNELS
+from notify.core.channels import CHANNELS, PHONE_CHANNELS, has_phone_numbers
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.times import instant, micros
 from notify.errors import InvalidInput
@@ -108,7 +108,7 @@ def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
         return _changes(connection, wanted)
     horizon = None
     if _is_lookup(wanted):
-        keys = *wanted.with_runs_of, *wanted.with_addresses
+        keys = dict.fromkeys((*wanted.with_runs_of, *wanted.with_addresses, *_twin_keys(wanted)))
         others = (replace(wanted, recipient=None, recipient_key=key) for key in keys)
         parts = [*map(_select_lookup, (wanted, *others))]
     else:
@@ -124,6 +124,15 @@ def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
         following = f"{horizon[0]}_{horizon[1]}"
         return RecordPage(records=records, next=following, searched_to=instant(horizon[0]))
     return RecordPage(records=records)
+
+
+def _twin_keys(wanted: RecordFilter) -> list[str]:
+    """Returns the hashes that the filter's recipient has on other channels, if it is a number."""
+    if (number := wanted.recipient) is None or wanted.channel is not None:
+        return []
+    channel = channel_of(number)
+    others = PHONE_CHANNELS if has_phone_numbers(channel) else ()
+    return [hash_recipient(each, number) for each in others if each != channel]
 
 
 def cursor_before(time: datetime) -> str:

@@ -5,7 +5,7 @@ from typing import Final
 
 from notify.config import Settings
 from notify.config.api_keys import check_application_name
-from notify.core.channels import has_phone_numbers, recipient_kind
+from notify.core.channels import recipient_kind
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.labels import APPLICATION_LABEL, CONDITIONS_LABEL, PERSON_LABEL, is_own_label
 from notify.core.runs import PERSON
@@ -40,8 +40,7 @@ def hashes_of_recipient(text: str, settings: Settings) -> list[str]:
     kind = recipient_kind(channel)
     if kind and (problem := kind.problem(recipient)):
         raise UsageError(f"--recipient: {problem}")
-    phones = settings.phone_channels if has_phone_numbers(channel) else ()
-    return [hash_recipient(each, recipient) for each in dict.fromkeys((channel, *phones))]
+    return [hash_recipient(each, recipient) for each in settings.channels_like(channel)]
 
 
 def check_target(kind: str, value: str, schedules: Schedules) -> None:

@@ -240,7 +240,7 @@ class PersonalData:
             by_id=self._people.find(person, labels),
             files=self._files() if search else (),
             queues=self._waiting_messages(person) if search else None,
-            erasures=self.archive.erasures(person=person.key),
+            erasures=self.archive.erasures(person=person.proof_key),
             searched=search,
         )
 
@@ -448,14 +448,17 @@ class PersonalData:
         self, person: DataSubject, actor: str, counts: Mapping[str, int], mentions: Sequence[int]
     ) -> None:
         """Adds an entry for each id and address, so that any of them finds the proof."""
-        addresses = {each.key for each in person.others if each.channel in ADDRESS_CHANNELS}
-        others, salt = sorted({*person.people, *addresses} - {person.key}), self.archive.salt()
+        addresses = {each.proof_key for each in person.others if each.channel in ADDRESS_CHANNELS}
+        others, salt = (
+            sorted({*person.people, *addresses} - {person.proof_key}),
+            self.archive.salt(),
+        )
         note = ErasureNote(
             at=micros(site_now()),
             actor=actor,
             counts=counts,
             salt=salt,
-            proofs=[proof(key, salt) for key in (person.key, *others)],
+            proofs=[proof(key, salt) for key in (person.proof_key, *others)],
             keys=person.keys,
             people=person.people,
             mentions=mentions,

@@ -13,9 +13,11 @@ from urllib.parse import urlsplit
 from notify.core.channels import (
     EMAIL_ADDRESS,
     PERSON_ID,
+    PHONE_CHANNELS,
     PHONE_NUMBER,
     RECIPIENT_CHECKS,
     URL,
+    has_phone_numbers,
     recipient_kind,
 )
 from notify.core.normal_forms import normalized
@@ -65,6 +67,12 @@ class DataSubject:
     def key(self) -> str:
         """The hash by which the archive finds their letters."""
         return hash_recipient(self.channel, self.recipient)
+
+    @property
+    def proof_key(self) -> str:
+        """The hash under which an erasure is proved. A number has one for all its channels."""
+        channel = PHONE_CHANNELS[0] if has_phone_numbers(self.channel) else self.channel
+        return hash_recipient(channel, self.recipient)
 
     @property
     def parts(self) -> tuple["DataSubject", ...]:

@@ -85,9 +85,10 @@ def add(
         form: dict[str, Any] = {"recipient": recipient, "reason": reason}
         errors = {"recipient": f"The recipient {problem}"}
         return render(request, "suppression_add.html", status=400, errors=errors, **form)
-    record_action(request, "suppression add", f"{channel} {mask(recipient)}", reason)
-    stored = services.stores.suppressions
-    new = stored.add(channel, recipient, reason=reason, source="operator", by=user.name)
+    stored, new = services.stores.suppressions, False
+    for each in services.settings.channels_like(channel):
+        record_action(request, "suppression add", f"{each} {mask(recipient)}", reason)
+        new |= bool(stored.add(each, recipient, reason=reason, source="operator", by=user.name))
     result = "is now suppressed" if new else "was already suppressed"
     return redirect("/suppressions", f"{mask(recipient)} {result}.")
 

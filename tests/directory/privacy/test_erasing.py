@@ -304,7 +304,8 @@ def test_nothing_of_them_is_left_in_the_files(
         # Only the mark has the hash: in its row and its index, and until it expires.
         stored = b"".join(file.read_bytes() for file in files)
         assert stored.count(who.key.encode()) == stored.count(f"erasure-mark:{who.key}".encode())
-        assert purge_facts(store, datetime.now(UTC) + timedelta(days=91), lambda: False) == 1
+        purged = purge_facts(store, datetime.now(UTC) + timedelta(days=91), lambda: False)
+        assert purged == 2, "a mark for SMS, and one for WhatsApp"
         assert data.archive.vacuum()
         assert not [file for file in files if who.key.encode() in file.read_bytes()]
 

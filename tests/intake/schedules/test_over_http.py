@@ -187,7 +187,7 @@ def test_an_error_suggests_only_what_the_api_accepts(site):
 
     six = "must have five fields, not six; leave out the seconds"
     assert error(cron="*/10 * * * * *") == ("#/cron", six)
-    allowed = "email, inbox, push, sms, webhook"
+    allowed = "email, inbox, push, sms, webhook, whatsapp"
     for wrong in ("emial", "SMS", "", None, 7, ["sms"], {}):
         found = error(**RUN | {"channels": ["sms", wrong]})
         assert found == ("#/channels/1", f"must be one of {allowed}")

@@ -132,7 +132,7 @@ CONTENT: list[tuple[dict[str, Any], str]] = [
     ({"channel": None}, "channel: is required"),
     (
         {"channel": "pigeon"},
-        "channel: must be 'sms', 'email', 'webhook', 'person', 'push' or 'inbox'",
+        "channel: must be 'sms', 'email', 'webhook', 'person', 'push', 'inbox' or 'whatsapp'",
     ),
     ({"priority": "high"}, "priority: must be 'urgent', 'normal' or 'bulk'"),
     ({"body": None}, "body: is required for sms"),

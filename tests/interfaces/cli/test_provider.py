@@ -166,7 +166,7 @@ def test_countries_must_be_a_list_of_country_codes(offline, tmp_path, countries)
 
 def test_countries_are_for_sms_only(offline, tmp_path):
     write(tmp_path, {"channels/webhook.toml": f'{WEBHOOK}countries = ["+86"]\n'})
-    assert "countries: is for channel sms only" in offline("config", "check").err
+    assert "countries: is for channel sms or whatsapp only" in offline("config", "check").err
 
 
 def test_a_providers_template_can_be_tried(offline, tmp_path):

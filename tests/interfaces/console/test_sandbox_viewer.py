@@ -1,5 +1,6 @@
 """The page that shows what the sandbox received, with real workers."""
 
+import json
 import re
 import select
 import socket
@@ -12,7 +13,7 @@ import pytest
 from playwright.sync_api import expect
 
 from notify import Attachment, Notification, load_settings
-from notify.local.application import replies_urls
+from notify.local.application import enter_urls
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
 from notify.testing.sandbox.push import example_device
@@ -29,7 +30,9 @@ PIXEL = b64decode("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7")
 @pytest.fixture(scope="module")
 def site(servers, tmp_path_factory):
     directory = tmp_path_factory.mktemp("viewer")
-    push = (ROOT / "config/channels/optional/push.toml").read_text()
+    push, whatsapp = (
+        (ROOT / f"config/channels/optional/{e}.toml").read_text() for e in ("push", "whatsapp")
+    )
     environ = links_environ(directory)
     secret = environ["NOTIFY_LINKS_SECRET_FILE"]
     (directory / "signing").write_text("whsec_" + "c2VjcmV0" * 4)
@@ -37,6 +40,7 @@ def site(servers, tmp_path_factory):
     providers = {
         "inbox": "\n",
         "push": push[push.index("[[providers]]") :],
+        "whatsapp": whatsapp[whatsapp.index("[[providers]]") :],
         "webhook": f'{signed}secrets.secret_file = "{directory}/signing"\n',
     }
     with new_vhost(servers) as vhost, Sandbox() as sandbox:
@@ -50,7 +54,7 @@ def site(servers, tmp_path_factory):
                 "NOTIFY_RECEIPTS_SECRET_FILE": secret,
             }
             site.settings = load_settings(environ=site.environ)
-            sandbox.post_replies_to(*replies_urls(site.settings))
+            enter_urls(sandbox, site.settings)
             api = site.start("api", "--sandbox-viewer", sandbox.http_url)
             worker = site.start("worker", "normal")
             site.archiver()
@@ -99,6 +103,19 @@ def test_an_email_is_rendered_with_its_headers_and_attachments(site, page):
     expect(message.get_by_text("Message-ID")).to_be_visible()
     message.get_by_role("link", name="See its status").click()
     expect(page.get_by_role("main")).to_contain_text(email.id)
+
+
+def test_a_whatsapp_message_shows_its_template_and_can_be_answered(site, page):
+    fields = {"provider_template": "hello", "provider_variables": [HOSTILE]}
+    message = arrives(
+        site, page, Notification(channel="whatsapp", recipient="+491701239999", **fields)
+    )
+    expect(message).to_contain_text("hello (en_US)")
+    expect(message.locator(".bubble")).to_have_text(f"body: {HOSTILE}")
+    message.get_by_role("button", name="Reply STOP").click()
+    expect(page.get_by_role("main")).to_contain_text("has replied")
+    listed = json.loads(site.cli("suppression", "list", "--channel", "whatsapp", "--json").stdout)
+    assert [each["reason"] for each in listed] == ["opted_out"]
 
 
 def test_html_runs_no_script_and_reaches_no_other_host(site, browser):

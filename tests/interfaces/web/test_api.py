@@ -501,7 +501,7 @@ def test_a_bad_field_is_named(shop: Application, fields: dict[str, Any], pointer
         (
             "notifications",
             TEXT | {"channel": "fax"},
-            "must be 'sms', 'email', 'webhook', 'person', 'push' or 'inbox'",
+            "must be 'sms', 'email', 'webhook', 'person', 'push', 'inbox' or 'whatsapp'",
         ),
         ("notifications", TEXT | {"id": 1.5}, "must be a string"),
         ("notifications", TEXT | {"labels": ["a"]}, "must be a JSON object"),

@@ -30,6 +30,10 @@ to = ["+4915155"]
 messages = 1
 per = "1h"
 
+[content]
+keep = "1d"
+untemplated = true
+
 [[providers]]
 name = "sandbox"
 type = "profile"
@@ -121,7 +125,7 @@ def site(tmp_path_factory, servers):
     with running_vendor() as vendor:
         vendor.answers(200, {"sid": "SM1", "messages": [{"id": "wamid.1"}]})
         providers = {"whatsapp": WHATSAPP.format(api=vendor.url, key=directory / "key", sid=SID)}
-        providers["sms"] = WHATSAPP.partition("[[providers]]")[0] + PROVIDERS["sms"]
+        providers["sms"] = WHATSAPP.partition("[content]")[0] + PROVIDERS["sms"]
         # The shortest delay is the default one, which decides how soon a run sees a receipt.
         with people_site(directory, servers, providers=providers, retry_delays=[5, 20]) as site:
             for name, wait in ((LOGIN, "5m"), ("impatient", "5s")):
@@ -139,7 +143,7 @@ def site(tmp_path_factory, servers):
             for priority in ("urgent", "normal"):
                 site.start_worker(priority)
             site.deployment.archiver()
-            site.deployment.api()
+            site.deployment.api(console=True)
             yield site
 
 
@@ -211,6 +215,30 @@ def test_an_opt_out_of_marketing_stops_a_campaign_and_spares_a_login_code(site, 
         site.until_state(f"{who.run()}:whatsapp", "sent")
 
 
+def test_a_message_is_kept_shown_and_sent_again(site):
+    who, cli = Cloud(site), site.deployment.cli
+    fields = {"provider_template": "hello", "provider_variables": ["Lovelace"]}
+    id = site.client.send(Notification(channel="whatsapp", recipient=who.number, **fields))
+    site.until_archived(id, "sent")
+    for status, state in (("failed", "undelivered"), ("delivered", "delivered")):
+        who.report(id, status)
+        site.until_archived(id, state)
+    eventually(lambda: "Lovelace" in cli("status", id, "--reveal").stdout, "the content")
+    page = requests.get(f"{site.deployment.console_url}/notifications/{id}", timeout=60)
+    assert (page.status_code, "WhatsApp" in page.text) == (200, True)
+    site.until_state(json.loads(cli("resend", id, "--yes", "--json").stdout)["id"], "sent")
+    first, again = (each.json["template"] for each in who.requests())
+    assert first == again
+
+
+def test_the_console_suppresses_a_number_on_both_channels(site):
+    number, url = "+4915112345671", site.deployment.console_url
+    own = {"Origin": url, "Sec-Fetch-Site": "same-origin"}
+    added = requests.post(f"{url}/suppressions/add", {"recipient": number}, headers=own, timeout=60)
+    assert (added.status_code, "WhatsApp" in added.text) == (200, True)
+    assert all(site.stores.suppressions.get(each, number) for each in ("sms", "whatsapp"))
+
+
 def send_on_both(site, number):
     sent = [Notification(channel=e, recipient=number, body="Hi") for e in ("sms", "whatsapp")]
     return [site.client.send(each) for each in sent]
@@ -228,9 +256,12 @@ def test_a_number_is_found_exported_and_erased_on_both_channels(site):
     site.sandbox.reply(number, "STOP", channel="whatsapp")
     found = cli("find", number, "--json").stdout
     exported = cli("privacy", "show", number, "--reveal").stdout
-    assert all(id in found and id in exported for id in ids)
+    assert [(id in found, id in exported) for id in ids] == [(True, True)] * 2
 
     assert cli("privacy", "erase", number, "--yes").returncode == 0
+    for channel in ("sms", "whatsapp"):
+        shown = cli("privacy", "show", number, "--channel", channel, "--json").stdout
+        assert len(json.loads(shown)["erased_before"]) == 1
     assert [site.stores.records.get(id) for id in ids] == [[], []]
     assert [[*site.people.get(id).addresses] for id in ("ada", "bo")] == [["email"], ["email"]]
     assert number not in repr(site.stores.suppressions.get("whatsapp", number).recipient)

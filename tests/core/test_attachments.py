@@ -207,4 +207,5 @@ def test_the_digest_of_each_channel_is_that_of_earlier_releases() -> None:
         "person": "c947e70ebd39de52e75d88e4297dc339",
         "push": "7422ffc93ae5b89929a53cdbd20026c7",
         "inbox": "24608daf144975df0fbb3ca8fab68666",
+        "whatsapp": "140acbb9530f64473d17e527aae1b887",
     }

@@ -109,7 +109,7 @@ class Site(ExitStack):
             self.enter_context(patch(target, value))
 
     def open_stores(self):
-        stores = Stores(self.settings)
+        stores = Stores(self.with_whatsapp if self.world.has_whatsapp else self.settings)
         stores.database = self._database
         return stores
 

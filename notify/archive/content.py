@@ -8,9 +8,9 @@ from datetime import datetime
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
-from sqlalchemy import ColumnElement, Connection, delete, func, or_, select, text, update
+from sqlalchemy import ColumnElement, Connection, delete, func, inspect, or_, select, text, update
 
-from notify.archive.database import Database, among, insert_rows
+from notify.archive.database import Database, among, disable_timeouts, insert_rows
 from notify.archive.schema import KEPT_CONTENT, META, NOTIFICATIONS
 from notify.core.clock import site_now
 from notify.core.kept_content import KeptContent, KeptCopy, unpack
@@ -136,13 +136,20 @@ class ContentStore(Database):
                 _add_to_size(connection, -int(size or 0))
         return total
 
-    def remove_expired(self, now: datetime | None) -> int:
-        """Deletes a page of the copies that have expired by then, or of all for None."""
-        query = select(_KEPT.seq).order_by(_KEPT.expires_at).limit(PAGE)
-        query = query.where(_KEPT.expires_at <= micros(now)) if now else query
+    def remove_expired(self, now: datetime) -> int:
+        """Deletes a page of the copies that have expired by then."""
+        query = select(_KEPT.seq).where(_KEPT.expires_at <= micros(now))
         with self.reading() as connection:
-            seqs = connection.scalars(query).all()
+            seqs = connection.scalars(query.order_by(_KEPT.expires_at).limit(PAGE)).all()
         return self.remove(seqs)
+
+    def clear(self) -> int:
+        """Deletes all copies in an archive of any schema. The size is wrong until ``recount``."""
+        with self.writing() as connection:
+            if not inspect(connection).has_table(KEPT_CONTENT.name):
+                return 0
+            disable_timeouts(connection)
+            return connection.execute(delete(KEPT_CONTENT)).rowcount
 
     def remove_excess(self, budget: int) -> int:
         """Deletes the oldest copies until the rest fit so many bytes, and returns their number."""
@@ -159,7 +166,7 @@ class ContentStore(Database):
             )
 
     def recount(self) -> None:
-        """Corrects the table's size, which is wrong after a restore from a backup."""
+        """Corrects the table's size, which is wrong after a restore or a rollback."""
         with self.writing() as connection:
             _add_to_size(connection, 0)
             size = int(connection.scalar(select(func.sum(_KEPT.size))) or 0)

@@ -59,13 +59,12 @@ def generalise_opt_outs(stores: Stores) -> int:
 def delete_content(settings: Settings) -> int:
     """Deletes all kept content, which an earlier release would neither expire nor erase.
 
-    Returns the number of stored copies. Raises ``Unavailable``.
+    The archive keeps its schema, which may just have been downgraded. Returns the number of stored
+    copies. Raises ``Unavailable``.
     """
-    deleted = 0
-    with Stores(settings) as stores:
-        while count := stores.content.remove_expired(None):
-            deleted += count
-        if deleted:
+    with Stores(settings, create_tables=False) as stores:
+        deleted = stores.content.clear()
+        if deleted and stores.database.dialect == "sqlite":
             stores.database.vacuum()
     with closing(Management(settings.broker)) as api:
         if CONTENT in api.queues():

@@ -16,7 +16,7 @@ from notify.core.conditions import without_fallback
 from notify.core.family import ancestor_ids
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
-from notify.core.labels import RESEND_LABEL, LabelRule, labels_with, without_labels
+from notify.core.labels import RESEND_LABEL, InternalLabels, LabelRule, labels_with, without_labels
 from notify.core.message import check_id
 from notify.core.notification import MAX_ID, Notification
 from notify.core.person import person_key
@@ -91,6 +91,9 @@ def _check_wanted(original: Notification, record: NotificationRecord, stores: St
     """Raises ``UsageError`` for what the worker could not tell from the new notification."""
     if original.kind is Kind.DELIVERY:
         raise UsageError("it is an event's delivery; the application must send a new event")
+    # Only the original tells whether its run was cancelled or withdrawn, and what was sent again.
+    if first := InternalLabels(original.labels).resend_of:
+        raise UsageError(f"it is a resend itself; send its original again, {first}")
     expires_at = without_fallback(original.labels).get("expires_at", original.expires_at)
     if expires_at is not None and expires_at <= site_now():
         raise UsageError(f"it expired at {utc(expires_at)} UTC")

@@ -119,6 +119,7 @@ def test_a_runs_email_is_revealed_without_its_link_and_resent_with_it(site):
     assert site.shop.status(run).descendants == {"sent": 1}
     assert site.cli("status", again.id).returncode == 0
     assert f"already sent again, as {again.id}" in refusal(site, id)
+    assert f"send its original again, {id}" in refusal(site, until_kept(site, again.id))
 
     site.people.set_preferences(who.id, {"news": {"email": False}})
     assert site.until_archived(resend(site, id, "--again"), "skipped").reason == "opted_out"

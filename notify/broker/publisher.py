@@ -382,7 +382,11 @@ class _SharedConnection:
             self.retire()
             raise self.connection.timeout_error()
         if answer.error is not None:
-            raise answer.error
+            try:
+                raise answer.error
+            finally:
+                # A cycle through the traceback would keep the message until a garbage collection.
+                answer.error = None
 
     def retire(self) -> None:
         with self._lock:

@@ -21,7 +21,7 @@ from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.person import person_key
 from notify.core.times import micros
-from notify.errors import NotifyError, QueueFull
+from notify.errors import NotifyError, QueueFull, Unconfirmed
 from notify.recipients import hash_recipient
 from notify.recipients.addressees import addressee_keys
 from notify.recipients.copies import copy_records
@@ -110,8 +110,8 @@ class ContentKeeper:
         except Exception as error:  # even a bug must only cost these copies
             reason = "queue_full" if isinstance(error, QueueFull) else "unpublished"
             self._dropped.labels(reason).inc(len(batch))
-            problem = str(error) if isinstance(error, NotifyError) else safe_traceback(error)
-            log.warning("content not kept", extra=recurring(queue=CONTENT, problem=problem))
+            log.warning("content not kept", extra=recurring(queue=CONTENT, problem=_why(error)))
+            batch.clear()  # the error's traceback may keep this frame
         with self._lock:
             self._size -= size
             if self._size < _BATCH_BYTES and not self._closed.is_set():
@@ -138,6 +138,14 @@ class ContentKeeper:
             others=tuple(sorted(others - {recipient})),
             content=pack(content),
         )
+
+
+def _why(error: Exception) -> str:
+    if isinstance(error, QueueFull):
+        return "the queue is full or down; is the archiver running?"
+    if isinstance(error, Unconfirmed) and error.__cause__:  # such as a missing permission
+        return str(error.__cause__)
+    return str(error) if isinstance(error, NotifyError) else safe_traceback(error)
 
 
 def _person_of(message: Notification) -> str | None:

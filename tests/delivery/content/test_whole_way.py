@@ -319,6 +319,7 @@ def test_sending_goes_on_whatever_becomes_of_the_copies(deploy, vhost, trouble):
         send_one()
     else:
         eventually(lambda: send_one() or "content not kept" in worker.text(), "a dropped copy")
+        assert ("is full" if trouble == "full queue" else "ACCESS_REFUSED") in worker.text()
     send_one()
     assert (len(site.sandbox.received()), worker.stop()) == (len(ids), 0)
     if trouble == "no archiver":

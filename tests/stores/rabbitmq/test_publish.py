@@ -1,7 +1,9 @@
 """One publish: confirmed, refused, or undecided within its time."""
 
+import gc
 import logging
 import socket
+import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -328,6 +330,24 @@ def test_a_late_confirm_is_not_taken_for_the_next_message(
     proxy.flow()
     with pytest.raises(QueueFull):
         publisher.publish(small, message())
+
+
+def test_a_refused_message_is_freed_without_a_garbage_collection(
+    rabbit: Rabbit, proxy: Proxy, publishing: Publishing
+) -> None:
+    publisher, small = publishing(proxy.url), rabbit.small_queue(length=1)
+    refused = message()
+    references = sys.getrefcount(refused)
+    gc.disable()
+    try:
+        for _ in range(5):
+            with suppress(QueueFull):
+                publisher.publish(small, refused)
+        with pytest.raises(QueueFull):  # the publisher's thread keeps only the last one
+            publisher.publish(small, message())
+        assert sys.getrefcount(refused) == references
+    finally:
+        gc.enable()
 
 
 def test_a_cut_connection_is_replaced(rabbit: Rabbit, proxy: Proxy, publishing: Publishing) -> None:

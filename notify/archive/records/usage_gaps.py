@@ -65,15 +65,16 @@ def note_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int |
 def note_restore(archive: Database, now: datetime, restored_at: datetime | None = None) -> None:
     """Stores the gap since a restored archive's backup. Call it before its checkpoint moves.
 
-    If Redis was restored too, the checkpoint may have moved since ``restored_at``.
+    Only a record that has not changed since the checkpoint tells the backup's time. If Redis was
+    restored too, the checkpoint may have moved since ``restored_at``.
     """
     columns = NOTIFICATIONS.c
     with archive.writing() as connection:
         query = select(columns.changed_at).where(
-            columns.seq <= read_checkpoint(connection),
+            columns.change <= read_checkpoint(connection),
             columns.changed_at <= micros(restored_at or now),
         )
-        last = connection.scalar(query.order_by(columns.seq.desc()).limit(1)) or 0
+        last = connection.scalar(query.order_by(columns.change.desc()).limit(1)) or 0
         _store(connection, {Gap.RESTORED: (instant(last), now)}, {RESTORED: last})
 
 

@@ -1,5 +1,6 @@
 """Usage counts each sent generation once, whoever writes or deletes its record, and when."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
@@ -12,12 +13,15 @@ from sqlalchemy import event
 from notify.archive import DeadLetterStore, PrivacyStore, RecordStore
 from notify.archive.meta import raise_meta, read_meta
 from notify.archive.records import usage
+from notify.archive.records.turns import write_in_turns
 from notify.archive.records.usage_gaps import Gap, note_gaps, note_restore, read_gaps
+from notify.archive.records.writing import save_records
 from notify.archiver.retention import purge
 from notify.config import ArchiveSettings
 from notify.core.archive_meta import CHECKPOINT, LAST_RECORD
 from notify.core.labels import TENANT_LABEL
 from notify.core.months import Month
+from notify.core.partitions import partition_of
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import State
 from notify.core.segments import count, number_of_segments
@@ -159,6 +163,46 @@ def test_a_crash_counts_nothing_and_rivals_count_once(records, monkeypatch):
         work.append(pool.submit(records.purge, NOW + DAY))
     assert [each.result() for each in work][-1] == 100
     assert sums(records) == {"sms": (100, 100, 0)}
+
+
+def test_divided_writers_commit_nothing_behind_the_cursor(records):
+    if records.dialect != "postgresql":
+        pytest.skip("only PostgreSQL divides its writers")
+
+    def add_in_turns(new):
+        def save(connection, partitions):
+            own = [each for each in new if partition_of(each.id) in partitions]
+            return save_records(connection, own, records.subscriptions)
+
+        list(write_in_turns(records, {partition_of(each.id) for each in new}, 3, save))
+
+    def write(name):
+        for page in range(2):
+            ids = [f"{name}-{page}-{n}" for n in range(20)]
+            add_in_turns([unsent(id) for id in ids[:10]])
+            add_in_turns([sent(id, segments=2) for id in ids])
+            records.add_receipts([receipt(id, "delivered") for id in ids], writers=3)
+
+    def follow():
+        while not all(each.done() for each in writers):
+            catch_up(records)
+            time.sleep(0.01)
+
+    with ThreadPoolExecutor(5) as pool:
+        writers = [pool.submit(write, name) for name in "abc"]
+        for each in (*writers, pool.submit(follow), pool.submit(follow)):
+            each.result()
+    assert sums(records) == {"sms": (120, 240, 0)}
+
+
+def test_a_change_after_a_restore_does_not_hide_the_recovered_messages(records):
+    records.add([sent("kept"), unsent("waited", day=1)])
+    raise_meta(records, {CHECKPOINT: read_meta(records)[LAST_RECORD]})
+    note_restore(records, NOW + 4 * DAY)
+    waited = sent("waited", day=3, created_at=NOW + DAY)
+    records.add([waited, sent("later", day=2, channel="", recipient_key="")])
+    note_restore(records, NOW + 4 * DAY)
+    assert sums(records) == {"sms": (2, 2, 2), "": (1, 0, 0)}
 
 
 def test_after_a_restore_the_ledger_adds_only_what_followed_the_backup(records):

@@ -6,11 +6,12 @@ to it: "ann lee@example.com" does not mean lee@example.com.
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 from urllib.parse import unquote
 
 from notify.core.channels import CHANNEL_SPECS, PHONE_NUMBER, recipient_kind
-from notify.core.recipient_syntax import INVISIBLE, trim
+from notify.core.recipient_syntax import INVISIBLE, phone_problem, trim
 from notify.errors import InvalidNotification
 from notify.recipients.reading import channel_of, read_recipient
 
@@ -20,7 +21,9 @@ _PUNCTUATION: Final = f"{INVISIBLE},;.\uff0c\uff1b\u3002"
 _QUOTES: Final = "\"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb\u2039\u203a"
 _BRACKETS: Final = ("<>", "[]", "()", "\u300c\u300d", "\uff1c\uff1e")
 _HEADER: Final = re.compile(r"(?:from|to|cc|bcc|reply-to|e-?mail): +", re.IGNORECASE)
-_LINK: Final = re.compile(r"(?:mailto|sms|tel):(?=[^?]*[@+%])([^?]*)(?:\?.*)?", re.IGNORECASE)
+_LINK: Final = re.compile(
+    r"(?:mailto|sms|tel|whatsapp):(?=[^?]*[@+%])([^?]*)(?:\?.*)?", re.IGNORECASE
+)
 # Ann <ann@example.com>, Ann [mailto:ann@example.com], and ann@example.com (Ann).
 _NAMED: Final = (
     re.compile(r"(?P<name>[^<>]*)<(?P<address>[^<>]*[@+][^<>]*)>"),
@@ -72,14 +75,21 @@ def looked_up_recipient(
 ) -> str:
     """Returns the recipient that a look-up means.
 
-    An invalid one is returned as it is, if it ``is_stored`` in that form. Otherwise this raises
-    ``InvalidNotification``, so that no look-up answers "none" for it.
+    An invalid one is returned as it is, if it ``is_stored`` in that form, or is a number in the
+    form of E.164. Otherwise this raises ``InvalidNotification``, so that no look-up answers "none".
     """
-    try:
-        return _valid(channel or channel_of(text), text, region)
-    except InvalidNotification:
-        if is_stored(trim(text)):
-            return trim(text)
+    text = trim(text)
+    guessed = channel or channel_of(text)
+    if channel or not _LINK.fullmatch(text):  # tel:+49… also has the form of a device.
+        with suppress(InvalidNotification):
+            return _valid(guessed, text, region)
+    if (recipient_kind(guessed) is PHONE_NUMBER and not phone_problem(text)) or is_stored(text):
+        return text
+    return valid_pasted(text, region, channel)
+
+
+def valid_pasted(text: str, region: str | None, channel: str | None = None) -> str:
+    """Returns the valid recipient in a pasted text, or raises ``InvalidNotification``."""
     text = pasted_recipient(text)
     if _has_several(text):
         raise InvalidNotification("recipient", "has several addresses; give only one")

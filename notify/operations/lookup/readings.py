@@ -8,11 +8,11 @@ from notify.core.recipient_syntax import person_id_problem, trim
 from notify.core.runs import PERSON
 from notify.errors import InvalidInput, InvalidNotification
 from notify.recipients.pasted import (
-    looked_up_recipient,
     pasted_label,
     pasted_recipient,
     resembles_recipient,
     unwrapped,
+    valid_pasted,
 )
 
 LABEL: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*)=(.*)")
@@ -62,7 +62,7 @@ def check_understood(text: str, region: str | None, *, may_be_name: bool) -> Non
         problem = person_id_problem(trim(bare.partition(":")[2]))
     elif not LABEL.fullmatch(pasted_label(bare)):
         try:
-            looked_up_recipient(meant, region, lambda _: False)
+            valid_pasted(meant, region)
         except InvalidNotification as error:
             if resembles_recipient(meant):
                 problem = error.problem

@@ -68,6 +68,7 @@ def test_find_tries_each_reading(shell):
         "<1@mail.example>": ["mailed"],
         "cy lee@example.com": ["invalid:1"],
         f"Ann <{NUMBER}>": ["texted"],
+        f"whatsapp:{NUMBER}": ["texted"],
     }.items():
         found = json.loads(shell("find", text, "--json").out)["notifications"]
         assert sorted(each["id"] for each in found) == ids, text
@@ -107,6 +108,22 @@ def test_the_other_commands(shell):
     ):
         ran = shell(*command)
         assert (ran.code, problem in ran.err) == (2, True), command
+
+
+def test_a_link_to_a_number_is_no_device(site, shell):
+    archive(site, "called", [1], channel="sms", recipient="+491701234598")
+    for scheme in "tel", "sms", "whatsapp":
+        assert "called:1" in shell("dead", "list", "--recipient", f"{scheme}:+491701234598").out
+
+
+def test_a_true_none_is_no_error(site, stores, shell):
+    stores.records.add([sent("run", channel="person", recipient_key=person_key("7@acme"))])
+    shell("person", "set", "0042", "--email", "di@example.org")
+    for recipient in "7@acme", "0042", "+9990000000":
+        assert shell("dead", "list", "--recipient", recipient).code == 0, recipient
+    assert shell("dead", "list", "--recipient", "0043").code == 2
+    assert shell("suppression", "history", "sms", "+9990000000").code == 0
+    assert shell("suppression", "remove", "sms", "+9990000000").code == 1
 
 
 def test_the_filters_of_the_api_and_the_console(site, stores, http):

@@ -227,7 +227,7 @@ def _to_json(value: Any) -> Any:
     if isinstance(value, dict):
         return {name: _to_json(each) for name, each in value.items()}
     if isinstance(value, Decimal):
-        if OPTIONS.get().sms:  # a provider's template shows the value to a person, as text
+        if OPTIONS.get().numbers_as_text:  # a provider's template shows the value to a person
             return str(value)
         if value == value.to_integral_value():
             return int(value)

@@ -8,6 +8,7 @@ from functools import cache
 from importlib.metadata import version
 from typing import Any, Final
 
+from notify.core.channels import has_phone_numbers, has_segments
 from notify.core.exact_json import compact_json
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
 from notify.core.untrusted_json import read_json
@@ -58,8 +59,8 @@ def finish(
                     content |= _provider_template(_data(text, None))
                 case "link":
                     content[field] = break_links(text).strip() or None
-                case "body" if channel == "sms":
-                    content[field] = _sms(text)
+                case "body" if has_phone_numbers(channel):
+                    content[field] = _for_phone(text, sms=has_segments(channel))
                 case "html" if inline_css:
                     content[field] = _with_inlined_css(break_links(text))
                 case _:
@@ -87,10 +88,10 @@ def _without_final_empty_lines(text: str) -> str:
     return text if end < 0 else text[:end]
 
 
-def _sms(text: str) -> str:
+def _for_phone(text: str, *, sms: bool) -> str:
     if not text.strip():
         raise ValueError("the text is empty")
-    return break_links(_without_final_empty_lines(text), sms=True)
+    return break_links(_without_final_empty_lines(text), sms=sms)
 
 
 def _subject(text: str) -> str:

@@ -43,6 +43,7 @@ class FormatOptions:
     language: str | None = None
     zone: tzinfo | None = None
     sms: bool = False
+    numbers_as_text: bool = False
 
 
 OPTIONS: Final = ContextVar[FormatOptions]("format_options")

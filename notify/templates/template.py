@@ -21,6 +21,7 @@ from notify.config.languages import (
 )
 from notify.config.toml_files import parse_toml
 from notify.config.types import Duration, Strict, describe_error, root_causes
+from notify.core.channels import has_phone_numbers, has_segments
 from notify.core.fitting import largest_fitting
 from notify.core.person import Person
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
@@ -295,7 +296,10 @@ class Template:
             trusted = {text for each in given for text in trusted_texts(self.variables, each)}
         files, written_in = self._choose_files(channel, language)
         options = FormatOptions(
-            language=_format_language(language, written_in), zone=zone, sms=channel == "sms"
+            language=_format_language(language, written_in),
+            zone=zone,
+            sms=has_segments(channel),
+            numbers_as_text=has_phone_numbers(channel),
         )
         values = {
             "language": options.language or DEFAULT_LANGUAGE,

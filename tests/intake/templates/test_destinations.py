@@ -133,3 +133,16 @@ def test_a_tenants_bad_link_is_named(tmp_path, properties):
     }
     with pytest.raises(InvalidNotification, match=r"tenant\.properties\.site to be a URL"):
         load(tmp_path, files).preview("email", tenant={"properties": properties})
+
+
+def test_whatsapp_renders_amounts_and_empty_texts_as_sms_does(tmp_path):
+    files = {
+        "template.toml": declared(total="number"),
+        "whatsapp.txt": "{% if total %}\n{{ total }}\n{% endif %}\n\n\n",
+        "whatsapp.json": '{"provider_template": "a", "provider_variables": [{{ total }}]}',
+    }
+    template = load(tmp_path, files)
+    content = template.render("whatsapp", {"total": "19.90"})
+    assert (content.body, *content.provider_variables.values()) == ("19.90", "19.90")
+    with pytest.raises(InvalidNotification, match=r"whatsapp\.txt: the text is empty"):
+        template.render("whatsapp", {"total": 0})

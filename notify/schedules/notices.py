@@ -83,7 +83,7 @@ def with_suppressions(
         if (schedule := each.schedule) and each.state == "active"
         if schedule.channel and schedule.channel != PERSON and schedule.recipient
     }
-    found = suppressions.get_many([*addressed.values()]) if addressed else []
+    found = suppressions.in_force([*addressed.values()]) if addressed else []
     suppressed = {name: each for name, each in zip(addressed, found, strict=True) if each}
     return [
         _with_suppression(schedules, suppressions, each, suppression)

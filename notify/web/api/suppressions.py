@@ -12,7 +12,9 @@ from notify.archive.actions import note_action
 from notify.config.api_keys import ApiKey
 from notify.core.channels import CHANNELS
 from notify.core.placeholders import url_reserved_for
+from notify.core.suppression_causes import EARLIER
 from notify.core.times import micros
+from notify.directory.stop_replies import EARLIER_STOPS_OF
 from notify.directory.suppressions import Suppression, check_scope
 from notify.errors import LedgerUnavailable
 from notify.intake.permissions import checked_recipient, require_listed
@@ -101,7 +103,7 @@ def search_suppressions(
     if key.test:
         return SuppressionPage(suppressions=[], next=None)
     _require_restored(services)
-    found = services.stores.suppressions.get(search.channel, recipient)
+    (found,) = services.stores.suppressions.in_force([(search.channel, recipient)])
     return SuppressionPage(suppressions=[_entry(found)] if found else [], next=None)
 
 
@@ -140,6 +142,8 @@ def remove_suppression(
 
 def _find(id: str, key: ApiKey, services: Services) -> Suppression:
     channel, _, since = id.rpartition("-")
+    if since == EARLIER and channel in EARLIER_STOPS_OF:
+        raise ProblemError("not-allowed", _PROTECTED)
     valid = since.isascii() and since.isdecimal() and len(since) <= 18
     if valid and channel in _channels(key) and not key.test:
         _require_restored(services)
@@ -165,9 +169,12 @@ def _is_internal(suppression: Suppression) -> bool:
 
 
 def _entry(suppression: Suppression) -> SuppressionEntry:
+    channel, causes = suppression.channel, suppression.causes
+    # A STOP that is taken over from another channel is in no list of this one.
+    is_taken_over = channel in EARLIER_STOPS_OF and any(each.is_earlier_stop for each in causes)
     return SuppressionEntry(
-        id=f"{suppression.channel}-{micros(suppression.since)}",
-        channel=suppression.channel,
+        id=f"{channel}-{EARLIER if is_taken_over else micros(suppression.since)}",
+        channel=channel,
         recipient=mask(suppression.recipient),
         reason=suppression.reason,
         scope=suppression.scope,

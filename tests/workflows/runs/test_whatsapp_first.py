@@ -3,6 +3,7 @@
 import json
 import shutil
 import time
+from functools import partial
 from itertools import count
 from urllib.parse import parse_qsl, urlencode
 
@@ -11,6 +12,7 @@ import requests
 
 from notify import Notification
 from notify.local.application import enter_urls, replies_urls
+from notify.recipients import hash_recipient
 from notify.testing.sandbox import Answer
 from tests.support.deployment import PROVIDERS, ROOT
 from tests.support.plugins.budgets import check_budget
@@ -237,6 +239,20 @@ def test_the_console_suppresses_a_number_on_both_channels(site):
     added = requests.post(f"{url}/suppressions/add", {"recipient": number}, headers=own, timeout=60)
     assert (added.status_code, "WhatsApp" in added.text) == (200, True)
     assert all(site.stores.suppressions.get(each, number) for each in ("sms", "whatsapp"))
+
+
+def test_the_api_finds_an_earlier_releases_stop_on_whatsapp(site):
+    number, key = "+4915112345672", site.deployment.api_key("crm", "--scope", "suppressions")
+    fields = {"recipient": number, "reason": "opted_out", "source": "texts", "by": ""}
+    name = f"{site.settings.redis.prefix}:b:sms:{hash_recipient('sms', number)}"
+    site.stores.redis.client.hset(name, mapping={**fields, "since": 10**15, "locked": 10**15})
+    url, headers = f"{site.deployment.api_url}/v1/suppressions", {"Authorization": f"Bearer {key}"}
+    wanted = {"channel": "whatsapp", "recipient": number}
+    search = partial(requests.post, f"{url}/search", json=wanted, headers=headers, timeout=60)
+    eventually(lambda: search().ok, "the key")
+    (found,) = search().json()["suppressions"]
+    assert (found["channel"], found["scope"], found["removable"]) == ("whatsapp", "all", False)
+    assert requests.delete(f"{url}/{found['id']}", headers=headers, timeout=60).status_code == 403
 
 
 def send_on_both(site, number):

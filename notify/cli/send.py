@@ -65,7 +65,7 @@ from notify.errors import (
 )
 from notify.intake import SendRequest, build
 from notify.intake.attachments import attach
-from notify.intake.building import check_sender
+from notify.intake.building import check_sender, configured_channel
 from notify.intake.sms import preview_sms
 
 _STDOUT: Final = "-"
@@ -367,7 +367,8 @@ def _show_request(context: Context, notification: Notification) -> None:
     """The body of the request that the first provider for this recipient would make."""
     from notify.providers.http_provider import RequestComposer
 
-    found = candidates(context.settings.channel(notification.channel).providers, notification)
+    channel = configured_channel(notification.channel, context.settings)
+    found = candidates(channel.providers, notification)
     provider = next((each for each in found if isinstance(each, ProfileProvider)), None)
     if provider is None:
         raise UsageError("--preview: no provider with a profile is configured for this recipient")
@@ -383,7 +384,7 @@ def _show_mail(context: Context, notification: Notification, target: str) -> Non
     from notify.providers.email.api_requests import EmailRequests
     from notify.providers.email.message import MailComposer
 
-    configured = context.settings.channel("email").providers
+    configured = configured_channel("email", context.settings).providers
     providers = candidates(configured, notification) or configured
     provider = next((p for p in providers if isinstance(p, SmtpProvider) or p.is_email_api), None)
     if isinstance(provider, SmtpProvider):

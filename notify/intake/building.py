@@ -6,7 +6,7 @@ from datetime import UTC, datetime, tzinfo
 from typing import TYPE_CHECKING, Any, Final
 
 from notify.compat.intake import former_variables
-from notify.config import EmailSettings, Settings
+from notify.config import ChannelSettings, EmailSettings, Settings
 from notify.config.languages import requested_language
 from notify.config.senders import SenderList
 from notify.config.zonenames import zone
@@ -147,10 +147,7 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
     Raises ``InvalidNotification`` if this configuration could never deliver it, and ``ConfigError``
     if its channel's file is invalid.
     """
-    channel = settings.channels.get(notification.channel)
-    if channel is None:
-        settings.raise_if_invalid(notification.channel)
-        raise InvalidNotification("channel", f"{notification.channel} is not configured")
+    channel = configured_channel(notification.channel, settings)
     # A caller has not chosen its template's expiry. A worker makes that a dead letter.
     if notification.expired(now) and not notification.lifetime:
         raise InvalidNotification("expires_at", "is in the past")
@@ -190,6 +187,14 @@ def _within_size(notification: Notification, limit: int) -> Notification:
 def _may_have_tenant(message: Notification) -> bool:
     is_item = message.channel == INBOX_CHANNEL
     return is_item or message.kind in (Kind.MESSAGE, Kind.EVENT, Kind.DELIVERY)
+
+
+def configured_channel(name: str, settings: Settings) -> ChannelSettings:
+    """Raises ``InvalidNotification`` if it has no file, and ``ConfigError`` if that is invalid."""
+    try:
+        return settings.channel(name)
+    except KeyError:
+        raise InvalidNotification("channel", f"{name} is not configured") from None
 
 
 def check_sender(sender: str | None, settings: Settings) -> None:

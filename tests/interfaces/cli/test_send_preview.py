@@ -37,3 +37,8 @@ def test_an_email_is_shown_if_the_only_provider_is_an_api(
         "send", "email", "ada@example.com", "--subject", "S", "--body", "B", "--preview"
     )
     assert shown.out.splitlines()[:2] == ["From: shop@example.org", "To: ada@example.com"]
+
+
+def test_a_channel_that_is_not_configured_is_named(offline: Callable[..., Ran]) -> None:
+    refused = offline("send", "whatsapp", "+491701234567", "--body", "Hello", "--preview")
+    assert (refused.code, "whatsapp is not configured" in refused.err) == (2, True)

@@ -100,25 +100,14 @@ class Reloader:
         self._settings = with_rotated_files(self._adopt(before, new))
         changed = [key for key in differing(before, self._settings) if self._concerns(key)]
         pending = [key for key in differing(self._settings, new) if self._concerns(key)]
-        begins_replies = new.forwards_replies and not self._settings.forwards_replies
-        if begins_replies and SET_OF_CHANNELS in self._sections:  # They have a queue of their own.
-            pending = pending or [
-                f"channels.{name}.providers"
-                for name, each in new.phone_channels.items()
-                if each.replies_callbacks
-            ]
-        begins_content = new.keeps_content and not self._settings.keeps_content
-        if begins_content and SET_OF_CHANNELS in self._sections:  # It has a queue of its own, too.
-            pending = pending or [
-                f"channels.{n}.content" for n, e in new.channels.items() if e.content.keep
-            ]
+        if SET_OF_CHANNELS in self._sections:
+            pending += [key for key in _new_queues(self._settings, new) if not self._concerns(key)]
         log.info("configuration read again", extra=event(changed=changed, needs_restart=pending))
         notes = []
         if new.problems:
             notes.append("part of the new configuration refused, see the log")
             # What is broken differs too, and a restart would stop it.
-            added = {f"channels.{name}" for name in new.channels}
-            pending = [key for key in pending if key in added]
+            pending = [key for key in pending if not _may_be_broken(key, new)]
         if pending:
             notes.append(f"restart to use the new {', '.join(pending)}")
         return "; ".join(notes)
@@ -127,6 +116,25 @@ class Reloader:
         if key.rpartition(".")[0] == "channels" and SET_OF_CHANNELS in self._sections:
             return True
         return any(key == name or key.startswith(name + ".") for name in self._sections)
+
+
+def _new_queues(old: Settings, new: Settings) -> Iterator[str]:
+    """Yields the keys that begin to forward replies or to keep content, each through a queue."""
+    if not old.forwards_replies:
+        forwarding = (name for name, each in new.phone_channels.items() if each.replies_callbacks)
+        yield from (f"channels.{name}.providers" for name in forwarding)
+    if not old.keeps_content:
+        keeping = (name for name, each in new.channels.items() if each.content.keep)
+        yield from (f"channels.{name}.content" for name in keeping)
+
+
+def _may_be_broken(key: str, new: Settings) -> bool:
+    """Whether the key may differ only because a file of ``new`` was refused."""
+    section, _, rest = key.partition(".")
+    if section != "channels":
+        return section in ("api_keys", "callbacks", "categories")
+    lacks_callbacks = rest == "webhook.providers" and not new.knows_all_callbacks
+    return lacks_callbacks or rest.partition(".")[0] not in new.channels
 
 
 def differing(old: Settings, new: Settings) -> list[str]:

@@ -210,6 +210,7 @@ def make_reloader(
     """Returns the handler of SIGHUP for a worker with these pipelines.
 
     One that ``serves_all`` channels asks for a restart when there is one that it does not consume.
+    So does a worker of ``person``, which checks the messages of runs against every channel.
     """
 
     def adopt(old: Settings, new: Settings) -> Settings:
@@ -217,16 +218,16 @@ def make_reloader(
         reload_credentials()
         _log_unknown_categories(new)
         channels = dict(kept.channels)
+        for name in channels.keys() & new.channels.keys():
+            channels[name] = adoptable(old.channel(name), new.channel(name))
         for pipeline in pipelines:
             if pipeline.name in new.channels:
-                channel = adoptable(old.channel(pipeline.name), new.channel(pipeline.name))
-                pipeline.adopt(channel)
-                channels[pipeline.name] = channel
+                pipeline.adopt(channels[pipeline.name])
         return kept.model_copy(update={"channels": channels})
 
     own = dict.fromkeys(f"channels.{pipeline.name}" for pipeline in pipelines)
     if "channels.person" in own:
-        own["api.fairness"] = None
+        own |= dict.fromkeys(("api.fairness", "channels"))
     if serves_all:
         own[SET_OF_CHANNELS] = None
     sections = ("broker", "redis", "log", "metrics", "links", "encryption", "allowlist", *own)
@@ -253,6 +254,9 @@ def adoptable(old: ChannelSettings, new: ChannelSettings) -> ChannelSettings:
             for provider in wanted
         )
     providers += tuple(callbacks.values())
+    positions = {each.name: position for position, each in enumerate(new.providers)}
+    if positions.keys() == {each.name for each in providers}:
+        providers = tuple(sorted(providers, key=lambda each: positions[each.name]))
     changes = {name: value for name, value in new if name in ("retry", "throttle", "caps")}
     return old.model_copy(update=changes | {"providers": providers})
 

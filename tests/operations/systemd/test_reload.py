@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from notify.archiver.process import _CONFIG_SECTIONS as ARCHIVER_SECTIONS
 from notify.config import Settings, load_settings
 from notify.delivery.health import ProviderHealth
 from notify.delivery.providers import Providers
@@ -233,6 +234,94 @@ def test_a_channel_that_the_worker_has_not_started_needs_a_restart(
     reloader.reload()
     reloader.reload()
     assert notes == [note, note]
+
+
+REFUSED = "part of the new configuration refused, see the log"
+NAME = 'name = "sandbox-sms"'
+CONTENT = '\n[content]\nkeep = "7d"\n'
+
+
+@pytest.fixture
+def edit(config, tmp_path):
+    """Replaces a text in a file of a site with a callback, or else appends to the file."""
+    config()
+
+    def change(name, new, old=None):
+        path = tmp_path / "config" / name
+        path.parent.mkdir(exist_ok=True)
+        text = path.read_text() if path.exists() else ""
+        assert old is None or old in text
+        path.write_text(text + new if old is None else text.replace(old, new, 1))
+        path.chmod(0o600)
+
+    change("secrets/secret", "A" * 43 + "=")
+    change("callbacks.toml", '[shop]\nurl = "https://shop.example/"\nsecret_file = "secret"\n')
+    return change
+
+
+def start_worker(channel, **options):
+    """Returns a function that reloads and returns the note, and what the worker has adopted."""
+    notes, adopted = [], []
+    pipeline = SimpleNamespace(name=channel, adopt=adopted.append)
+    reloader = make_reloader(load_settings(), [pipeline], notes.append, **options)
+    return lambda: reloader.reload() or notes[-1], adopted
+
+
+@pytest.mark.parametrize("breaks_another", [False, True])
+def test_the_archiver_asks_for_a_restart_to_consume_replies_and_content(edit, breaks_another):
+    scene = Scene(load_settings(), ARCHIVER_SECTIONS)
+    asked = f"{REFUSED}; " * breaks_another + "restart to use the new channels.sms.providers"
+    edit("categories.toml", "[broken" * breaks_another)
+    edit("channels/sms.toml", f'{NAME}\nreplies_callback = "shop"', NAME)
+    scene.reloader.reload()
+    edit("channels/email.toml", CONTENT)
+    scene.reloader.reload()
+    assert scene.notes == [asked, f"{asked}, channels.email.content"]
+
+    restarted = Scene(load_settings(), ARCHIVER_SECTIONS)
+    edit("channels/sms.toml", CONTENT)
+    restarted.reloader.reload()
+    assert restarted.notes == [REFUSED * breaks_another]
+
+
+def test_a_worker_adopts_a_stop_scope(edit):
+    edit("channels/sms.toml", f'{NAME}\napplications = ["shop"]\nstop_scope = "all"', NAME)
+    edit("channels/sms.toml", SECOND)
+    reload, adopted = start_worker("sms", serves_all=True)
+    edit("channels/sms.toml", 'stop_scope = "optional"', 'stop_scope = "all"')
+    assert reload() == ""
+    assert [each.stop_scope for each in adopted[-1].providers] == ["optional", "all"]
+
+
+@pytest.mark.parametrize("instead", ["", CONTENT.replace("7d", "1d")], ids=["removed", "changed"])
+def test_other_content_needs_a_restart_even_while_another_file_is_wrong(edit, instead):
+    edit("channels/sms.toml", CONTENT)
+    reload, _ = start_worker("sms")
+    edit("channels/sms.toml", instead, CONTENT)
+    assert reload() == "restart to use the new channels.sms.content.keep"
+    edit("channels/email.toml", "[broken")
+    assert reload() == f"{REFUSED}; restart to use the new channels.sms.content.keep"
+
+
+def test_a_worker_of_person_needs_a_restart_for_the_channels_of_its_messages(edit):
+    def enable(name):
+        edit(f"channels/{name}.toml", (SHIPPED / f"channels/optional/{name}.toml").read_text())
+
+    enable("person")
+    reload, _ = start_worker("person")
+    edit("channels/sms.toml", 'rate = "5/s"', '# rate = "50/s"')
+    assert reload() == ""
+    enable("whatsapp")
+    assert reload() == "restart to use the new channels.whatsapp"
+
+
+def test_callbacks_beside_tenants_endpoints_need_no_restart(edit):
+    edit("notify.toml", '\n[encryption]\nkey_file = "secret"\n')
+    reload, adopted = start_worker("webhook")
+    assert reload() == ""
+    assert len(adopted[-1].providers) == 3
+    edit("callbacks.toml", "[broken")
+    assert reload() == REFUSED
 
 
 def test_a_long_deadline_needs_a_longer_stop(

@@ -66,7 +66,7 @@ class KeyedRoute(GuardedRoute):
         scopes = self._scopes()
 
         def check_key(request: Request) -> None:
-            request.scope["auth"] = key = _authenticate(request)
+            request.scope["auth"] = key = authenticate(request)
             require_scope(key, *scopes)
             self.authorize(request)
 
@@ -111,7 +111,7 @@ class _ValidatedRequest(Request):
         return self._validated
 
 
-def _authenticate(request: Request) -> ApiKey:
+def authenticate(request: Request) -> ApiKey:
     scheme, _, token = request.headers.get("authorization", "").partition(" ")
     if scheme.lower() != "bearer":
         raise ProblemError("no-key", "The request has no API key")

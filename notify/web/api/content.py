@@ -1,15 +1,16 @@
 """The kept content of an application's sent messages."""
 
+from contextlib import suppress
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Response
+from fastapi import APIRouter, Request, Response
 from pydantic import BaseModel, ConfigDict
 from starlette.routing import Match
 from starlette.types import Scope
 
 from notify.config.api_keys import ApiKey
 from notify.operations.lookup.content import sent_content, shown_content
-from notify.web.api.access import KeyedRoute, key_with
+from notify.web.api.access import KeyedRoute, authenticate, key_with
 from notify.web.api.problems import ProblemError, documented
 from notify.web.api.tracking import LOOKUP_PROBLEMS, NotificationId, own_story
 from notify.web.services import ArchiveSlot, ServicesDep
@@ -46,12 +47,24 @@ class NotificationContent(BaseModel):
 
 
 class _ContentRoute(KeyedRoute):
-    """Leaves an ``Idempotency-Key`` that ends in an encoded ``/content`` to the status's route."""
+    """Leaves an ``Idempotency-Key`` that ends in ``/content`` to the status's route.
+
+    It may be meant if its slash is encoded, or if the API key can read only statuses.
+    """
 
     def matches(self, scope: Scope) -> tuple[Match, Scope]:
-        if scope.get("raw_path", b"").lower().endswith(b"%2fcontent"):
-            return Match.NONE, {}
-        return super().matches(scope)
+        match, values = super().matches(scope)
+        if match is not Match.FULL:
+            return match, values
+        is_encoded = scope.get("raw_path", b"").lower().endswith(b"%2fcontent")
+        return (Match.NONE, {}) if is_encoded or _reads_only_statuses(scope) else (match, values)
+
+
+def _reads_only_statuses(scope: Scope) -> bool:
+    with suppress(ProblemError):
+        scopes = authenticate(Request(scope)).scopes
+        return "read" in scopes and "content" not in scopes
+    return False
 
 
 router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_class=_ContentRoute)

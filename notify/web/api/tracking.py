@@ -187,7 +187,12 @@ def get_notification(
     """Returns a notification's status. It is available as soon as the notification is accepted."""
     if reveal:
         require_scope(key, "reveal")
-    story = own_story(services, key, id)
+    try:
+        story = own_story(services, key, id)
+    except ProblemError:
+        if id.endswith("/content"):  # The content's route has left the request to this one.
+            require_scope(key, "content")
+        raise
     status, archive = _status(story), services.stores.dead_letters
     if reveal:
         letters = (row.letter for row in archive.get(story.id))

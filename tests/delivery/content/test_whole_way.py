@@ -205,6 +205,12 @@ def test_an_idempotency_key_may_still_end_in_content(site):
     body = {"channel": "sms", "recipient": Someone().sms, "body": "Hi"}
     eventually(lambda: httpx.post(url, json=body, headers=headers).is_success, "the new key")
     assert "state" in httpx.get(f"{url}/pages%2Fcontent", headers=headers).json()
+    assert "state" in httpx.get(f"{url}/pages/content", headers=headers).json()
+    refused = httpx.get(f"{url}/other/content", headers=headers)
+    assert (refused.status_code, refused.json()["detail"]) == (
+        403,
+        "The key lacks the scope content",
+    )
 
 
 def test_the_fake_client_has_the_content_once_it_is_sent():

@@ -96,14 +96,14 @@ class ScheduleModel:
         """Decides the pending occurrences, from the newest to the oldest."""
         rules, due = self.rules, [each for each in self._pending(now) if self._due(each) <= now]
         must_wait = rules.quiet and is_quiet(now.astimezone(tz.gettz(self.zone)))
-        newer = []
+        newer, had_error = [], {*filter(self._had_error, due)}
         for local in reversed(due):
             is_replaced = rules.policy != "run-all" and bool(newer)
             is_late = now - self._due(local) > rules.grace
-            if is_replaced and self._due(local) in newer and not self._had_error(local):
+            if is_replaced and self._due(local) in newer and local not in had_error:
                 self._skip(local, "same quiet hours")
             elif (is_late and rules.policy != "skip") or (
-                (is_late or is_replaced) and self._had_error(local)
+                (is_late or is_replaced) and local in had_error
             ):
                 self.failed.add(self._end(local))
             elif is_late or is_replaced:
@@ -197,10 +197,11 @@ class TopicModel(ScheduleModel):
         return pending
 
     def tick(self, now, has_template):
+        had_error = {*filter(self._had_error, self._pending(now))}
         for local in self._pending(now):
             if now - instant(local, LAST_ZONE) <= self.rules.grace:
                 self._publish(local, now) if has_template else self._tried.add(self._instant(local))
-            elif self.rules.policy == "skip" and not self._had_error(local):
+            elif self.rules.policy == "skip" and local not in had_error:
                 self._skip(local, "misfire")
             else:
                 self.failed.add(self._end(local))

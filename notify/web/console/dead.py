@@ -89,7 +89,7 @@ class LetterQuery(BaseModel):
         """Raises ``InvalidInput``, whose message begins with the field."""
         values = {name: value for name, value in self.filters.items() if name in _EXACT}
         values = {name: "" if value == _NONE else value for name, value in values.items()}
-        if self.id and ID_PATTERN.fullmatch(bare := unwrapped(self.id)):
+        if values.get("id") and ID_PATTERN.fullmatch(bare := unwrapped(values["id"])):
             values["id"] = bare
         for name in self.filters.keys() & {"since", "until"}:
             values[name] = read_bound(name, getattr(self, name))

@@ -338,8 +338,10 @@ def test_an_edit_keeps_or_cancels_each_occurrence_that_has_begun(late, changes, 
 )
 def test_what_has_begun_shows_a_cancellation_by_label_or_template(late, by, is_cancelled):
     begin(late, labels={"series": late.who.run})
-    late.command("cancel", *by.format(run=late.who.run).split(), "--yes")
+    cancel = "cancel", *by.format(run=late.who.run).split(), "--yes"
+    late.command(*cancel)
     shown = json.loads(late.command("schedule", "show", late.name, "--json").stdout)
+    assert late.command(*cancel, "--lift").returncode == 0  # Later tests use the template too.
     assert [each["cancelled"] for each in shown["begun"]] == [is_cancelled] * 2
     assert late.arrived.total() == (0 if is_cancelled else 2)
 

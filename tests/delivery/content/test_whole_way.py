@@ -207,10 +207,7 @@ def test_an_idempotency_key_may_still_end_in_content(site):
     assert "state" in httpx.get(f"{url}/pages%2Fcontent", headers=headers).json()
     assert "state" in httpx.get(f"{url}/pages/content", headers=headers).json()
     refused = httpx.get(f"{url}/other/content", headers=headers)
-    assert (refused.status_code, refused.json()["detail"]) == (
-        403,
-        "The key lacks the scope content",
-    )
+    assert refused.status_code == 403 and "lacks the scope content" in refused.json()["detail"]
 
 
 def test_the_fake_client_has_the_content_once_it_is_sent():

@@ -34,6 +34,9 @@ def test_the_longest_text_that_is_accepted_is_the_longest_that_can_be_sent(name,
     whole = {"text": {"truncate": False}}
     composer, example = composer_of(name, **whole)
     provider = settings_of(name, contract(name), **whole)
+    if (spec := provider.profile.template) and spec.free_text:  # A template would replace the text.
+        plain = {"provider_template": None, "provider_variables": {}, "provider_language": None}
+        example = example.evolve(body="text", **plain)
 
     def accepted(times):
         notification = example.evolve(body=piece * times, data=None)

@@ -18,7 +18,8 @@ VERSION: Final = 1
 MAX_CONTENT_BYTES: Final = 1_000_000
 """A larger message is kept without its attachments, and if necessary without its bodies."""
 _BODIES: Final = ("body", "html", "data")
-_HASH: Final = re.compile(r"[0-9a-f]{32}")
+KEY_PATTERN: Final = re.compile(r"[0-9a-f]{32}")
+"""The form of each hash in a copy. A message with any other is unreadable."""
 
 
 class KeptCopy(NamedTuple):
@@ -125,7 +126,7 @@ def _read_copy(copy: KeptCopy) -> KeptCopy:
         and all(type(each) is int for each in (copy.generation, *times))
         and 0 < copy.generation < 2**31
         and max(map(abs, times)) < 2**58
-        and all(map(_HASH.fullmatch, keys))
+        and all(map(KEY_PATTERN.fullmatch, keys))
     ):
         raise ValueError
     content = b64decode(copy.content, validate=True)

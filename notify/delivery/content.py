@@ -5,7 +5,6 @@ and publishes many in one message. What does not fit, or is not confirmed, is co
 """
 
 import logging
-import re
 import threading
 from collections import deque
 from typing import Final, NamedTuple
@@ -15,7 +14,7 @@ from notify.broker.topology import CONTENT
 from notify.config.content import ContentSettings
 from notify.core.channels import PERSON_ID, recipient_kind
 from notify.core.clock import site_now
-from notify.core.kept_content import KeptCopy, content_bytes, encode_kept, fitted, pack
+from notify.core.kept_content import KEY_PATTERN, KeptCopy, content_bytes, encode_kept, fitted, pack
 from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.notification import Notification
@@ -36,7 +35,6 @@ _BATCH_BYTES: Final = 2**20
 _OVERHEAD: Final = 2048
 _LINGER: Final = 1.0
 _CLOSE_TIMEOUT: Final = 2.0
-_HASH: Final = re.compile(r"[0-9a-f]{32}")
 
 
 class _Waiting(NamedTuple):
@@ -152,4 +150,4 @@ def _person_of(message: Notification) -> str | None:
     if recipient_kind(message.channel) is PERSON_ID:
         return person_key(message.recipient)
     label = InternalLabels(message.labels).person  # any publisher can write it
-    return label if label and _HASH.fullmatch(label) else None
+    return label if label and KEY_PATTERN.fullmatch(label) else None

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from notify.core.channels import PHONE_NUMBER, recipient_kind
+from notify.core.channels import has_phone_numbers
 from notify.core.notification import Notification
 from notify.loop import in_thread
 from notify.recipients import country_of
@@ -15,7 +15,7 @@ _COUNTRIES: Final[dict[str, str]] = {}
 def find_route(notification: Notification) -> Route:
     """Returns the route. The numbering plans load in a thread, and only if a number needs them."""
     number = notification.recipient
-    is_phone = recipient_kind(notification.channel) is PHONE_NUMBER
+    is_phone = has_phone_numbers(notification.channel)
     if not (is_phone and number.startswith(SHARED_CODES)):
         return route_of(notification)
     if (country := _COUNTRIES.get(number[:5])) is None:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from notify.core.channels import PHONE_NUMBER, has_segments, recipient_kind
+from notify.core.channels import has_phone_numbers, has_segments
 from notify.core.conditions import without_conditions
 from notify.core.copies import encode_copies
 from notify.core.kinds import WORKFLOW_KINDS
@@ -196,7 +196,7 @@ class OutcomeSteps(LedgerBase):
             extras["moved"] = True
         if route:
             extras["route"] = route
-        if acceptance and recipient_kind(notification.channel) is PHONE_NUMBER:
+        if acceptance and has_phone_numbers(notification.channel):
             extras["country"] = destination or calling_code(notification.recipient)
             if notification.body and has_segments(notification.channel):
                 extras["segments"] = number_of_segments(notification.body)

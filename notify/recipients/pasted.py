@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import unquote
 
-from notify.core.channels import CHANNEL_SPECS, PHONE_NUMBER, recipient_kind
+from notify.core.channels import CHANNEL_SPECS, has_phone_numbers
 from notify.core.recipient_syntax import INVISIBLE, phone_problem, trim
 from notify.errors import InvalidNotification
 from notify.recipients.reading import channel_of, read_recipient
@@ -83,7 +83,7 @@ def looked_up_recipient(
     if channel or not _LINK.fullmatch(text):  # tel:+49… also has the form of a device.
         with suppress(InvalidNotification):
             return _valid(guessed, text, region)
-    if (recipient_kind(guessed) is PHONE_NUMBER and not phone_problem(text)) or is_stored(text):
+    if (has_phone_numbers(guessed) and not phone_problem(text)) or is_stored(text):
         return text
     return valid_pasted(text, region, channel)
 
@@ -98,7 +98,7 @@ def valid_pasted(text: str, region: str | None, channel: str | None = None) -> s
 
 def _valid(channel: str, text: str, region: str | None) -> str:
     recipient = read_recipient(channel, text, region)
-    is_checked = recipient_kind(channel) is PHONE_NUMBER
+    is_checked = has_phone_numbers(channel)
     if not is_checked and (problem := CHANNEL_SPECS[channel].recipient.problem(recipient)):
         raise InvalidNotification("recipient", problem)
     return recipient

@@ -12,7 +12,7 @@ from sqlalchemy import Row
 
 from notify.archive.columns import clean
 from notify.archive.schema import META, NOTIFICATIONS
-from notify.core.channels import CHANNELS, PHONE_NUMBER, has_segments, recipient_kind
+from notify.core.channels import CHANNELS, has_phone_numbers, has_segments
 from notify.core.copies import CopyRecord, decode_copies, encode_copies
 from notify.core.deadletter import DeadLetter
 from notify.core.kinds import PARENT_KINDS
@@ -177,7 +177,7 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
     if attempts:  # A receipt may yet show that it was sent.
         if has_segments(letter.channel) and isinstance(body := content.get("body"), str):
             valid["segments"] = number_of_segments(body)
-        if recipient_kind(letter.channel) is PHONE_NUMBER:
+        if has_phone_numbers(letter.channel):
             valid["country"] = calling_code(letter.recipient or "") or None
     ending = Ending(
         generation=letter.generation, reason=letter.reason, attempts=attempts, kind=letter.kind

@@ -104,7 +104,7 @@ class DataSubject:
         return any(each._matches(folded) for each in self._searched)
 
     def _matches(self, folded: str) -> bool:
-        number = recipient_kind(self.channel) is PHONE_NUMBER
+        number = has_phone_numbers(self.channel)
         if self.hint not in (folded.translate(_DROP_SEPARATORS) if number else folded.casefold()):
             return False
         return any(pattern.search(folded) for pattern in self.patterns)

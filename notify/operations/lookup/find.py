@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
-from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PHONE_NUMBER, recipient_kind
+from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, has_phone_numbers, recipient_kind
 from notify.core.conditions import without_conditions
 from notify.core.kinds import Kind
 from notify.core.labels import PERSON_LABEL, InternalLabels
@@ -125,7 +125,7 @@ def search(
 
 
 def _is_number(text: str, settings: Settings) -> bool:
-    is_phone = recipient_kind(channel_of(text)) is PHONE_NUMBER
+    is_phone = has_phone_numbers(channel_of(text))
     return is_phone and bool(recipients_meant(text, settings))
 
 

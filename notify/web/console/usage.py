@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Query, Request, Response
 
-from notify.core.channels import PHONE_NUMBER, recipient_kind
+from notify.core.channels import has_phone_numbers
 from notify.core.months import USAGE_MONTHS, Month
 from notify.operations.usage import (
     DIMENSIONS,
@@ -36,7 +36,7 @@ def usage(request: Request, services: ServicesDep, user: Viewer, month: str = "t
     for name in (each for each in DIMENSIONS if each != "day"):
         rows = [*usage_rows(stores, shown, [name])]
         if name == "country":
-            rows = [row for row in rows if recipient_kind(row["channel"]) is PHONE_NUMBER]
+            rows = [row for row in rows if has_phone_numbers(row["channel"])]
         if name == "application" or any(row[name] for row in rows):
             tables[name] = rows
     return render(

@@ -37,6 +37,7 @@ highlight_language = "text"
 # A block such as "csv" or "env" is shown without colors.
 suppress_warnings = ["misc.highlighting_failure"]
 html_theme = "furo"
+html_search_scorer = str(Path(__file__).with_name("scorer.js"))
 html_copy_source = html_show_copyright = html_show_sphinx = html_use_index = False
 
 

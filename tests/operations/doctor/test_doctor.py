@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
+from notify.broker.management import Management
 from notify.config import WORKERS
 from notify.operations.doctor.checks import ALL_CHECKS
 from notify.operations.queues import paused_queues
@@ -74,18 +75,25 @@ def test_a_deployment_with_all_its_processes(
     def pauses() -> dict[str, str]:
         return paused_queues(deployment.settings, deployment.ledger)
 
+    earlier = 0
+
     def paused_by_a_text() -> bool:
+        nonlocal earlier
+        earlier += 1
         deployment.send(sms(priority="urgent"))
         return "notify.sms.urgent" in pauses()
 
     eventually(paused_by_a_text, "the pause", 60)
 
-    def is_critical() -> bool:
-        return examined(shell("doctor", "--json"))["workers-paused"][0] == "critical"
+    def is_reported(count: int) -> bool:
+        with closing(Management(deployment.settings.broker)) as api:
+            return api.queues()["notify.sms.urgent"].ready >= count
 
     # A pause is critical only while its queue has a message, which RabbitMQ reports with a delay.
-    deployment.send(sms(priority="urgent"))
-    eventually(is_critical, "a message in the paused queue", 60)
+    # No report from before the pause, which one of an empty queue may follow, has this many.
+    texts = [sms(priority="urgent") for _ in range(earlier + 1)]
+    deployment.send(*texts)
+    eventually(lambda: is_reported(len(texts)), "the messages in the paused queue", 60)
     ran = shell("doctor")
     cause = ran.out.index("CRITICAL  providers: sms " + provider + ": disabled by ada")
     assert cause < ran.out.index(f"its workers are paused ({provider}: disabled)")

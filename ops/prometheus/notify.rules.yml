@@ -178,10 +178,10 @@ groups:
           unless last_over_time(notify_sms_capped_total[1h] offset 15m)) > 0
         labels: {severity: ticket, problem: country}
         annotations:
-          summary: "SMS to {{ $labels.country }} are capped"
+          summary: "messages to phone numbers in {{ $labels.country }} are capped"
           description: >-
             A cap for a country or prefix is reached, by SMS pumping or by real traffic. Further SMS
-            to those numbers become dead letters, including real users' login codes.
+            or WhatsApp messages to those numbers become dead letters, including real users' login codes.
           runbook_url: "{{ $externalURL }}/user/notify/capped.md"
 
       # A channel's series begins with its first capped message, too.

@@ -66,9 +66,15 @@ class MajoritySentinels(Sentinel):
         raise MasterNotFoundError(service_name)
 
     def _usable(self, states: Sequence[Any], service_name: str) -> Any:
-        """Returns an answer of the latest epoch that has the master up, or None."""
+        """Returns an answer of the latest epoch that has the master up, or None.
+
+        The sentinel that leads a failover has the new epoch first, but names the former master
+        until all replicas follow the new one. If that master is back, it would take writes that
+        are lost when it is demoted.
+        """
         epoch = max((each["config-epoch"] for each in states), default=0)
-        latest = (each for each in states if each["config-epoch"] == epoch)
+        settled = (each for each in states if "failover_in_progress" not in each["flags"])
+        latest = (each for each in settled if each["config-epoch"] == epoch)
         return next((each for each in latest if self.check_master_state(each, service_name)), None)
 
 

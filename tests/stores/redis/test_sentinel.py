@@ -117,6 +117,18 @@ def test_a_sentinel_that_missed_the_failover_is_outvoted(watched: Watched, tmp_p
             eventually(finds_the_new_master, "the new master", 30)
 
 
+@pytest.mark.slow
+def test_the_sentinel_that_leads_a_failover_sends_nobody_to_the_former_master(watched):
+    """Until the failover has ended, it names that one, together with the new epoch."""
+    promoted = watched.begin_slow_failover()
+
+    def reached():
+        with closing(SharedRedis(watched.url, 5.0)) as shared, suppress(LedgerUnavailable):
+            return run(shared, "INFO")["tcp_port"]
+
+    assert eventually(reached, "a master", 30) == promoted
+
+
 def claimed(ledger: Ledger, envelope: Envelope) -> Claimed:
     claim = ledger.claim(envelope, "me", ClaimTerms(lease=30, retention=RETENTION))
     assert isinstance(claim, Claimed)

@@ -113,6 +113,27 @@ class Watched:
             eventually(lambda: probe_redis(LOOPBACK, port, SENTINEL_PASSWORD), "a sentinel", 30)
             yield self.url.replace(f":{self._ports[SENTINELS[0]]},", f":{port},")
 
+    def begin_slow_failover(self) -> int:
+        """Has the first sentinel promote a replica, and returns that. The former master runs on.
+
+        The failover does not end for minutes, because the other replica refuses to follow.
+        """
+        _, promoted, other = self.servers
+        with closing(self.client(other)) as replica:
+            replica.config_set("replica-priority", 0)
+            replica.execute_command("ACL", "SETUSER", "default", "-replicaof", "-slaveof")
+        with closing(self._client(self._ports[SENTINELS[0]], SENTINEL_PASSWORD)) as sentinel:
+
+            def knows_the_replicas() -> bool:
+                replicas: Any = sentinel.sentinel_slaves("main")
+                return sorted(each["slave-priority"] for each in replicas) == [0, 100]
+
+            eventually(knows_the_replicas, "the replicas' priorities", 30)
+            sentinel.sentinel_set("main", "failover-timeout", 600_000)
+            sentinel.sentinel_failover("main")
+        eventually(lambda: self.master() == promoted, "the promotion", 30)
+        return promoted
+
     def kill(self, port: int) -> None:
         self._processes[port].kill()
 

@@ -584,11 +584,6 @@ class SuppressionSearch(_Request):
     recipient: RecipientText = Field(examples=["ada@example.com"])
 
 
-class SuppressionRemoval(_Request):
-    reason: str | None = Field(default=None, min_length=1, max_length=32)
-    """Lifts only the causes with this reason, such as `recipient_refused` for a bounce."""
-
-
 class CauseOfSuppression(_Answer):
     reason: str
     scope: SuppressionScope

@@ -28,7 +28,6 @@ from notify.web.api.models import (
     SuppressionEntry,
     SuppressionPage,
     SuppressionQuery,
-    SuppressionRemoval,
     SuppressionSearch,
 )
 from notify.web.api.problems import ProblemError, documented
@@ -38,6 +37,7 @@ router = APIRouter(prefix="/v1/suppressions", tags=["suppressions"], route_class
 
 ManagingKey = Annotated[ApiKey, key_with("suppressions")]
 _UNKNOWN: Final = "No suppression has this id; it may have been removed or replaced"
+_REASON: Final = "Lifts only the causes with this reason, such as `recipient_refused` for a bounce."
 _PROTECTED: Final = "Only an operator or the recipient can remove a STOP or a complaint"
 
 
@@ -116,23 +116,23 @@ def search_suppressions(
 )
 def remove_suppression(
     id: Annotated[str, Path(description="The `id` from a list or a search.")],
-    query: Annotated[SuppressionRemoval, Query()],
     key: ManagingKey,
     services: ServicesDep,
+    reason: Annotated[str | None, Query(min_length=1, max_length=32, description=_REASON)] = None,
 ) -> None:
     """Lifts all causes of a suppression or those with a reason, and records that in the audit log.
 
     A STOP or a complaint is refused with 403: only an operator or the recipient can lift it.
     """
     found, by, stores = _find(id, key, services), f"api:{key.name}", services.stores
-    causes = [each for each in found.causes if query.reason in (None, each.reason)]
+    causes = [each for each in found.causes if reason in (None, each.reason)]
     if not causes:
         raise ProblemError("not-found", "The suppression has no cause with this reason")
     if any(each.protected for each in causes):
         raise ProblemError("not-allowed", _PROTECTED)
     subject = f"{found.channel} {mask(found.recipient)}"
     note_action(stores.database, by, "suppression remove", subject, describe_causes(causes))
-    if query.reason:
+    if reason:
         lift_causes(stores, found, {each.name for each in causes}, by=by)
         return
     result = stores.suppressions.remove_unprotected(found.channel, found.recipient_key, by=by)

@@ -83,6 +83,10 @@ def test_other_spellings_and_encodings_erase_nobody(site, app):
         ("POST", "notifications?dry_run=1", TEXT, "use a test key"),
         ("POST", "notifications?dry_run", TEXT, "use a test key"),
         ("DELETE", "notifications/n", {"withdraw": True}, "as ?withdraw="),
+        ("DELETE", "suppressions/email-1?reasons=bounced", None, "as ?reason="),
+        ("DELETE", "suppressions/email-1?raeson=bounced", None, "as ?reason="),
+        ("DELETE", "suppressions/email-1", {"reason": "bounced"}, "as ?reason="),
+        ("DELETE", "suppressions/email-1?scope=optional", None, "cannot narrow"),
         ("DELETE", "topics/t?person=u", None, "cannot narrow"),
         ("DELETE", "topics/t?id=u", None, "cannot narrow"),
         ("DELETE", "topics/t", {"remove": ["u"]}, "cannot narrow"),
@@ -121,3 +125,15 @@ def test_harmless_and_repeated_parameters_stay_ignored(site, app, tenant):
     ]:
         response = app.call(method, path, body)
         assert response.ok, (path, response.text)
+
+
+def test_a_harmless_parameter_does_not_keep_a_suppression(app):
+    address = {"channel": "email", "recipient": "harmless@example.com"}
+    assert app.call("POST", "suppressions", address | {"reason": "bounced"}).ok
+
+    def found():
+        return app.call("POST", "suppressions/search", address).json().get("suppressions")
+
+    (entry,) = eventually(found, "the suppression")
+    assert app.call("DELETE", f"suppressions/{entry['id']}?_=17&api-version=1").status_code == 204
+    assert found() == []

@@ -11,7 +11,7 @@ from notify_client.request import ContentFields
 from notify_client.results import JsonValue
 from notify_client.transport import Transport
 
-Duration = str | int | UUID | dt.timedelta
+Duration = str | int | dt.timedelta
 """Text such as ``"6h"``, seconds, or a ``timedelta``."""
 
 
@@ -31,7 +31,7 @@ class ScheduleFields(ContentFields, total=False):
     quiet: Sequence[str]
     quiet_policy: Literal["defer", "skip"]
     jitter: Duration
-    misfire: str | Mapping[str, str | int | UUID]
+    misfire: str | Mapping[str, str | int]
     expires_after: Duration
 
 

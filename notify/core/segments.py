@@ -93,8 +93,8 @@ def count(text: str) -> Segments:
 
 
 def number_of_segments(text: str) -> int:
-    """Like ``count``, but quick for a text that fits into one segment in either encoding."""
-    return 1 if len(text) <= 70 and text.isascii() else count(text).segments
+    """Like ``count``, but quick for a short text without special characters."""
+    return 1 if len(text) <= 160 and _BASIC.issuperset(text) else count(text).segments
 
 
 def _utf16_units(text: str) -> int:

@@ -251,5 +251,5 @@ def test_thirteen_whole_months_are_kept(records):
 
 @pytest.mark.parametrize("character", ["a", "{", "`", "é", "я", "😀"])
 def test_the_quick_count_of_segments_is_right(character):
-    for text in (character * length for length in (1, 35, 36, 70, 71, 81, 161)):
+    for text in (character * length for length in (0, 1, 35, 36, 70, 71, 81, 160, 161)):
         assert number_of_segments(text) == count(text).segments

@@ -15,9 +15,10 @@ from notify.archive.schema import DEAD_LETTERS, META, NOTIFICATIONS, RECEIPTS, U
 # Just below a second, so that every fourth poll of the archiver reads the archive.
 _REREAD_AFTER: Final = 0.95
 _ONE: Final[Select[Any]] = select(literal_column("1")).limit(1)
-# Each order is that of a partial index, so no planner reads the table instead.
+# Each order is that of an index, so no planner reads the table instead.
 _PROBES: Final[dict[str, Select[Any]]] = {
     "last letter": select(func.max(DEAD_LETTERS.c.seq)),
+    "receipts": _ONE.select_from(RECEIPTS).order_by(RECEIPTS.c.id),
     "due receipts": _ONE.where(RECEIPTS.c.due).order_by(RECEIPTS.c.received_at),
     "unmatched receipt": (
         select(RECEIPTS.c.received_at)
@@ -49,6 +50,7 @@ class Pending:
     last_letter: int
     last_unmatched_receipt: int
     """When the latest receipt came that still waits for its record, or 0."""
+    has_receipts: bool
     has_due_receipts: bool
     has_unlinked_items: bool
     has_callbacks: bool
@@ -62,6 +64,7 @@ def read_pending(archive: Database) -> Pending:
         meta=meta,
         last_letter=found["last letter"],
         last_unmatched_receipt=found["unmatched receipt"],
+        has_receipts=bool(found["receipts"]),
         has_due_receipts=bool(found["due receipts"]),
         has_unlinked_items=bool(found["unlinked items"]),
         has_callbacks=any(found[f"outbox {each.name}"] for each in OUTBOXES),

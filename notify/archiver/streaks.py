@@ -21,7 +21,7 @@ _CHANGES_AT_ONCE: Final = 2000
 
 
 class ReceiptResults:
-    """Reports the records that receipts have settled. For one thread."""
+    """Reports the records that receipts have settled."""
 
     def __init__(self, archive: Database, limits: Limits) -> None:
         self._archive = archive
@@ -29,7 +29,11 @@ class ReceiptResults:
         self._cursor: int | None = None
 
     def has_work(self, poll: Poll) -> bool:
-        return poll.archive.meta.get(LAST_RECORD, 0) != self._cursor
+        """May run beside ``step``. Without any receipt, it skips the changes that it has seen."""
+        last = poll.archive.meta.get(LAST_RECORD, 0)
+        if not poll.archive.has_receipts:
+            self._cursor = last
+        return last != self._cursor
 
     def step(self) -> bool:
         """Reports a page of changes, and returns whether more follow. Raises ``Unavailable``."""

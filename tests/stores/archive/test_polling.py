@@ -21,6 +21,7 @@ from notify.archiver.erasures import LateLetters, has_unchecked_letters
 from notify.archiver.mover import Gathering, move_waiting
 from notify.archiver.poller import Poller, poll_stores
 from notify.archiver.restores import advance_counters
+from notify.archiver.streaks import ReceiptResults
 from notify.config import load_settings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.errors import LedgerUnavailable, StoreUnavailable
@@ -92,6 +93,25 @@ def test_a_poll_shows_each_kind_of_work_until_it_is_done(stores, deployment):
     advance_counters(stores)
     stores.redis.client.delete(stores.ledger.restore.key)
     assert work(stores) >= {"restore", "changes"}
+
+
+@pytest.mark.broker
+def test_records_are_read_for_streaks_only_from_the_first_receipt_on(stores):
+    results, now = ReceiptResults(stores.database, stores.limits), datetime.now(UTC)
+    stores.records.add([sent("n", created_at=now, changed_at=now, sent_at=now)])
+    assert not results.has_work(poll_stores(stores))
+    receipt = DeliveryReceipt(
+        channel="sms",
+        provider="acme",
+        id="n",
+        state=ReceiptState.DELIVERED,
+        at=now,
+        received_at=now,
+    )
+    stores.records.add_receipts([receipt])
+    assert results.has_work(poll_stores(stores))
+    results.step()
+    assert not results.has_work(poll_stores(stores))
 
 
 @pytest.mark.broker
@@ -216,4 +236,25 @@ def test_records_gather_only_under_steady_traffic(moved, receipt_age, later, is_
         clock.now += 1
         gathering.note_move(moved)
     clock.now += later
+    assert gathering.is_over(poll) is is_over
+
+
+@pytest.mark.parametrize(
+    ("each_second", "is_over"),
+    [
+        ([5] * 10, False),
+        ([2] * 60, True),
+        ([0, 10], True),
+        ([5] * 10 + [0] * 10 + [1], True),
+    ],
+    ids=["five a second", "two a second", "a short burst", "quiet again"],
+)
+def test_traffic_is_steady_by_its_average_over_some_seconds(each_second, is_over):
+    clock = SimpleNamespace(now=0.0)
+    gathering = Gathering(lambda: clock.now)
+    for moved in each_second:
+        clock.now += 1
+        if moved:
+            gathering.note_move(moved)
+    poll = SimpleNamespace(archive=SimpleNamespace(last_unmatched_receipt=0), may_have_records=True)
     assert gathering.is_over(poll) is is_over

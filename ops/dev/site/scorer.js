@@ -6,8 +6,9 @@ var Scorer = {
     const query = new URLSearchParams(window.location.search).get("q") ?? "";
     const words = query.toLowerCase().match(/\w{3,}/g) ?? [];
     const isGuide = /^ops\/guides\/(?!README|upgrading-from)/.test(page);
-    const isInTitle = words.some((word) => title.toLowerCase().includes(word));
-    return score + (isGuide ? 3 : 0) + (isInTitle ? 2 : 0);
+    const [pageTitle] = title.toLowerCase().split(" > ");
+    const isInTitle = words.some((word) => pageTitle.includes(word));
+    return score + (isInTitle ? 4 : 0) + (isGuide ? 3 : 0);
   },
 
   // Sphinx's own weights. It reads all of them from here.

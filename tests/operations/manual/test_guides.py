@@ -140,6 +140,12 @@ def test_each_link_leads_somewhere(page: Path) -> None:
             }
 
 
+def test_the_upgrade_checklist_has_no_command_that_an_installed_host_may_not_run() -> None:
+    """The installer's RabbitMQ users may not declare queues."""
+    checklist = (MANUAL.parent / "upgrading.md").read_text(encoding="utf-8")
+    assert "    notify queues declare" not in checklist
+
+
 def test_the_readme_has_at_most_150_lines() -> None:
     text = (ROOT / "README.md").read_text(encoding="utf-8")
     assert len(text.splitlines()) <= 150

@@ -4,7 +4,6 @@ import re
 from typing import Final
 
 from fastapi import APIRouter, Request, Response
-from markdown_it import MarkdownIt
 
 from notify.operations.runbooks import find_runbook
 from notify.web.console.access import Viewer
@@ -19,6 +18,8 @@ _LINK_ELSEWHERE: Final = re.compile(r"\[([^]]+)\]\(\.\./[^)]+\)")
 @router.get("/runbooks/{name}")
 def runbook(request: Request, user: Viewer, name: str) -> Response:
     """``name`` may also be that of an alert, a doctor's check or a reason."""
+    from markdown_it import MarkdownIt  # Most API processes never show this page.
+
     path = find_runbook(name)
     title, _, text = path.read_text(encoding="utf-8").removeprefix("# ").partition("\n")
     # This preset has tables, and escapes HTML.

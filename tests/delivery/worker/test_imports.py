@@ -98,3 +98,11 @@ def test_beat_loads_no_http_client_and_no_archive(telling: Deployment, empty_url
     found = loaded(beat)
     assert "redbeat" in found
     assert found & {"psycopg", "pycurl", "requests", "sqlalchemy"} == set()
+
+
+def test_the_api_loads_no_markdown_before_a_page_needs_it(telling: Deployment) -> None:
+    api = telling.api(console=True)
+    assert api.stop() == 0
+    found = loaded(api)
+    assert "notify.web.console.runbooks" in found
+    assert "markdown_it" not in found

@@ -323,6 +323,7 @@ def test_commands_are_packed_as_redis_py_does(command):
 def test_redis_py_asks_our_sentinels_and_takes_our_option():
     sentinels = redis_internals.MajoritySentinels([])
     state = {"is_master": True, "is_sdown": False, "is_odown": False, "num-other-sentinels": 1}
+    state["flags"] = "master"
     sentinels.sentinels = [
         Mock(sentinel_masters=lambda n=n: {"m": state | {"config-epoch": n, "ip": "h", "port": n}})
         for n in (1, 2)

@@ -6,8 +6,10 @@
 - A recurring schedule goes on and fires no occurrence twice. One that was removed stays silent.
 
 ``_may_repeat`` and ``_may_vanish`` are the losses that the guarantees admit. They are counted.
+``RoundEvidence`` names what carelessness adds to them.
 """
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -47,6 +49,7 @@ class RoundEvidence:
     lost_at: float
     received: Sequence[Received]
     statuses: Mapping[Case, Mapping[str, Any]]
+    backed_up_at: float = math.inf
     due: Collection[str] = ()
     """The schedules of which ``recover`` said that they fire at the start."""
     readable: Collection[Case] = ()
@@ -62,6 +65,10 @@ class RoundEvidence:
         """Whether only the Redis that was lost can have known of this arrival."""
         return self.careless and self.loss.of_redis and abs(first.at - self.lost_at) < _UNARCHIVED
 
+    def may_fire_again(self, first: Received) -> bool:
+        """No store knows of this occurrence, and the operator has ignored the warning about it."""
+        return self.forgets_stops and self.backed_up_at < first.at < self.lost_at
+
 
 def arrivals(text: str, received: Sequence[Received]) -> list[Received]:
     """A digest that lists an item twice counts twice."""
@@ -71,6 +78,8 @@ def arrivals(text: str, received: Sequence[Received]) -> list[Received]:
 def take_round_account(evidence: RoundEvidence) -> RecordAccount:
     kept, removed = (arrivals(each, evidence.received) for each in (KEPT, REMOVED))
     fired = Counter(each.id for each in kept if not evidence.is_unarchived(each))
+    forgotten = {each.id for each in kept if evidence.may_fire_again(each)}
+    fired.subtract(forgotten & {each.id for each in kept if each.at > evidence.lost_at})
     wrong = {"occurrences fired twice": [id for id, times in fired.items() if times > 1]}
     if not evidence.forgets_stops:
         wrong["fired after a removal"] = [each.id for each in removed if each.at > evidence.lost_at]

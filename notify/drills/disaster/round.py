@@ -1,6 +1,7 @@
 """One round of the drill ``disaster``, in which the operator follows the runbook."""
 
 import json
+import math
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import closing
@@ -53,6 +54,7 @@ class Round:
         self._application = DisasterApplication(site.application, site.gateways.sandbox)
         self._operator = DrillOperator(site)
         self._awaited: Sequence[Case] = ()
+        self._backed_up_at = math.inf
         self._cases = disaster_cases()
         self._before, self._after, self._recovered = (
             [each for each in self._cases if each.phase is phase] for phase in Phase
@@ -86,6 +88,7 @@ class Round:
             self._operator.notify("schedule", "add", name, "sms", "+491711234567", *options)
         self._let_wait(self._before)
         self._stop_workers_and_queue(self._before)
+        self._backed_up_at = time.time()
         self._operator.back_up()
         self._screen.announce(
             f"backup: taken while {len(self._unsent(self._before))} requests wait"
@@ -156,6 +159,9 @@ class Round:
             # The runbook has these repeated from the operator's own records.
             self._application.stop(self._earlier, by_label=True)
             self._operator.notify("schedule", "remove", REMOVED, "--yes")
+            # Some of its due occurrences were sent after the backup.
+            self._operator.notify("schedule", "pause", KEPT)
+            self._operator.notify("schedule", "resume", KEPT)
         self._application.release(self._earlier)
         self._processes.resume()
         wait_until_consumed(self._site.settings)
@@ -202,6 +208,7 @@ class Round:
         evidence = RoundEvidence(
             loss=self._loss,
             lost_at=lost_at,
+            backed_up_at=self._backed_up_at,
             due=due,
             careless=careless,
             received=self._site.gateways.received(),

@@ -80,6 +80,24 @@ def test_schedules_recipients_and_erasures_are_judged_too():
 
 
 @pytest.mark.parametrize(
+    ("loss", "careless", "times", "wrong"),
+    [
+        ("host", True, [EARLY, LATE], ""),
+        ("host", False, [EARLY, LATE], "occurrences fired twice"),
+        ("redis", True, [EARLY, LATE], "occurrences fired twice"),
+        ("host", True, [0, LATE], "occurrences fired twice"),
+        ("host", True, [EARLY, EARLY], "occurrences fired twice, schedule no longer fires"),
+        ("host", True, [EARLY, LATE, LATE], "occurrences fired twice"),
+    ],
+)
+def test_an_occurrence_repeats_only_if_the_backup_lacks_it_and_nobody_skipped_it(
+    loss, careless, times, wrong
+):
+    received = [arrival(KEPT, at) for at in times]
+    assert verdict(loss, received, {}, careless=careless, backed_up_at=0.5) == wrong
+
+
+@pytest.mark.parametrize(
     ("loss", "times", "wrong"),
     [
         ("redis", [EARLY, LATE], "sent more than once"),

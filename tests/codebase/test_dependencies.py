@@ -1,6 +1,7 @@
 """What ``pyproject.toml`` declares, and which modules may rely on a library's internals."""
 
 import ast
+import os
 import re
 import tomllib
 from collections.abc import Iterator
@@ -116,6 +117,9 @@ def test_a_lock_is_installed_without_resolving_dependencies() -> None:
     assert installs and [line for line in installs if "--no-deps" not in line] == []
 
 
+@pytest.mark.skipif(
+    "NOTIFY_TEST_VENV" in os.environ, reason="reads the requirements of the installed versions"
+)
 def test_the_lock_for_running_has_all_that_its_packages_require() -> None:
     waiting, seen = [*DECLARED.values()], set()
     while waiting:

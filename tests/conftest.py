@@ -40,6 +40,7 @@ pytest_plugins = [
     "tests.support.plugins.scheduling",
     "tests.support.plugins.selecting",
     "tests.support.plugins.servers",
+    "tests.support.plugins.tls_leak",
     "tests.support.plugins.unit",
 ]
 _POOL = pytest.StashKey[VhostPool]()

@@ -4,17 +4,18 @@ import gc
 import select
 import socket
 import ssl
-import struct
 import warnings
 
 import pytest
+
+from tests.support.providers.peers import reset_on_close
 
 
 def test_the_socket_is_closed_and_not_left_to_the_garbage_collector():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         client = socket.create_connection(listener.getsockname())
         with listener.accept()[0] as peer:
-            peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            reset_on_close(peer)
     select.select([client], [], [], 10)
 
     with client, warnings.catch_warnings(record=True) as caught:

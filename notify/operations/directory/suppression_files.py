@@ -195,7 +195,8 @@ def write_suppressions(entries: Iterable[Suppression], file: TextIO) -> int:
         key = "" if _identifies(recipient, entry) else entry.recipient_key
         for number, cause in enumerate(entry.causes):
             comment = "" if number else entry.by
-            is_unclear = cause.protected and not is_opt_out(cause.reason, cause.source, comment)
+            is_opted_out = cause.kind in (CauseKind.STOP, CauseKind.COMPLAINT)
+            is_unclear = is_opted_out and not is_opt_out(cause.reason, cause.source, comment)
             notes = map(
                 csv_cell, (OPTED_OUT if is_unclear else cause.reason, cause.source, comment)
             )

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from notify.core.replies import Reply
 from notify.core.times import micros
 from tests.directory.consent.events import ADA, NUMBER, report, store_as_0_7
 from tests.support.cli.running import offline, stored
@@ -134,6 +135,32 @@ def test_an_export_has_each_cause_and_changes_nothing_at_home(offline, import_, 
     import_(exported, "--yes")
     assert scopes(stored) == ["all", "optional"]
     assert [each.protected for each in stored.get("sms", NUMBER).causes] == [False, True]
+
+
+@pytest.mark.parametrize("channel", ["sms", "whatsapp"])
+@pytest.mark.parametrize("keyword", ["STOP PROMOTIONS", "NO ADS"])
+@pytest.mark.parametrize("others", [[], ["request"]], ids=["alone", "with another cause"])
+def test_an_exported_opt_out_of_marketing_does_not_become_a_stop(
+    offline, import_, stored, channel, keyword, others
+):
+    def reply(stop):
+        fields = {"channel": channel, "provider": "meta", "sender": NUMBER, "keyword": keyword}
+        at = datetime.now(UTC)
+        stored.apply_reply(Reply(**fields, at=at, identity=str(at), stop=stop, marketing=True))
+
+    def kinds():
+        found = stored.get(channel, NUMBER)
+        return [each.kind for each in found.causes] if found else []
+
+    if others:
+        stored.add(channel, NUMBER, reason="fraud", source="operator")
+    reply(stop=True)
+    exported = offline("suppression", "export", "-").out
+    stored.remove(channel, NUMBER)
+    import_(exported, "--yes")
+    assert kinds() == [*others, "marketing"]
+    reply(stop=False)
+    assert kinds() == others
 
 
 @pytest.fixture

@@ -52,6 +52,13 @@ def _temporary_key(algorithm: str) -> PrivateKey:
     return ec.generate_private_key(ec.SECP256R1())
 
 
+@lru_cache(maxsize=16)
+def load_jwk(text: str | None, algorithm: str) -> jwt.PyJWK:
+    """Like ``load_key``, but in the form for signing. PyJWT 3 takes no key of ``cryptography``."""
+    fields = jwt.get_algorithm_by_name(algorithm).to_jwk(load_key(text, algorithm), as_dict=True)
+    return jwt.PyJWK(fields, algorithm)
+
+
 class JwtSigner:
     """Signs the tokens that a profile's ``[token.jwt]`` describes."""
 
@@ -65,7 +72,7 @@ class JwtSigner:
         if text is not None and spec.key_field is not None:
             fields = _read_key_file(text, sorted({*names, spec.key_field}))
             text = fields[spec.key_field]
-        self._key = load_key(text, spec.algorithm)
+        self._key = load_jwk(text, spec.algorithm)
         values = {**given, **{f"{OF_KEY}{name}": fields[name] for name in names}}
         self._header = fill_pairs(spec.header, values)
         self._claims = fill_pairs(spec.claims, values)

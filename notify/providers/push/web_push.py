@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from notify.core.devices import Device
 from notify.providers.http.client import Request
-from notify.providers.http.signing_keys import load_key
+from notify.providers.http.signing_keys import load_jwk, load_key
 from notify.recipients import canonical
 
 _RECORD_SIZE: Final = 4096
@@ -72,7 +72,7 @@ def seal(request: Request, device: Device, keys: Mapping[str, str], now: float) 
 @lru_cache(maxsize=256)
 def _authorization(private: str | None, contact: str, origin: str, period: int) -> str:
     claims = {"aud": origin, "exp": (period + 2) * _TOKEN_PERIOD, "sub": contact}
-    token = jwt.encode(claims, load_key(private, "ES256"), "ES256")
+    token = jwt.encode(claims, load_jwk(private, "ES256"), "ES256")
     return f"vapid t={token}, k={public_key(private)}"
 
 

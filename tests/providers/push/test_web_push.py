@@ -8,11 +8,13 @@ from base64 import urlsafe_b64encode
 from datetime import timedelta
 from pathlib import Path
 
+import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from notify import InvalidNotification
+from notify.providers.http.signing_keys import load_jwk
 from notify.providers.http_provider import HttpProvider
 from notify.providers.push.web_push import public_key
 from tests.support.providers.peers import OK, Peer, answering
@@ -118,6 +120,15 @@ def test_each_message_has_its_own_salt_and_key_but_the_same_token(service, provi
     assert first.body[21:86] != second.body[21:86]
     assert first.headers["Authorization"] == second.headers["Authorization"]
     assert (first.headers["TTL"], first.headers["Topic"]) == ("2419200", None)
+
+
+# The private number begins with zero bytes. So does x with 379, and y with 43.
+@pytest.mark.parametrize("number", [379, 43])
+def test_a_key_with_leading_zeros_signs(number):
+    token = jwt.encode({"sub": "a"}, load_jwk(text_of(number.to_bytes(32)), "ES256"), "ES256")
+    public = ec.derive_private_key(number, ec.SECP256R1()).public_key()
+    assert min(public.public_numbers().x, public.public_numbers().y) < 256**31
+    assert jwt.decode(token, public, ["ES256"]) == {"sub": "a"}
 
 
 @pytest.mark.parametrize("case", PUSH_ERRORS["web-push"], ids=lambda case: case.status)

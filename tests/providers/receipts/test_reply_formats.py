@@ -271,6 +271,7 @@ def test_twilios_sdk_signs_each_format_and_writes_the_same_response(settings):
     assert shipped("twilio").replies.xml_answer == empty.replace(" ", "")
 
 
+@pytest.mark.filterwarnings("ignore::DeprecationWarning:vonage_jwt")
 def test_vonages_token_must_have_the_accounts_signature_and_the_bodys_hash(settings):
     import jwt
     from vonage_jwt import verify_signature

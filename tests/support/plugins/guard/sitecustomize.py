@@ -10,8 +10,6 @@ import sys
 REFUSALS = "UNIT_TEST_REFUSALS"
 """While this variable is set, it names the file that lists the refused programs."""
 
-_STARTS = frozenset({"subprocess.Popen", "os.exec", "os.posix_spawn", "os.system"})
-
 
 def _is_python(program):
     """Whether this is the interpreter, or a command that pip has installed beside it."""
@@ -19,7 +17,9 @@ def _is_python(program):
 
 
 def _refuse_programs(event, arguments):
-    if event in _STARTS and (refusals := os.environ.get(REFUSALS)):
+    # The hook is still called at the interpreter's exit, when the module's globals are gone.
+    is_start = event in {"subprocess.Popen", "os.exec", "os.posix_spawn", "os.system"}
+    if is_start and (refusals := os.environ.get(REFUSALS)):
         program = os.fsdecode(arguments[0])
         if not _is_python(program):
             with open(refusals, "a") as file:  # noqa: PTH123

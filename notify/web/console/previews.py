@@ -27,12 +27,14 @@ PREVIEW_HEADERS: Final = {
     "X-DNS-Prefetch-Control": "off",
 }
 _TEST_LABELS: Final = {"test": "console"}
+# With \w, which stands for all of Unicode's letters, pydantic would compile this into 6 MB.
+_TEST_ID: Final = r"^test-[A-Za-z0-9_-]{1,64}$"
 
 
 class SampleSend(BaseModel):
     """The form of a test send. The page chooses ``id``, so a form sent twice sends once."""
 
-    id: str = Field(default_factory=lambda: f"test-{new_id()}", pattern=r"^test-[\w-]{1,64}$")
+    id: str = Field(default_factory=lambda: f"test-{new_id()}", pattern=_TEST_ID)
     channel: str = ""
     recipient: str = ""
     language: str = ""

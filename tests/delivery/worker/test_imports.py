@@ -20,7 +20,7 @@ UNNEEDED = {
     *("jinja2", "phonenumbers"),
     *("redbeat", "cronsim"),
     *("celery.beat", "celery.bin", "flower"),
-    *("rich", "aiosmtpd"),
+    *("rich", "aiosmtpd", "opentelemetry.sdk"),
     *("dkim", "dns", "nacl"),
     *(f"notify.{room}" for room in ("archive", "archiver", "batches", "client", "operations")),
     *(f"notify.{room}" for room in ("schedules", "templates", "testing", "local", "drills")),

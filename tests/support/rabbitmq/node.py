@@ -1,4 +1,4 @@
-"""Reaches into a private RabbitMQ node: alarms, a crash, and Erlang expressions."""
+"""Reaches into a private RabbitMQ node: alarms, crashes of it or a queue, Erlang expressions."""
 
 import json
 import re
@@ -73,6 +73,15 @@ def restart(servers: PrivateServers) -> None:
         return elected and int(evaluate(servers, _DEAD_LETTERING)) >= queues
 
     eventually(led, "a leader and dead lettering for every queue", 60)
+
+
+def stop_queue(servers: PrivateServers, name: str) -> None:
+    """Stops a quorum queue's only member, as a full disk does. The node keeps running."""
+    evaluate(
+        servers,
+        "[ra:stop_server(quorum_queues, {N, node()}) || {N, _} <- ets:tab2list(ra_state),"
+        f' lists:suffix("_{name}", atom_to_list(N))].',
+    )
 
 
 @contextmanager

@@ -62,6 +62,7 @@ def test_where_it_is_forbidden_the_worker_goes_on(
     def forbidden(*_: int) -> None:
         raise PermissionError(1, "Operation not permitted")
 
+    monkeypatch.setattr(os, "getpriority", lambda *_: 0)  # The tests themselves may be nice.
     monkeypatch.setattr(os, "setpriority", forbidden)
     with caplog.at_level(logging.WARNING, logger=workers.__name__):
         workers.renice(19)

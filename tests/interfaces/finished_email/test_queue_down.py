@@ -6,7 +6,7 @@ from datetime import datetime
 import pytest
 
 from tests.interfaces.finished_email.site import Site, address, mail
-from tests.support.rabbitmq.node import evaluate
+from tests.support.rabbitmq.node import stopped_queue
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application, problem
 
@@ -16,11 +16,6 @@ QUEUE = "notify.email.normal"
 
 
 def test_it_is_an_outage_and_workers_wait_until_it_ends(restartable, vhost, deployment):
-    def control(action):
-        name = f'rabbit_misc:r(<<"{vhost.name}">>, queue, <<"{QUEUE}">>)'
-        server = f"amqqueue:get_pid(element(2, rabbit_amqqueue:lookup({name})))"
-        assert evaluate(restartable, f"ra:{action}(quorum_queues, {server}).") == "ok"
-
     def connections():
         lines = [json.loads(each) for each in worker.text().splitlines() if "Connected to" in each]
         return [datetime.fromisoformat(each["time"]).timestamp() for each in lines]
@@ -28,19 +23,18 @@ def test_it_is_an_outage_and_workers_wait_until_it_ends(restartable, vhost, depl
     shop = Application(deployment.api_url, deployment.api_key("http"))
     site, email = Site(deployment), {"channel": "email", "recipient": address(), "subject": "Hi"}
     assert shop.send("before", **email).status_code == 202
-    control("stop_server")
-    try:
+    with stopped_queue(restartable, vhost.name, QUEUE):
         # A channel that has used the queue before keeps the message, and confirms nothing.
         assert problem(shop.send("during", **email))[1] in ("unconfirmed", "broker-unavailable")
         assert problem(shop.send("during", **email)) == (503, "broker-unavailable")
         assert site.submit(mail(), address(), address()).startswith("451 4.3.0")
         assert shop.send().status_code == 202, "other queues are not concerned"
+        # RabbitMQ's statistics may still show the queue as running.
+        down = f"the queue {QUEUE} is down"
+        eventually(lambda: down in deployment.cli("queues").stdout, "the stopped queue")
         assert "restart RabbitMQ" in deployment.cli("status", "http:before").stdout
-        assert f"the queue {QUEUE} is down" in deployment.cli("queues").stdout
 
         worker = deployment.start("worker", "email", "normal")
         eventually(lambda: len(connections()) >= 5, "five connections", 60)
         assert connections()[4] - connections()[3] > 1.5
-    finally:
-        control("restart_server")
     deployment.until_sent("http:before")

@@ -43,7 +43,7 @@ from tests.support.monitoring.promtool import RULES, condition_of, conditions_of
 from tests.support.monitoring.scrapes import samples, until_shown, value
 from tests.support.ports import first_of
 from tests.support.rabbitmq.amqp_client import connect, drop
-from tests.support.rabbitmq.node import alarm, stop_queue
+from tests.support.rabbitmq.node import alarm, stopped_queue
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import CATEGORIES, write_workflow
 
@@ -592,8 +592,8 @@ def rabbitmq_is_in_trouble(stage: Stage) -> None:
     eventually(lambda: any(received(f"/hook/late{n}") for n in range(8)), "a request")
     with alarm(stage.servers):
         stage.witness.until("NotifyBrokerAlarm", "NotifyWritesFail/publishes", seconds=60)
-    stop_queue(stage.servers, "notify.sms.bulk")
-    stage.witness.until("NotifyBrokerDown/queues", seconds=60)
+    with stopped_queue(stage.servers, "drill", "notify.sms.bulk"):
+        stage.witness.until("NotifyBrokerDown/queues", seconds=60)
     stage.servers.stop_broker(kill=True)
     stage.witness.until("NotifyBrokerDown")
 

@@ -75,13 +75,16 @@ def restart(servers: PrivateServers) -> None:
     eventually(led, "a leader and dead lettering for every queue", 60)
 
 
-def stop_queue(servers: PrivateServers, name: str) -> None:
+@contextmanager
+def stopped_queue(servers: PrivateServers, vhost: str, queue: str) -> Iterator[None]:
     """Stops a quorum queue's only member, as a full disk does. The node keeps running."""
-    evaluate(
-        servers,
-        "[ra:stop_server(quorum_queues, {N, node()}) || {N, _} <- ets:tab2list(ra_state),"
-        f' lists:suffix("_{name}", atom_to_list(N))].',
-    )
+    name = f'rabbit_misc:r(<<"{vhost}">>, queue, <<"{queue}">>)'
+    member = f"amqqueue:get_pid(element(2, rabbit_amqqueue:lookup({name})))"
+    assert evaluate(servers, f"ra:stop_server(quorum_queues, {member}).") == "ok"
+    try:
+        yield
+    finally:
+        assert evaluate(servers, f"ra:restart_server(quorum_queues, {member}).") == "ok"
 
 
 @contextmanager

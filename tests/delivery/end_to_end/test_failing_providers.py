@@ -151,7 +151,10 @@ def test_a_milter_of_postfix_is_down(start):
         ]
         site.send(*emails)
         assert {site.until_sent(each.id).provider for each in emails} == {"mails"}
-        eventually(lambda: "451" in row(site)["notes"], "the streak")
+        # Debian 12's Postfix refuses MAIL with 451, and Debian 13's greets with 421.
+        action = server.run("postconf", "-h", "milter_default_action").strip()
+        reply = {"tempfail": "451", "shutdown": "421"}[action]
+        eventually(lambda: reply in row(site)["notes"], "the streak")
         assert gauge(site, "notify_provider_failing", "email") == 1
         assert not server.queued()
 

@@ -109,5 +109,5 @@ def running(settings: str = "", services: str = "") -> Iterator[Postfix]:
 
 def _greets(port: int) -> bool:
     with suppress(OSError), socket.create_connection((ports.LOOPBACK, port), 5) as connection:
-        return connection.recv(3) == b"220"
+        return connection.recv(3) in (b"220", b"421")
     return False

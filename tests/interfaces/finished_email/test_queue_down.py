@@ -1,10 +1,12 @@
 """RabbitMQ runs, but a queue has stopped, as after a full disk."""
 
 import json
+from contextlib import closing
 from datetime import datetime
 
 import pytest
 
+from notify.broker.management import Management
 from tests.interfaces.finished_email.site import Site, address, mail
 from tests.support.rabbitmq.node import stopped_queue
 from tests.support.waiting import eventually
@@ -20,6 +22,8 @@ def test_it_is_an_outage_and_workers_wait_until_it_ends(restartable, vhost, depl
         lines = [json.loads(each) for each in worker.text().splitlines() if "Connected to" in each]
         return [datetime.fromisoformat(each["time"]).timestamp() for each in lines]
 
+    with closing(Management(deployment.settings.broker)) as api:
+        version = api.version()
     shop = Application(deployment.api_url, deployment.api_key("http"))
     site, email = Site(deployment), {"channel": "email", "recipient": address(), "subject": "Hi"}
     assert shop.send("before", **email).status_code == 202
@@ -29,10 +33,11 @@ def test_it_is_an_outage_and_workers_wait_until_it_ends(restartable, vhost, depl
         assert problem(shop.send("during", **email)) == (503, "broker-unavailable")
         assert site.submit(mail(), address(), address()).startswith("451 4.3.0")
         assert shop.send().status_code == 202, "other queues are not concerned"
-        # RabbitMQ's statistics may still show the queue as running.
-        down = f"the queue {QUEUE} is down"
-        eventually(lambda: down in deployment.cli("queues").stdout, "the stopped queue")
-        assert "restart RabbitMQ" in deployment.cli("status", "http:before").stdout
+        # RabbitMQ 4.0 lists a queue that was stopped by hand as running. With any version,
+        # test_one_disk.py checks the advice after a disk was really full.
+        if version < (4, 0):
+            assert "restart RabbitMQ" in deployment.cli("status", "http:before").stdout
+            assert f"the queue {QUEUE} is down" in deployment.cli("queues").stdout
 
         worker = deployment.start("worker", "email", "normal")
         eventually(lambda: len(connections()) >= 5, "five connections", 60)

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from notify.archive.meta import read_meta
+from notify.archive.records.results import has_unjudged
 from notify.broker.topology import work_queue
 from notify.core.archive_meta import COUNTED, LAST_CHANGE, LAST_RECORD
 from notify.directory.restore.snapshots import snapshot_mark
@@ -31,11 +32,12 @@ def site(running_site):
 
 
 def until_counted(stores):
-    """Waits until the archiver's counter covers all that the archive has."""
+    """Waits until the archiver has judged the results, and its counter covers the archive."""
 
     def is_counted():
         meta = read_meta(stores.database)
-        return meta.get(COUNTED, 0) == meta[LAST_CHANGE] + meta[LAST_RECORD]
+        total = meta[LAST_CHANGE] + meta[LAST_RECORD]
+        return not has_unjudged(meta) and meta.get(COUNTED, 0) == total
 
     eventually(is_counted, "the archiver's counter")
 

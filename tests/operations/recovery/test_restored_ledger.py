@@ -9,8 +9,6 @@ import pytest
 from sqlalchemy import select
 
 from notify import Notification
-from notify.archive.meta import read_meta
-from notify.archive.records.results import has_unjudged
 from notify.archive.schema import ACTIONS, METADATA
 from notify.archiver.changes import note_checkpoint
 from notify.config.platform import sqlite_file
@@ -39,8 +37,6 @@ def sent(site, state="sent", kinds=REQUESTS):
 
 
 def everything(site):
-    eventually(lambda: not len(site.stores.stream), "the records")
-    eventually(lambda: not has_unjudged(read_meta(site.stores.database)), "the runs' results")
     keys = site.losses.contents()
     with site.stores.database.reading() as connection:
         tables = (each for each in METADATA.sorted_tables if each is not ACTIONS)

@@ -25,7 +25,7 @@ PARENT = "00f067aa0ba902b7"
 
 
 @contextmanager
-def traced_site(directory, servers, environ):
+def traced_site(directory, servers, environ, *, fork=True):
     providers = {"sms": PROVIDERS["sms"], "webhook": PROVIDERS["webhook"]}
     with people_site(directory, servers, providers=providers) as site:
         deployment, secret = site.deployment, directory / "secret"
@@ -38,6 +38,7 @@ def traced_site(directory, servers, environ):
         _, key = create_key(site.config, name="shop", scopes=["send"], callback="shop")
         site.shop = Application(deployment.api_url, key)
         deployment.environ |= environ
+        deployment.fork = fork
         deployment.api()
         deployment.archiver()
         site.worker = site.start_worker()
@@ -109,7 +110,8 @@ def test_an_invalid_header_is_ignored(site, header):
 def test_spans_form_one_tree_without_personal_data(tmp_path, servers):
     with running_collector() as collector:
         environ = {"OTEL_EXPORTER_OTLP_ENDPOINT": collector.url, "OTEL_BSP_SCHEDULE_DELAY": "100"}
-        with traced_site(tmp_path, servers, environ) as site:
+        # A new interpreter hides OpenTelemetry from redis-py, which must not affect the spans.
+        with traced_site(tmp_path, servers, environ, fork=False) as site:
             who, trace = send_run_with_a_retry(site)
             received = callback(site, trace)
             eventually(lambda: len(collector.spans(trace)) == 5, "five spans")

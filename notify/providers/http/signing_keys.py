@@ -54,7 +54,10 @@ def _temporary_key(algorithm: str) -> PrivateKey:
 
 @lru_cache(maxsize=16)
 def load_jwk(text: str | None, algorithm: str) -> jwt.PyJWK:
-    """Like ``load_key``, but in the form for signing. PyJWT 3 takes no key of ``cryptography``."""
+    """Reads a key for ES256 or RS256, in the form that PyJWT signs with.
+
+    PyJWT 3 takes no key of ``cryptography``.
+    """
     fields = jwt.get_algorithm_by_name(algorithm).to_jwk(load_key(text, algorithm), as_dict=True)
     return jwt.PyJWK(fields, algorithm)
 

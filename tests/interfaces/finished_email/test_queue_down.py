@@ -34,7 +34,7 @@ def test_it_is_an_outage_and_workers_wait_until_it_ends(restartable, vhost, depl
         assert site.submit(mail(), address(), address()).startswith("451 4.3.0")
         assert shop.send().status_code == 202, "other queues are not concerned"
         # RabbitMQ 4.0 lists a queue that was stopped by hand as running. With any version,
-        # test_one_disk.py checks the advice after a disk was really full.
+        # test_one_disk.py checks the doctor's and the status's advice after a disk was full.
         if version < (4, 0):
             assert "restart RabbitMQ" in deployment.cli("status", "http:before").stdout
             assert f"the queue {QUEUE} is down" in deployment.cli("queues").stdout

@@ -10,7 +10,14 @@ from sqlalchemy import Select, func, literal, literal_column, select, union_all
 
 from notify.archive.callbacks import OUTBOXES
 from notify.archive.database import Database
-from notify.archive.schema import DEAD_LETTERS, META, NOTIFICATIONS, RECEIPTS, UNLINKED
+from notify.archive.schema import (
+    AWAITS_SECOND_TRY,
+    DEAD_LETTERS,
+    META,
+    NOTIFICATIONS,
+    RECEIPTS,
+    UNLINKED,
+)
 
 # Just below a second, so that every fourth poll of the archiver reads the archive.
 _REREAD_AFTER: Final = 0.95
@@ -28,6 +35,9 @@ _PROBES: Final[dict[str, Select[Any]]] = {
     ),
     "unlinked items": (
         _ONE.select_from(NOTIFICATIONS).where(UNLINKED).order_by(NOTIFICATIONS.c.changed_at.desc())
+    ),
+    "second tries": (
+        _ONE.select_from(NOTIFICATIONS).where(AWAITS_SECOND_TRY).order_by(NOTIFICATIONS.c.id)
     ),
     **{
         f"outbox {each.name}": _ONE.where(each.c.published_at.is_(None)).order_by(
@@ -53,6 +63,7 @@ class Pending:
     has_receipts: bool
     has_due_receipts: bool
     has_unlinked_items: bool
+    awaits_second_tries: bool
     has_callbacks: bool
 
 
@@ -67,6 +78,7 @@ def read_pending(archive: Database) -> Pending:
         has_receipts=bool(found["receipts"]),
         has_due_receipts=bool(found["due receipts"]),
         has_unlinked_items=bool(found["unlinked items"]),
+        awaits_second_tries=bool(found["second tries"]),
         has_callbacks=any(found[f"outbox {each.name}"] for each in OUTBOXES),
     )
 

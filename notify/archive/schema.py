@@ -134,6 +134,8 @@ UNLINKED: Final = text(
     """ AND replace(replace(attempts, '"digest"', ''), '"withdrawn"', '') != attempts"""
 )
 """Holds for a digest's item that an earlier release has written."""
+AWAITS_SECOND_TRY: Final = text("second_try_until IS NOT NULL AND state = 'undelivered' AND latest")
+"""Holds for an undelivered message whose second try may still follow."""
 
 # The record. It holds neither content nor a recipient in the clear.
 _HAS_PROVIDER_ID: Final = column("provider_id").is_not(None)
@@ -148,7 +150,7 @@ NOTIFICATIONS: Final = Table(
     Column("changed_at", BigInteger, nullable=False),
     Column("sent_at", BigInteger),
     Column("generation", Integer, nullable=False),
-    # Whether no replay has followed this generation.
+    # Whether no replay or second try has followed this generation.
     Column("latest", Boolean, nullable=False),
     Column("id", _indexed_text(128), nullable=False),
     # What the id has before its first colon.
@@ -178,6 +180,8 @@ NOTIFICATIONS: Final = Table(
     # For the usage: the segments of its text, and the destination of its number.
     Column("segments", Integer),
     Column("country", Text),
+    # Until when a failed receipt causes a second try.
+    Column("second_try_until", BigInteger),
     # Only a digest's item has these; see ``records.digest_items``. They are the digest's id, the
     # hashes of the labels of the digest's messages and of the item's broadcast, and the channels of
     # the messages that were rendered without the item.
@@ -214,6 +218,7 @@ NOTIFICATIONS: Final = Table(
         *("digest_broadcast", "digest", "digest_label", "digest_missed", "state"),
     ),
     _partial_index("notifications_unlinked", UNLINKED, "changed_at"),
+    _partial_index("notifications_second_try", AWAITS_SECOND_TRY, "id"),
     Index("notifications_id", "id", "generation", unique=True),
     Index("notifications_recipient_key", "recipient_key", "created_at"),
     Index(
@@ -350,6 +355,7 @@ RECEIPTS: Final = Table(
     Column("part", Text, nullable=False, server_default=""),
     Column("parts", Integer),
     Column("unsubscribe", Boolean, nullable=False, server_default=false()),
+    Column("unwanted", Boolean, nullable=False, server_default=false()),
     Index("receipts_id", "id"),
     _receipts_index("unmatched", "provider_id"),
     _receipts_index("unmatched", "stray", "received_at"),

@@ -554,6 +554,9 @@ class ReceiptSpec(Strict):
     ignored: tuple[EventValues | Scalar, ...] = ()
     # Statuses, or values by their paths, of the events that are clearly an unsubscribe from email.
     unsubscribes: tuple[EventValues | Scalar, ...] = ()
+    # Statuses, or values by their paths, of the failures that are an opt-out or a block, which no
+    # second try may get around. Without this list, every "recipient_refused" counts as one.
+    unwanted: tuple[EventValues | Scalar, ...] | None = None
     # Bounces with these values and without a failure status are automatic replies.
     auto_replies: tuple[EventValues, ...] = ()
     # Bounces with these values were never sent, and suppress nobody.

@@ -230,6 +230,10 @@ class AnyProvider(Strict):
                 return "does not list this sender"
         return None
 
+    def lacks_template_entry(self, notification: Notification) -> bool:
+        """Whether it would ask its vendor for a template that its ``templates`` do not list."""
+        return False
+
     def device_problem(self, address: str) -> str | None:
         """For push: why it cannot send to a device whose address names this provider."""
         if self.matches and not any(
@@ -567,6 +571,14 @@ class ProfileProvider(AnyProvider):
     @cached_property
     def takes_templates(self) -> bool:
         return self.profile.template is not None
+
+    def lacks_template_entry(self, notification: Notification) -> bool:
+        try:
+            chosen = self.template_for(notification)
+        except CannotSend:
+            return False
+        is_named = chosen is not None and not chosen.is_default
+        return is_named and notification.provider_template not in self.templates
 
     def template_for(self, notification: Notification) -> ChosenTemplate | None:
         """The template to send with, if the provider needs one. Raises ``CannotSend``."""

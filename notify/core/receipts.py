@@ -14,6 +14,7 @@ from notify.errors import MessageError
 VERSION: Final = 1
 # These fields are published, and identify a receipt, only when they are set.
 OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts", "unsubscribe")
+_OMITTED_IF_UNSET: Final = (*OPTIONAL_FIELDS, "unwanted")
 
 
 class ReceiptState(StrEnum):
@@ -40,6 +41,7 @@ class DeliveryReceipt:
     ``recipient_key`` is the hash of the email address that the event names. ``part`` identifies
     the part of a long SMS that the event is about, and ``parts`` is their number, if it says so.
     ``unsubscribe`` marks an event that is clearly an unsubscribe, and so suppresses less.
+    ``unwanted`` marks an opt-out or a block of a phone's message, which rules out a second try.
     """
 
     channel: str
@@ -58,6 +60,7 @@ class DeliveryReceipt:
     part: str = ""
     parts: int | None = None
     unsubscribe: bool = False
+    unwanted: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -81,7 +84,7 @@ _TYPES: Final = get_type_hints(DeliveryReceipt)
 def encode_receipt(receipt: DeliveryReceipt) -> Message:
     """Builds the message for the exchange ``notify.receipts``."""
     fields = ((name, getattr(receipt, name)) for name in _TYPES)
-    values = {name: value for name, value in fields if value or name not in OPTIONAL_FIELDS}
+    values = {name: value for name, value in fields if value or name not in _OMITTED_IF_UNSET}
     return Message(
         body=json.dumps({"v": VERSION, **values}, default=datetime.isoformat).encode(),
         headers={},

@@ -67,7 +67,7 @@ class Result(StrEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NotificationRecord:
-    """One generation of a notification; a replay begins the next generation.
+    """One generation of a notification; a replay or a second try begins the next.
 
     ``recipient`` is masked, and ``recipient_key`` is the hash by which it is found. ``reason``
     and ``code`` say why it did not arrive. ``attempts`` are the failed ones, as the ledger stores
@@ -109,6 +109,9 @@ class NotificationRecord:
     """The number of segments of its text, on a channel that has them. Only the usage needs it."""
     country: str | None = field(default=None, compare=False)
     """The destination of its phone number, such as "+49" or "+1 JM"; see ``recipients.routes``."""
+    second_try_until: datetime | None = None
+    """Until when a failed receipt causes a second try; see ``second_tries``. It is removed once
+    it is certain that none follows such a receipt."""
     result: Result | None = field(default=None, compare=False)
     """A run's result, which the archiver adds a moment after each change; see ``results``."""
     result_cause: str | None = field(default=None, compare=False)

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
+from datetime import datetime
 
 from notify.core.channels import delivery_prevails, has_phone_numbers
 from notify.core.copies import CopyRecord
@@ -10,6 +11,7 @@ from notify.core.labels import InternalLabels
 from notify.core.outcomes import PARTLY_ACCEPTED, Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
+from notify.core.second_tries import awaits_second_try
 
 SharingProviders = Callable[[DeliveryReceipt], Collection[str]]
 """Returns the other providers on the vendor account at whose URL a receipt has arrived."""
@@ -100,8 +102,17 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
                 provider_id=record.provider_id or receipt.provider_id,
                 reason=reason,
                 code=code,
+                second_try_until=_second_try_until(record, receipt),
             )
     return record
+
+
+def _second_try_until(record: NotificationRecord, receipt: DeliveryReceipt) -> datetime | None:
+    """Returns the record's deadline, unless this is a failed receipt that causes no second try."""
+    until = record.second_try_until
+    if until and receipt.state is ReceiptState.UNDELIVERED:
+        return None if receipt.unwanted or receipt.received_at >= until else until
+    return until
 
 
 def _was_partly_accepted(record: NotificationRecord, provider: str) -> bool:
@@ -150,7 +161,7 @@ def apply_receipt(receipt: DeliveryReceipt, record: NotificationRecord) -> Appli
 
 def awaiting_run(record: NotificationRecord) -> str | None:
     """Returns the id of the run that waits for the final receipt that this message now has."""
-    settled = record.state in (State.DELIVERED, State.UNDELIVERED)
+    settled = record.state in (State.DELIVERED, State.UNDELIVERED) and not awaits_second_try(record)
     awaited = settled and InternalLabels(record.labels).until == "delivered"
     return InternalLabels(record.labels).run if awaited else None
 

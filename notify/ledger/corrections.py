@@ -20,6 +20,7 @@ from notify.ledger.claims import lookup_details
 from notify.ledger.digests import Digest
 from notify.ledger.outcomes import provider_parts
 from notify.ledger.records import HistoryEntry, NextStep
+from notify.ledger.second_tries import drop_command
 from notify.ledger.stream import encode_entry
 from notify.recipients import hash_recipient, mask
 from notify.redis_client.connection import Command
@@ -221,8 +222,11 @@ class CorrectionSteps(LedgerBase):
                 self.partitions.run(partition, scripts.RECORD_WITHDRAWN, keys, ("", ""))
 
     def erase(self, id: str) -> bool:
-        """Removes the providers' answers and ids from a record. Returns False if there is none."""
+        """Removes the providers' answers and ids from a record. Returns False if there is none.
+
+        The copy for a second try is deleted too.
+        """
         partition = self.partitions.of(id)
         erased: Command[int] = scripts.ERASE.command(record_and_note_keys(partition, id))
-        self.partitions.confirm(partition, erased)
+        self.partitions.confirm(partition, erased, drop_command(partition, [id]))
         return bool(erased.reply)

@@ -46,7 +46,7 @@ MOVING: Final = "moving"
 
 # The families of keys that end with an id, and what each becomes. "a" has the notes of earlier
 # releases, which are strings, among the hashes of providers.
-_OF_IDS: Final = {"n": "n", "note": "note", "a": "note", "run": "run", "fan-out": "fan-out"}
+_OF_IDS: Final = {each: each for each in ("n", "note", "run", "fan-out", "again")} | {"a": "note"}
 _LOCK_SECONDS: Final = 30
 _KEYS_PER_SCRIPT: Final = 100
 

@@ -364,6 +364,15 @@ class ArchiverMetrics(ProcessMetrics):
             "channel",
             "provider",
         )
+        self.second_tries = self._counter(
+            "notify_second_tries",
+            "Second tries of the messages that this provider did not deliver: queued, or delivered"
+            " by another provider",
+            "channel",
+            "priority",
+            "provider",
+            "outcome",
+        )
         self.receipts_unused = self._counter(
             "notify_receipts_unused",
             "Receipts that were repeated, unreadable, or stray (no record after 5 minutes)",

@@ -37,10 +37,15 @@ _CATALOG: Final = {
         FROM t JOIN pg_index ON indrelid = t.oid JOIN pg_class i ON i.oid = indexrelid
     """,
 }
-# The types that a statement may name in braces, because the databases spell them differently.
+# The words that a statement may name in braces, because the databases spell them differently.
 _TYPES: Final = {
-    "sqlite": {"serial": "INTEGER", "key": "TEXT", "binary": "BLOB"},
-    "postgresql": {"serial": "BIGINT", "key": 'TEXT COLLATE "C"', "binary": "BYTEA"},
+    "sqlite": {"serial": "INTEGER", "key": "TEXT", "binary": "BLOB", "false": "0"},
+    "postgresql": {
+        "serial": "BIGINT",
+        "key": 'TEXT COLLATE "C"',
+        "binary": "BYTEA",
+        "false": "false",
+    },
 }
 
 
@@ -285,6 +290,28 @@ ADDITIONS: Final = (
             " WHERE person_key IS NOT NULL",
             "CREATE INDEX kept_content_others ON kept_content (seq) WHERE others IS NOT NULL",
         ),
+    ),
+    Addition(
+        number=34,
+        table="notifications",
+        kind="column",
+        name="second_try_until",
+        statement="ALTER TABLE notifications ADD COLUMN second_try_until BIGINT",
+    ),
+    Addition(
+        number=35,
+        table="notifications",
+        kind="index",
+        name="notifications_second_try",
+        statement="CREATE INDEX notifications_second_try ON notifications (id)"
+        " WHERE second_try_until IS NOT NULL AND state = 'undelivered' AND latest",
+    ),
+    Addition(
+        number=36,
+        table="receipts",
+        kind="column",
+        name="unwanted",
+        statement="ALTER TABLE receipts ADD COLUMN unwanted BOOLEAN DEFAULT {false} NOT NULL",
     ),
 )
 

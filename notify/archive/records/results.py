@@ -85,7 +85,12 @@ def preview_results(
 def note_conflicts(connection: Connection, letters: Iterable[DeadLetter]) -> None:
     """Counts it as a change of a run that its message's id was taken, which leaves no record."""
     conflicts = (each for each in letters if each.reason == Reason.CONFLICT)
-    if runs := {clean(id) for each in conflicts if (id := InternalLabels(each.labels).run)}:
+    note_changed_runs(connection, (each.labels for each in conflicts))
+
+
+def note_changed_runs(connection: Connection, messages: Iterable[Mapping[str, str]]) -> None:
+    """Counts the runs of the messages with these labels as changed, so that they are judged."""
+    if runs := {clean(id) for labels in messages if (id := InternalLabels(labels).run)}:
         query = select(_RECORDS.seq, _RECORDS.latest).where(among(connection, _RECORDS.id, runs))
         seqs = [seq for seq, latest in connection.execute(query) if latest]
         numbered = zip(seqs, _take_numbers(connection, len(seqs)), strict=True)

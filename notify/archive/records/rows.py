@@ -48,6 +48,7 @@ _get_plain: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _PLAIN))
 _get_encoded: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _ENCODED))
 _RESULT: Final = NOTIFICATIONS.c.keys().index("result")
 _MOVED: Final = NOTIFICATIONS.c.keys().index("moved")
+_SECOND_TRY: Final = NOTIFICATIONS.c.keys().index("second_try_until")
 get_bookkeeping: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, ("seq", "change", "latest")))
 _OUTCOME: Final = ("state", "changed_at", "reason", "code")
 _get_rest: Final = attrgetter(
@@ -83,6 +84,7 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
         created_at=micros(record.created_at),
         changed_at=micros(record.changed_at),
         sent_at=micros(record.sent_at),
+        second_try_until=micros(record.second_try_until),
         seq=seq,
         change=change,
         latest=latest,
@@ -141,6 +143,7 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
         created_at=instant(created_at),
         changed_at=instant(changed_at),
         sent_at=instant(sent_at),
+        second_try_until=instant(row[_SECOND_TRY]),
         labels={} if labels == "{}" else json.loads(labels),
         attempts=() if attempts == "[]" else tuple(json.loads(attempts)),
         copies=decode_copies(json.loads(copies)) if copies else (),

@@ -5,11 +5,11 @@ from collections.abc import Collection, Iterator
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
-from sqlalchemy import Connection, bindparam, select
+from sqlalchemy import Connection, bindparam, case, select
 
 from notify.archive.columns import clean
 from notify.archive.database import among
-from notify.archive.schema import DEAD_LETTERS, NOTIFICATIONS
+from notify.archive.schema import AWAITS_SECOND_TRY, DEAD_LETTERS, NOTIFICATIONS
 from notify.core.family import joined_digest, message_ids, parent_id
 from notify.core.history import read_history
 from notify.core.kinds import Kind, kind_from_labels
@@ -28,8 +28,11 @@ CHANGED_IN_RUNS: Final = select(_RECORDS.id, _RECORDS.channel).where(
     _RECORDS.result_change.is_distinct_from(_RECORDS.change),
 )
 _COLUMNS: Final = (
-    *("id", "state", "reason", "code", "channel", "labels", "attempts", "digest", "seq", "change"),
-    *("result", "result_cause", "result_concerns"),
+    _RECORDS.id,
+    # While a second try may follow, the run keeps the result that it had.
+    case((AWAITS_SECOND_TRY, str(State.SENT)), else_=_RECORDS.state),
+    *_RECORDS["reason", "code", "channel", "labels", "attempts", "digest", "seq", "change"],
+    *_RECORDS["result", "result_cause", "result_concerns"],
 )
 
 
@@ -81,7 +84,7 @@ class _Families:
         """Reads and returns the records of those ids that were not read before."""
         if not (new := [clean(id) for id in ids if id not in self._members]):
             return []
-        query = select(*_RECORDS[_COLUMNS]).where(among(self._connection, _RECORDS.id, new))
+        query = select(*_COLUMNS).where(among(self._connection, _RECORDS.id, new))
         found: dict[str, FamilyRecord] = {}
         for row in self._connection.execute(query.order_by(_RECORDS.generation)).all():
             id, state, reason, code, channel, labels, attempts, digest, seq, change, *stored = row

@@ -10,8 +10,9 @@ from notify.archive.callbacks import OUTBOXES
 from notify.archive.columns import clean
 from notify.archive.database import Database, among
 from notify.archive.receipts import DueReceipt, Stray, other_senders, receipt_from_row
-from notify.archive.records import digest_items, sums
+from notify.archive.records import digest_items, second_tries, sums
 from notify.archive.records.purging import purge_records
+from notify.archive.records.results import note_changed_runs
 from notify.archive.records.rows import record_from_row
 from notify.archive.records.search import RecordFilter, RecordPage, find_records
 from notify.archive.records.sums import ActivityCount, ApplicationCount, DeliveryCount, Periods
@@ -67,6 +68,18 @@ class RecordStore(Database):
                 lock_records(connection)
                 digest_items.link_remaining(connection)
         return found
+
+    def awaiting_second_tries(self, after: str, limit: int) -> list[NotificationRecord]:
+        """Returns a page of the undelivered records whose second try may follow, by their ids."""
+        with self.reading() as connection:
+            return second_tries.read_awaiting(connection, after, limit)
+
+    def end_second_tries(self, records: Collection[NotificationRecord]) -> None:
+        """Notes that no second try follows these records, and has their runs judged again."""
+        with self.writing() as connection:
+            lock_records(connection)
+            second_tries.clear_deadlines(connection, [each.id for each in records])
+            note_changed_runs(connection, (each.labels for each in records))
 
     def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
         """Returns the receipts of those notifications that have any, oldest first."""

@@ -10,7 +10,7 @@ last number misses nothing. ``turns`` keeps that order for several writers at on
 
 import json
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import cache
@@ -34,6 +34,7 @@ from notify.archive.columns import clean
 from notify.archive.database import among, among_json, insert_rows, update_rows
 from notify.archive.receipts import (
     any_unmatched,
+    close_letter,
     insert_receipts,
     match_receipts,
     new_receipts,
@@ -52,6 +53,7 @@ from notify.archive.records.rows import (
     record_from_row,
     record_row,
 )
+from notify.archive.records.second_tries import add_unsent_attempts
 from notify.archive.records.sums import count_changes, count_failures, new_failures
 from notify.archive.records.turns import (
     NeedsAllPartitions,
@@ -67,6 +69,7 @@ from notify.core.partitions import partition_of
 from notify.core.receipts import DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import left_its_digest
+from notify.core.second_tries import is_unsent, with_first_delivery
 from notify.core.settlement import SharingProviders, no_sharing
 from notify.core.status import DEAD_STATES
 
@@ -128,6 +131,9 @@ def save_records(
     if not records:
         return []
     change = lock_records(connection)
+    if unsent := [*filter(is_unsent, records)]:
+        add_unsent_attempts(connection, unsent)
+        records = [each for each in records if not is_unsent(each)]
     stored = _StoredRecords(connection, {record.id for record in records})
     news = _merge(connection, records, stored, change, subscriptions)
     save_records(
@@ -213,7 +219,7 @@ def _merge(
     """
     columns, known, numbers = NOTIFICATIONS.c, before.known, dict(before.numbers)
     news, counted, failures, replaced = [], [], [], []
-    for record in records:
+    for record in _with_first_deliveries(connection, records, known):
         if record.created_at - record.changed_at > _MAX_CLOCK_SKEW:
             # A publisher's word must not keep a record at the top of all lists, and from expiring.
             record = replace(record, created_at=record.changed_at)
@@ -260,6 +266,22 @@ def _merge(
     named = filter(subscriptions.include, counted)
     insert_callbacks(connection, [e for e in named if e.generation == max(known[e.id])])
     return news
+
+
+def _with_first_deliveries(
+    connection: Connection,
+    records: Iterable[NotificationRecord],
+    known: Mapping[str, Mapping[int, NotificationRecord]],
+) -> Iterator[NotificationRecord]:
+    """Yields the records, and also a second try's as delivered if its first try has arrived.
+
+    The caller merges each record into ``known`` before it asks for the next.
+    """
+    for record in records:
+        yield record
+        if len(known[record.id]) > 1 and (delivered := with_first_delivery(known[record.id])):
+            close_letter(connection, delivered)
+            yield delivered
 
 
 def _write_changes(

@@ -220,6 +220,8 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         return Advice(text, runbook=runbook)
     if state in DEAD_STATES:
         return Advice(f"fix the cause. {_NO_CONTENT}", runbook=runbook)
+    if state is State.UNDELIVERED and story.awaits_second_try:
+        return _nothing("Notify sends it through another provider, unless it is stopped first")
     again = _KEPT_CONTENT if story.may_have_content else _NO_CONTENT
     if state is State.UNDELIVERED and record and _blames_us(record.reason):
         text = f"fix the account or the sender at {record.provider}, which its receipt blames"

@@ -373,6 +373,7 @@ def record_facts(record: NotificationRecord) -> dict[str, Any]:
         "attempts": without_quiet_waits(record.attempts, record.channel),
     }
     del facts["moved"], facts["route"], facts["segments"], facts["country"]
+    del facts["second_try_until"]
     for each in (facts, *facts["copies"]):
         del each["recipient_key"]
     return facts

@@ -4,7 +4,7 @@ from datetime import datetime
 
 from notify.core.history import read_history
 from notify.core.labels import InternalLabels
-from notify.core.record import Result
+from notify.core.record import Result, State
 from notify.core.results import Judgment, MemberStatus, RunFacts, judge_run, without_record
 from notify.operations.lookup.story import Story
 
@@ -27,7 +27,8 @@ def judge_story(run: Story, kept_since: datetime) -> Judgment:
         code = story.record.code if story.record else None
         code = code or (story.last_attempt or {}).get("code")
         until = InternalLabels(story.details.labels).until
-        return MemberStatus(story.id, story.state, story.reason, code, until)
+        state = State.SENT if story.awaits_second_try else story.state  # as in the archive
+        return MemberStatus(story.id, state, story.reason, code, until)
 
     def facts(parent: Story) -> RunFacts:
         messages = {each.id: outcome(each, parent) for each in parent.messages}

@@ -31,6 +31,7 @@ from notify.operations.lookup.descendants import with_descendants
 from notify.operations.lookup.family import digest_items, kind_of_routed, with_children
 from notify.operations.lookup.provider_waits import provider_trouble, provider_wait
 from notify.operations.lookup.run_result import judge_story
+from notify.operations.lookup.second_tries import remark_on_tries, without_stopped_try
 from notify.operations.lookup.states import (
     first_covering,
     known_acceptance,
@@ -251,8 +252,8 @@ def _collect(
         sandboxes=sandbox_names(channel := stores.settings.channels.get(details.channel or "")),
         may_have_content=bool(record and channel and not channel.content.excludes(record)),
     )
-    now = datetime.now(UTC)
-    headline = _headline(story, stores.settings, now)
+    story, now = without_stopped_try(story), datetime.now(UTC)
+    headline = _headline(story, stores.settings, now) + remark_on_tries(story)
     if trouble := provider_trouble(story, stores):
         story = replace(story, provider_trouble=trouble)
     if _needs_a_provider(story, now) and (wait := provider_wait(story, stores)):

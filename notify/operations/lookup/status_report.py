@@ -105,6 +105,7 @@ def status_facts(
     status = summary_facts(story) | {
         **explained_facts(story),
         "may_have_arrived": story.may_have_arrived,
+        "second_try": story.awaits_second_try,
         "timeline": [asdict(each) for each in timeline(story, replies)],
         "run": story.run_id,
         "records": [record_facts(record) for record in story.records],
@@ -131,7 +132,7 @@ def status_facts(
 def _receipt_facts(applied: AppliedReceipt) -> dict[str, Any]:
     """Shows the masked copy that a receipt names, and not the hash of an address."""
     facts = asdict(applied.receipt) | {"conflict": applied.conflict}
-    del facts["recipient_key"]
+    del facts["recipient_key"], facts["unwanted"]
     return facts | {"copy": applied.copy and applied.copy.recipient}
 
 

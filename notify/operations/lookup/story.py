@@ -19,6 +19,7 @@ from notify.core.record import NotificationRecord, Result, State
 from notify.core.results import Judgment
 from notify.core.runs import HistoryKind
 from notify.core.sandbox import went_to_sandbox
+from notify.core.second_tries import SECOND, awaits_second_try
 from notify.core.settlement import settle_copy
 from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS, PENDING_STATES
 from notify.ledger import Cancellation, LedgerEntry
@@ -250,6 +251,18 @@ class Story:
         return (self.ledger.progress.first_queued if self.ledger else None) or recorded
 
     @property
+    def first_try(self) -> NotificationRecord | None:
+        """The record of the first try, if the current generation is a second try."""
+        first = self.records[0] if self.records and self.generation == SECOND else None
+        return first if first and first.second_try_until else None
+
+    @property
+    def awaits_second_try(self) -> bool:
+        """Whether its first try was undelivered, and a second is expected, or has no result yet."""
+        is_open = self.state in (State.UNDELIVERED, State.SENDING, State.WAITING)
+        return is_open and bool(self.records) and awaits_second_try(self.records[-1])
+
+    @property
     def cancelled_at(self) -> datetime | None:
         cancellation = self.cancellation or self.late_cancellation
         return cancellation.before if cancellation else None
@@ -387,7 +400,8 @@ class Story:
                 f"{self.wait.text}: {attempt['means']}" if attempt and retried else self.wait.text
             )
         if state is State.UNDELIVERED:
-            own = (each.receipt for each in self.receipts if each.of_recipient)
+            latest = (each for each in self.receipts if each.generation == self.generation)
+            own = (each.receipt for each in latest if each.of_recipient)
             cause = next((each.detail for each in own if each.state == str(state)), "") or cause
         elif attempt and self.reason == Reason.RETRIES_EXHAUSTED != attempt["reason"]:
             cause = f"{cause}; at the last one, {attempt['means']}"

@@ -16,9 +16,11 @@ from notify.core.outcomes import Reason
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
 from notify.core.runs import EVENT, ROUTER, HistoryKind, left_its_digest
+from notify.core.second_tries import SECOND
 from notify.core.status import DEAD_STATES
 from notify.core.times import read_time, utc
 from notify.operations.lookup.replies import ReplyList
+from notify.operations.lookup.second_tries import has_second_try
 from notify.operations.lookup.story import RunEvent, Story
 from notify.operations.lookup.waits import WaitReason
 from notify.providers.explanations import explain
@@ -77,8 +79,11 @@ def timeline(story: Story, replies: ReplyList | None = None) -> list[Event]:
         return []
     generations = {story.generation, *(each.generation for each in story.records)}
     generations |= {each["generation"] for each in story.letters}
-    events = [_beginning(story)]
-    for generation in sorted(generations):
+    events, second_try = [_beginning(story)], has_second_try(story)
+    for generation in sorted({*generations, SECOND} if second_try else generations):
+        if second_try and generation == SECOND:
+            title = f"second try, because {story.records[0].provider} did not deliver it"
+            events.append(Event(at=None, title=title, tone="info"))
         events += _generation(story, generation)
     return [*events, *(_replies(replies) if replies else ()), *_present(story)]
 

@@ -19,7 +19,7 @@ from notify.config import AnyProvider, ProfileProvider, Settings, SmtpProvider
 from notify.config.profiles import REASONS, ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
 from notify.config.zonenames import zone
-from notify.core.channels import CHANNELS
+from notify.core.channels import CHANNELS, has_phone_numbers
 from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
@@ -182,6 +182,7 @@ def read_receipt(
             failure = DeliveryFailure(Reason.RECIPIENT_REFUSED, detail, code=failure.code)
     undelivered = state is ReceiptState.UNDELIVERED
     suppress = state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress)
+    unwanted = suppress or (undelivered and _is_unwanted(event, word, spec, failure))
     return DeliveryReceipt(
         channel=scope.channel,
         provider=scope.provider,
@@ -196,10 +197,17 @@ def read_receipt(
         detail=failure.detail,
         suppress=suppress,
         unsubscribe=suppress and is_listed(event, word, spec.unsubscribes),
+        unwanted=unwanted and has_phone_numbers(scope.channel),
         recipient_key=hash_recipient(scope.channel, address) if address else "",
         part=_text(event, spec.part, PROVIDER_ID),
         parts=read_parts(event, spec.parts),
     )
+
+
+def _is_unwanted(event: Any, word: Any, spec: ReceiptSpec, failure: DeliveryFailure) -> bool:
+    if spec.unwanted is None:
+        return failure.reason is Reason.RECIPIENT_REFUSED
+    return is_listed(event, word, spec.unwanted)
 
 
 def bare_address(text: str) -> str:

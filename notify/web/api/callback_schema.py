@@ -33,8 +33,10 @@ class NotificationChange(BaseModel):
     code: str | None
     """The provider's error code."""
     generation: int
-    """Increases when an operator replays the notification."""
+    """Increases when an operator replays the notification, and with a second try."""
     labels: dict[str, str]
+    second_try: bool = False
+    """Only present with `undelivered`, if a second try through another provider may follow."""
 
 
 class CallbackBody(BaseModel):

@@ -312,7 +312,9 @@ class NotificationSummary(_Answer):
     code: str | None = None
     """The provider's error code."""
     generation: int = 1
-    """Increases when an operator replays it."""
+    """Increases when an operator replays it, and with a second try."""
+    second_try: bool = False
+    """Whether it was undelivered, and its second try through another provider has no result yet."""
     created_at: datetime | None = None
     sent_at: datetime | None = None
     changed_at: datetime | None = None

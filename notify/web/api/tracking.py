@@ -308,7 +308,11 @@ def _status(story: Story) -> NotificationStatus:
 
     attempts = [{name: value for name, value in each.items() if value} for each in story.attempts]
     if sent_at := facts.get("sent_at"):
-        attempts.append({"at": sent_at, "provider": facts["provider"], "outcome": "sent"})
+        sent = {"at": sent_at, "provider": facts["provider"], "outcome": "sent"}
+        attempts.insert(_attempts_up_to(story, story.generation), sent)
+    if first := story.first_try:
+        sent = {"at": first.sent_at, "provider": first.provider, "outcome": "sent"}
+        attempts.insert(_attempts_up_to(story, first.generation), sent)
     own = (each for each in story.receipts if each.of_recipient)
     receipts = [each.receipt for each in own if each.generation == story.generation]
     deciding = [each for each in receipts if each.state == str(story.state)]
@@ -329,8 +333,13 @@ def _status(story: Story) -> NotificationStatus:
         "explanation": story.outcome if reason and story.provider_wait else explanation,
         "attempts": attempts,
         "run": story.run_id,
+        "second_try": story.awaits_second_try,
         "timeline": [each.facts() for each in story.run],
         "copies": [*map(asdict, story.copies)],
         "receipt": next(map(asdict, deciding or reversed(receipts)), None),
     }
     return NotificationStatus(**facts)
+
+
+def _attempts_up_to(story: Story, generation: int) -> int:
+    return sum(each["generation"] <= generation for each in story.attempts)

@@ -2765,13 +2765,19 @@ export interface components {
             code: string | null;
             /**
              * Generation
-             * @description Increases when an operator replays the notification.
+             * @description Increases when an operator replays the notification, and with a second try.
              */
             generation: number;
             /** Labels */
             labels: {
                 [key: string]: string;
             };
+            /**
+             * Second Try
+             * @description Only present with `undelivered`, if a second try through another provider may follow.
+             * @default false
+             */
+            second_try?: boolean;
         };
         /**
          * NotificationContent
@@ -2912,10 +2918,16 @@ export interface components {
             code?: string | null;
             /**
              * Generation
-             * @description Increases when an operator replays it.
+             * @description Increases when an operator replays it, and with a second try.
              * @default 1
              */
             generation?: number;
+            /**
+             * Second Try
+             * @description Whether it was undelivered, and its second try through another provider has no result yet.
+             * @default false
+             */
+            second_try?: boolean;
             /** Created At */
             created_at?: string | null;
             /** Sent At */
@@ -3065,10 +3077,16 @@ export interface components {
             code?: string | null;
             /**
              * Generation
-             * @description Increases when an operator replays it.
+             * @description Increases when an operator replays it, and with a second try.
              * @default 1
              */
             generation?: number;
+            /**
+             * Second Try
+             * @description Whether it was undelivered, and its second try through another provider has no result yet.
+             * @default false
+             */
+            second_try?: boolean;
             /** Created At */
             created_at?: string | null;
             /** Sent At */

@@ -1,0 +1,120 @@
+"""The archiver's part in second tries: it publishes them, stops them, and notes when none follows.
+
+``core.second_tries`` explains the mechanism. Every step may be repeated.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from notify.archiver.poller import Poll
+from notify.broker import Publisher
+from notify.broker.topology import encode_for_queue
+from notify.core.channels import has_phone_numbers
+from notify.core.clock import site_now
+from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.record import NotificationRecord, State
+from notify.core.second_tries import FIRST, SECOND, awaits_second_try, is_stopped_by
+from notify.core.settlement import awaiting_run
+from notify.errors import ShardUnavailable
+from notify.ledger import Cancellation
+from notify.ledger.cancellations import ID
+from notify.stores import Stores
+from notify.telemetry.logs import event
+from notify.telemetry.metrics import ArchiverMetrics
+
+log = logging.getLogger(__name__)
+
+_PAGE: Final = 500
+_MOST_NEEDLESS: Final = 10_000
+_STOPPED_BY: Final = "a receipt for its first try"
+
+
+class SecondTryRelay:
+    """Acts on the receipts of messages that have a copy for a second try.
+
+    Methods raise ``Unavailable``.
+    """
+
+    def __init__(self, stores: Stores, metrics: ArchiverMetrics, publisher: Publisher) -> None:
+        self._stores = stores
+        self._ledger = stores.ledger
+        self._metrics = metrics
+        self._publisher = publisher
+        self._needless: deque[str] = deque(maxlen=_MOST_NEEDLESS)
+        self._after = ""
+
+    def follow(self, record: NotificationRecord, generations: Sequence[NotificationRecord]) -> None:
+        """Carries out what follows from a due receipt of ``record``. Raises ``PublishError``."""
+        first, id = generations[0], record.id
+        if first.second_try_until is None:
+            return
+        if record.generation != FIRST:
+            if record.state is State.DELIVERED and first.state is State.UNDELIVERED:
+                self._count(first, "delivered")
+        elif is_stopped_by(self._stores.records.receipts([id]).get(id, ())):
+            self._stop(id)
+        elif awaits_second_try(generations[-1]) and (second := self._ledger.second_tries.get(id)):
+            # The time with the first provider does not count as time for retries.
+            now = site_now()
+            waited = max(0, int((now - second.first_queued).total_seconds()))
+            self._publisher.publish(*encode_for_queue(second.evolve(deferred=waited), now=now))
+            self._count(first, "queued")
+            log.info("second try queued", extra=event(id=id, provider=first.provider))
+
+    def _stop(self, id: str) -> None:
+        """Stops a second try that is queued, or that waits for a retry."""
+        self._ledger.second_tries.drop(id)
+        entry = self._ledger.record(id)
+        if entry and entry.generation == SECOND and entry.state in (State.SENDING, State.WAITING):
+            cancellation = Cancellation(
+                kind=ID, value=id, before=self._ledger.now(), by=_STOPPED_BY
+            )
+            self._ledger.cancel(cancellation.with_expiry(self._stores.settings.retentions()))
+
+    def _count(self, first: NotificationRecord, outcome: str) -> None:
+        labels = first.channel, first.priority, first.provider, outcome
+        self._metrics.second_tries.labels(*labels).inc()
+
+    def note_receipts(self, receipts: Iterable[DeliveryReceipt]) -> None:
+        """Remembers the copies that these receipts make needless, for ``tidy`` to delete.
+
+        That need not survive a restart, because a copy lapses within minutes.
+        """
+        self._needless.extend(
+            each.id
+            for each in receipts
+            if each.id and has_phone_numbers(each.channel)
+            if each.unwanted or (each.state is ReceiptState.DELIVERED and not each.part)
+        )
+
+    def has_work(self, poll: Poll) -> bool:
+        return bool(self._needless) or poll.archive.awaits_second_tries
+
+    def tidy(self) -> None:
+        """Deletes needless copies, and ends the wait of a page of records that get no second try.
+
+        Their copies have lapsed or were deleted, or their second tries have ended unsent.
+        """
+        needless = [self._needless.popleft() for _ in range(len(self._needless))]
+        with suppress(ShardUnavailable):
+            self._ledger.second_tries.drop(*needless)
+        page = self._stores.records.awaiting_second_tries(self._after, _PAGE)
+        self._after = page[-1].id if len(page) == _PAGE else ""
+        for records in self._ledger.partitions.group(page, lambda each: each.id).values():
+            with suppress(ShardUnavailable):
+                self._end_waits(records)
+
+    def _end_waits(self, records: Sequence[NotificationRecord]) -> None:
+        # In this order, because a claim deletes the copy and begins the next generation at once.
+        ids = {each.id for each in records}
+        ids -= self._ledger.second_tries.existing(ids)
+        ids -= {id for id, each in self._ledger.records(ids).items() if each.generation != FIRST}
+        if ended := [replace(each, second_try_until=None) for each in records if each.id in ids]:
+            marks = [(run, each.id, False) for each in ended if (run := awaiting_run(each))]
+            if marks:
+                self._ledger.runs.note_receipts(marks)
+            self._stores.records.end_second_tries(ended)

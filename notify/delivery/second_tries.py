@@ -1,0 +1,53 @@
+"""A worker's decisions about second tries: which messages get a copy, and who may send one.
+
+``core.second_tries`` explains the mechanism.
+"""
+
+from collections.abc import Collection
+from datetime import datetime
+
+from notify.config import ChannelSettings
+from notify.config.channels import PhoneSettings, SecondTrySettings
+from notify.core.message import Envelope
+from notify.core.notification import Notification
+from notify.core.second_tries import deadline, is_eligible, second_envelope
+from notify.delivery.providers import Providers
+from notify.ledger.second_tries import SecondTry
+
+
+class SecondTryRule:
+    """Applies a channel's ``[second_try]``. Thread-safe; a reload replaces the whole rule."""
+
+    def __init__(self, settings: ChannelSettings, providers: Providers) -> None:
+        rule = settings.second_try if isinstance(settings, PhoneSettings) else SecondTrySettings()
+        self._within = rule.within or 0.0
+        self._priorities = rule.priorities if rule.within and len(settings.providers) > 1 else ()
+        self._configured = settings.providers
+        self._providers = providers
+
+    def is_possible(self, envelope: Envelope) -> bool:
+        """Whether the message gets a second try if one of several providers fails to deliver it."""
+        return envelope.notification.priority in self._priorities and is_eligible(envelope)
+
+    def after_acceptance(
+        self, envelope: Envelope, provider: str, now: datetime
+    ) -> SecondTry | None:
+        """Returns what to send if this provider reports the message as undelivered."""
+        if not (self.is_possible(envelope) and self._providers.reports_on(provider)):
+            return None
+        second = second_envelope(envelope, provider)
+        if not self._providers.untried(second.notification, self.excluded(second)):
+            return None
+        until = deadline(second, self._within, now)
+        return SecondTry(second, until, (until - now).total_seconds()) if until > now else None
+
+    def excluded(self, envelope: Envelope) -> Collection[str]:
+        """Returns the providers that must not get a message; only a second try has any."""
+        if not envelope.undelivered_by:
+            return ()
+        return {envelope.undelivered_by, *self._guessing(envelope.notification)}
+
+    def _guessing(self, message: Notification) -> list[str]:
+        if message.provider_template is None:
+            return []
+        return [each.name for each in self._configured if each.lacks_template_entry(message)]

@@ -21,6 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from notify.archive.erasing import _SCRYPT_COST
+from tests.support import slow_archiver
 
 ROOT = Path(__file__).parents[2]
 
@@ -48,7 +49,8 @@ class Fork:
             path.touch()
         self.args = list(arguments)
         inherited = self.args, dict(environ), (stdin, stdout, stderr), _SCRYPT_COST
-        self._process = _FORK_SERVER.Process(target=_become, args=inherited, daemon=True)
+        delay = slow_archiver.DELAY if self.args[1:3] == ["notify", "archiver"] else 0
+        self._process = _FORK_SERVER.Process(target=_become, args=(*inherited, delay), daemon=True)
         self._process.start()
         assert self._process.pid
         self.pid = self._process.pid
@@ -96,9 +98,12 @@ def _become(
     environ: dict[str, str],
     files: Sequence[Path | None],
     proof_cost: dict[str, int],
+    commit_delay: float,
 ) -> None:
     """Does in the fork what an interpreter does at its start and at its end."""
     _SCRYPT_COST.update(proof_cost)  # See plugins/proofs.py.
+    if commit_delay:
+        slow_archiver.delay_commits(commit_delay)
     for stream, path in zip((sys.stdin, sys.stdout, sys.stderr), files, strict=True):
         if path is not None:
             with path.open("rb" if stream is sys.stdin else "ab") as file:

@@ -18,12 +18,15 @@ pytestmark = [
     pytest.mark.parametrize("library", ["django", "sqlalchemy"]),
 ]
 
-RELEASE = "5bfd6457"
+
+@pytest.fixture(params=["5bfd6457", "bf9d42e9"])
+def release(request):
+    return request.param
 
 
 @pytest.fixture
-def site(request):
-    with load(request, RELEASE, "sqlite", now=given(RELEASE)["due"] + 300) as loaded:
+def site(request, release):
+    with load(request, release, "sqlite", now=given(release)["due"] + 300) as loaded:
         yield loaded
 
 
@@ -38,9 +41,9 @@ def shop(site, library, tmp_path):
 
 
 @pytest.fixture
-def client(site):
+def client(site, release):
     site.deployment.api()
-    with Client(site.deployment.api_url, given(RELEASE)["api_keys"]["portal"]) as made:
+    with Client(site.deployment.api_url, given(release)["api_keys"]["portal"]) as made:
         yield made
 
 
@@ -69,10 +72,10 @@ def test_the_pending_rows_take_effect_once(site, shop, client, library):
         client.person(f"{library}-leaver")
 
 
-def test_rows_that_were_set_aside_are_listed_and_retried(site, shop, client, library):
+def test_rows_that_were_set_aside_are_listed_and_retried(site, shop, client, library, release):
     rows = [*shop.aside.list()]
     listed = [[e.key, e.kind, e.id, e.person, e.reason, e.error_type, e.error] for e in rows]
-    assert listed == given(RELEASE)["set_aside"][library]
+    assert listed == given(release)["set_aside"][library]
     keys = {each.id: each.key for each in rows}
     with pytest.raises(InvalidRequest, match="cancelled"):
         shop.aside.retry(keys[f"{library}-revoked"])

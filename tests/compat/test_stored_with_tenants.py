@@ -5,6 +5,7 @@ Each of their samples has the contents of the one before it, and what its releas
 
 import json
 import re
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from notify_client import InvalidRequest
@@ -22,8 +23,9 @@ DIGESTS = {
     "e0a0585f": "digest-c8d3eb42c481b9235edff3d6",
     "0d6b91f8": "digest-543164bb377c8048b1d29559",
     "5bfd6457": "digest-1a4eaeb275f54819a7158501",
+    "bf9d42e9": "digest-71b3ae4ee9384be160ef374c",
 }
-COMMANDS = {"f73721ff": 84, "e0a0585f": 86, "0d6b91f8": 89, "5bfd6457": 99}
+COMMANDS = {"f73721ff": 84, "e0a0585f": 86, "0d6b91f8": 89, "5bfd6457": 99, "bf9d42e9": 136}
 DAY = 24 * 3600
 
 
@@ -61,14 +63,27 @@ def signers(request, release):
     return {name for name, secret in given(release)["secrets"].items() if verifies(request, secret)}
 
 
+def shown_by_release(site):
+    """The id of a begun occurrence is derived from its time, so it moves with the sample."""
+
+    def moved(found):
+        planned = datetime.fromisoformat(found[2]) + timedelta(seconds=site.shift)
+        return f"{found[1]}{planned:%Y%m%dT%H%M%SZ}"
+
+    begun = r'("begun\w*": \[\{"id": "[^"]+:)(\d{8}T\d{6}Z)'
+    groups = json.loads(re.sub(begun, moved, json.dumps(json.loads(site.read("expected.json")))))
+    return {asked: shown for group in groups.values() for asked, shown in group.items()}
+
+
 def test_every_command_and_route_shows_what_the_release_showed(site, release):
     site.deployment.api()
-    groups = json.loads(site.read("expected.json")).values()
-    expected = {asked: shown for group in groups for asked, shown in group.items()}
+    expected = shown_by_release(site)
     # The first word of a route says which API key asked, and what its path leaves out.
     callers = {"GET": ("shop", ""), "portal": ("portal", "/v1")}
     routes = [asked for asked in expected if asked.split()[0] in callers]
-    commands = {asked: shown for asked, shown in expected.items() if asked not in routes}
+    # What 0.8 has added in other forms has its own test.
+    others = (*callers, "content", "wait", "usage", "planner")
+    commands = {asked: shown for asked, shown in expected.items() if asked.split()[0] not in others}
     assert (len(commands), len(routes)) == (COMMANDS[release], 31)
     site.compare(commands)
     for route in routes:
@@ -81,8 +96,9 @@ def test_every_command_and_route_shows_what_the_release_showed(site, release):
 
 def test_the_runs_and_notifications_that_waited_finish_once(due_site, release):
     site = due_site
-    # Broadcasts and events have their own tests.
-    site.publish(*(each for each in site.messages() if "notify.broadcast" not in each["body"]))
+    # Broadcasts and events have their own tests, and quiet hours follow the real clock.
+    left_out = re.compile(r"notify\.broadcast|portal:quiet-")
+    site.publish(*(each for each in site.messages() if not left_out.search(each["body"])))
     site.execute("UPDATE batches SET rate = 0")
     site.run("batch resume winter")
     site.deployment.archiver()
@@ -94,17 +110,25 @@ def test_the_runs_and_notifications_that_waited_finish_once(due_site, release):
     sent += ["delayed-sms", "queued-mail", "queued-push", "shop:order-2"]
     sent += [f"winter:{line}" for line in range(3, 42)]
     cancelled = ["queued-cancelled", "portal:queued-labelled"]
+    failed = ["queued-stopped"]
     if release != "f73721ff":
         sent += ["portal:queued-thread"]
         cancelled += ["portal:queued-flooded", "leaked:queued-leak"]
     if release not in ("f73721ff", "e0a0585f"):
         sent += ["planner:chosen-1:email"]
+    if release == "bf9d42e9":
+        sent += [f"courier:queued-{each}" for each in ("code", "incident", "offer", "text")]
+        sent += ["courier:hurried-1:sms", given(release)["resent"]["courier:segments-1"]["id"]]
+        sent += ["wiki:letter-queued", "wiki:letter-queued:2", "former:former-2"]
+        sent += ["wiki:smtp-21d571309f73dfebf7568fc45db7ae02"]
+        cancelled += ["wiki:letter-cancelled", "wiki:letter-cancelled:2", "portal:queued-concealed"]
+        failed += ["courier:queued-stopped", "courier:queued-marketing"]
     until_received(site, sent)
     for id, state in {
         **dict.fromkeys(runs, "routed"),
         "queued-mail": "sent",
         "queued-unwanted": "skipped",
-        "queued-stopped": "failed",
+        **dict.fromkeys(failed, "failed"),
         **dict.fromkeys(cancelled, "cancelled"),
         "portal:queued-erased": "skipped",
         "portal:queued-closed": "skipped",
@@ -237,7 +261,7 @@ def test_a_tenants_link_changes_only_that_tenants_preferences_and_never_expires(
         assert site.call("GET", given(release)["links"][without_tenant]).status_code == 200
 
 
-@pytest.mark.parametrize("release", ["e0a0585f", "0d6b91f8", "5bfd6457"])
+@pytest.mark.parametrize("release", ["e0a0585f", "0d6b91f8", "5bfd6457", "bf9d42e9"])
 def test_threads_digits_headers_and_missed_events_are_kept(due_site, release):
     site = due_site
     publish(site, "portal:queued-thread", "portal:event-digits")
@@ -254,7 +278,7 @@ def test_threads_digits_headers_and_missed_events_are_kept(due_site, release):
     assert site.arrived("portal:queued-thread").headers["in-reply-to"] == "<7@example.org>"
 
 
-@pytest.mark.parametrize("release", ["0d6b91f8", "5bfd6457"])
+@pytest.mark.parametrize("release", ["0d6b91f8", "5bfd6457", "bf9d42e9"])
 def test_conditions_chosen_channels_and_result_callbacks_are_kept(due_site, release):
     site, runs = due_site, ("planner:chosen-1", "planner:narrow-1")
     publish(site, *runs)
@@ -273,7 +297,7 @@ def test_conditions_chosen_channels_and_result_callbacks_are_kept(due_site, rele
     assert not site.redis.exists(site.key("n:planner:narrow-1:email"))
 
 
-@pytest.mark.parametrize("release", ["5bfd6457"])
+@pytest.mark.parametrize("release", ["5bfd6457", "bf9d42e9"])
 def test_an_exported_site_still_checks_a_fake_clients_requests(release):
     client = FakeClient(site=RELEASES / release / "application/notify-site.json")
     client.send("sms", "+491701230001", template="changed", variables={"seats": 2, "plan": "pro"})
@@ -282,7 +306,7 @@ def test_an_exported_site_still_checks_a_fake_clients_requests(release):
     assert len(client.sent) == 1
 
 
-@pytest.mark.parametrize("release", ["5bfd6457"])
+@pytest.mark.parametrize("release", ["5bfd6457", "bf9d42e9"])
 def test_a_kept_occurrence_is_sent_and_a_given_up_one_is_recorded(due_site, release):
     site = due_site
     site.deployment.archiver()
@@ -297,3 +321,36 @@ def test_a_kept_occurrence_is_sent_and_a_given_up_one_is_recorded(due_site, rele
     assert eventually(states, "the other has its record", 60) == ["failed"]
     assert len(site.deployment.sandbox.received("+491701230053")) == 1
     assert not site.deployment.sandbox.received("+491701230054")
+
+
+@pytest.mark.parametrize("release", ["bf9d42e9"])
+def test_kept_content_waits_usage_and_begun_occurrences_are_shown_as_before(site, release):
+    site.deployment.api()
+    month = f"{datetime.fromtimestamp(given(release)['day'] + site.shift, UTC):%Y-%m}"
+
+    def content(id):
+        application, _, own = id.partition(":")
+        return site.call("GET", f"/v1/notifications/{own}/content", application).json()
+
+    def wait(id):
+        shown = site.json(f"status {id}")["waiting"]
+        return shown | {"until": str(datetime.fromisoformat(shown["until"]))}
+
+    def usage():
+        per = "--per application --per tenant --per provider --per country"
+        shown = site.json(f"usage --month {month} {per}")
+        return shown | {"gaps": [each["cause"] for each in shown["notes"]]}
+
+    readers = {
+        "content": lambda id: {"data": content(id)},
+        "wait": lambda id: {"data": wait(id)},
+        "usage": lambda: {"data": usage()},
+        "planner": lambda path: site.call("GET", f"/v1{path}", "planner").json(),
+    }
+    compared = 0
+    for asked, shown in shown_by_release(site).items():
+        word, *arguments = asked.split()
+        if word in readers:
+            assert not [*missing(shown, readers[word](*arguments), asked)]
+            compared += 1
+    assert compared == 14

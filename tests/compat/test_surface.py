@@ -11,7 +11,10 @@ from tests.compat.surface import names, outputs
 
 pytestmark = pytest.mark.unit
 
-RELEASES = ["4202b41", "fb34684", "f1eb9325", "f73721ff", "e0a0585f", "0d6b91f8", "5bfd6457"]
+RELEASES = [
+    *("4202b41", "fb34684", "f1eb9325", "f73721ff"),
+    *("e0a0585f", "0d6b91f8", "5bfd6457", "bf9d42e9"),
+]
 # README.md in this folder says how to take the snapshot of a new release.
 NEW_RELEASE = os.environ.get("SNAPSHOT_RELEASE")
 

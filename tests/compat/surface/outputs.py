@@ -4,6 +4,7 @@ A release's ``.commands`` file has one command line per line, and is run from to
 
 - ``[until TEXT] COMMAND`` repeats the command until two of its outputs have contained the text.
 - ``[wait TEXT] COMMAND`` does the same and records nothing, for an output that is still changing.
+- ``[archived] ID`` waits until the archive has a record of that id.
 - ``[keys] COMMAND`` records no exit code and no types, which depend on the machine or on timing.
 - ``NAME=VALUE COMMAND`` sets a variable for that command.
 - ``{dir}`` is a directory with ``FILES``, ``{http}`` the sandbox's URL, ``{tomorrow}`` a time.
@@ -68,6 +69,10 @@ def take(release, deployment, answer):
         write_workflow(directory / "config", "notice", 'steps = [{ send = ["sms"] }]', "orders")
     if any(line.startswith("endpoints ") for line in lines(release)):
         deployment.environ["NOTIFY_ENCRYPTION_KEY"] = KEY
+    if any(" resend sent-" in line for line in lines(release)):
+        with (directory / "config/channels/sms.toml").open("a") as file:
+            file.write('[content]\nkeep = "7d"\nuntemplated = true\n')
+        assert deployment.cli("queues", "declare").returncode == 0
     if any(line.startswith("person ") for line in lines(release)):
         PeopleSite(deployment).close()
         shutil.copy(ROOT / "config/categories.toml", directory / "config")
@@ -79,6 +84,10 @@ def take(release, deployment, answer):
 
 
 def _run(line, deployment):
+    if line.startswith("[archived] "):
+        status = partial(deployment.cli, "status", line.split()[1], "--json")
+        eventually(lambda: json.loads(status().stdout or "{}").get("records"), line)
+        return
     pattern = r"(?:\[(until|wait) (.+?)] |\[(keys)] )?(.*)"
     mode, until, keys_only, command = re.fullmatch(pattern, line).groups()
     command = command.replace("{dir}", str(deployment.directory))

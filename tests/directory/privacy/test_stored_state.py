@@ -15,7 +15,7 @@ from tests.support.stored_state import FORMS, name_for, row_for
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.costly]
 
-RELEASE = "5bfd6457"
+RELEASE = "bf9d42e9"
 
 
 def traces(people):

@@ -6,9 +6,12 @@ from types import SimpleNamespace
 from notify.loop import Flag
 from notify.schedules.beat.scheduler import Scheduler, beat_app
 from notify.telemetry.metrics import BeatMetrics
+from tests.simulation.aims import Aim
 from tests.simulation.scheduler import Process
 from tests.simulation.site import Site
 from tests.simulation.world import World
+
+_ONE_SETUP = Aim("schedules", purposes=0, whatsapp=0, limited_retries=0, keys=0)
 
 
 def _ignore(*_, **__):
@@ -64,10 +67,8 @@ class Arrivals:
 
 
 class BeatWorld(World):
-    purposes_share = whatsapp_share = 0
-
     def __init__(self, site, seed):
-        super().__init__(site, seed, Arrivals(self))
+        super().__init__(site, seed, Arrivals(self), _ONE_SETUP)
         self.beats_settings, self.beats_have_work, self._round_began = site.settings, False, 0.0
         self._weights = dict.fromkeys(("death", "loss", "freeze"), 1)
         self._faults_left = 0

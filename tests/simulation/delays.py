@@ -11,6 +11,7 @@ from tests.simulation.routes import providers_for
 
 PATIENCE = 8
 """So many seconds may pass without a reason, such as a short delay queue and a worker's checks."""
+RECEIPTS_FOR_A_STREAK = 5
 _LONGEST_FREEZE = 45
 _RETRY = 20
 # A message that is not urgent may wait so long after a refusal, or if it has found no provider.
@@ -31,7 +32,9 @@ def unexplained_wait(notification, began, ended, world):
     if observer.first_loss_at < ended:  # Only the archiver ends the hold after a loss.
         reasons += [e for e in observer.absences["archiver"] if e[1] > observer.first_loss_at]
     for delivery in observer.deliveries[notification.id]:
-        reasons += _interruptions(delivery) + _retry(delivery, unusable)
+        pins = _possible_pins(delivery, unusable, world)
+        reasons += _interruptions(delivery) + _retry(delivery, unusable, bool(pins), observer)
+        reasons += _common([(delivery.began_at, ended)], [e for n in pins for e in unusable[n]])
     longest, explained_until = 0.0, began
     for start, end in [*sorted(each for each in reasons if each[0] < ended), (ended, ended)]:
         longest, explained_until = max(longest, start - explained_until), max(explained_until, end)
@@ -45,8 +48,30 @@ def _common(first, second):
 
 def _unusable(provider, observer):
     """When a provider was down, or had failed so often that its breaker may have been open."""
+    return observer.absences[provider] + _tripped(provider, observer)
+
+
+def _tripped(provider, observer):
     failures = observer.failures[provider][_BREAKER_MINIMUM - 1 :]
-    return observer.absences[provider] + [(at, at + _BREAKER_AFTERMATH) for at in failures]
+    return [(at, at + _BREAKER_AFTERMATH) for at in failures]
+
+
+def may_be_tripped(provider, at, observer):
+    """Whether a provider's breaker may have been open at that time."""
+    return any(start <= at <= end for start, end in _tripped(provider, observer))
+
+
+def _possible_pins(delivery, providers, world):
+    """The providers that may have the message from this delivery or an earlier one.
+
+    No other gets it while their breakers are closed.
+    """
+    if not world.setup.resends(delivery.notification.channel):
+        return []
+    earlier = [e for e in world.observer.deliveries[delivery.id] if delivery.follows(e)]
+    if any(each.lacks_outcome for each in earlier):
+        return [*providers]
+    return [each.provider for each in earlier if each.is_unanswered]
 
 
 def _interruptions(delivery):
@@ -57,16 +82,35 @@ def _interruptions(delivery):
     ]
 
 
-def _retry(delivery, unusable):
-    """The wait after a delivery that found no provider left to try, or none at all."""
+def _is_usable(provider, at, observer):
+    return not any(start <= at <= end for start, end in _unusable(provider, observer))
+
+
+def may_lose_messages(provider, at, observer):
+    """Whether a provider has reported so many messages as undelivered that it may be avoided."""
+    failed = (
+        any(each.provider == provider and each.blames and each.at <= at for each in receipts)
+        for receipts in observer.receipts.values()
+    )
+    return sum(failed) >= RECEIPTS_FOR_A_STREAK
+
+
+def _retry(delivery, providers, is_pinned, observer):
+    """The wait after a delivery that found no provider left to try, or none at all.
+
+    Only an urgent message must fall back to a provider that loses messages, from its first retry.
+    """
     at = delivery.requests[-1].at if delivery.requests else delivery.ended_at
     tried = {each.provider for each in delivery.requests}
+    is_urgent = delivery.notification.priority == "urgent"
+    tries_all = is_urgent and delivery.envelope.attempt > 1
     is_left = (
-        name not in tried and not any(start <= at <= end for start, end in times)
-        for name, times in unusable.items()
+        _is_usable(name, at, observer) and (tries_all or not may_lose_messages(name, at, observer))
+        for name in providers
+        if name not in tried
     )
-    if delivery.status == 200 or any(is_left):
+    if not delivery.is_unanswered and (delivery.status == 200 or (any(is_left) and not is_pinned)):
         return []
-    is_slow = (delivery.status or not tried) and delivery.notification.priority != "urgent"
+    is_slow = (delivery.status or not tried) and not is_urgent
     queued_at = delivery.ended_at if delivery.troubles else at
     return [(at, queued_at + (_SLOW_RETRY if is_slow else _RETRY))]

@@ -6,13 +6,13 @@ Only the model and the observer are asked. What Notify reports is never an excus
 from collections import Counter
 from itertools import combinations
 
-from notify.core.channels import has_phone_numbers
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.labels import UNTIL_LABEL
 from notify.core.receipts import ReceiptState
 from tests.simulation.delays import PATIENCE, unexplained_wait
 from tests.simulation.model import IN_QUIET_HOURS, NO_EXCUSES
 from tests.simulation.routes import PERSONAL_CHANNELS
+from tests.simulation.setups import GIVE_UP_AFTER, MOST_RETRIES, RETRY_CAP
 
 
 class Excuses:
@@ -45,6 +45,15 @@ class Excuses:
         interrupted = filter(self._is_interruption, self.deliveries[id])
         return max(Counter(each.generation for each in interrupted).values(), default=0) >= 3
 
+    def may_have_no_retry_left(self, envelope):
+        """Whether its channel's policy may have ended a message by now."""
+        id, retries = envelope.notification.id, self.world.setup.retries_of(envelope.queue[0])
+        if retries == "timed":
+            began = self.observer.publications[id][envelope.generation].at
+            return self.world.now + RETRY_CAP + 1 > began + GIVE_UP_AFTER
+        attempts = sum(bool(each.requests) for each in self.deliveries[id])
+        return retries == "counted" and attempts > MOST_RETRIES
+
     def has_met_a_loss(self, id):
         return any(each.last_call_at > self.observer.first_loss_at for each in self.deliveries[id])
 
@@ -70,7 +79,7 @@ class Excuses:
             if each.status == 200 and (id, each.generation) not in self.model.denied
         ]
         for first, second in combinations(sorted(sent, key=lambda each: each.sending_at), 2):
-            if not has_phone_numbers(channel) and (
+            if self.world.setup.resends(channel) and (
                 first.is_unanswered or first.was_interrupted(first.sending_at)
             ):
                 self.used["resent"] += 1
@@ -84,7 +93,7 @@ class Excuses:
         A claim without an outcome is enough to stop an SMS. So is the mark of a redelivery, once a
         worker has noticed the loss.
         """
-        if not has_phone_numbers(first.notification.channel):
+        if self.world.setup.resends(first.notification.channel):
             return first.is_forgotten
         return first.has_lost_its_claim and (first.is_loss_unnoticed or not second.follows(first))
 
@@ -99,19 +108,38 @@ class Excuses:
         unwanted = [model.cancelled_at(id, e, or_asked=True) or e.id in model.left for e in targets]
         if (targets and all(unwanted)) or self.observer.obstacles[id] - NO_EXCUSES:
             return "unwanted"
-        if has_phone_numbers(notification.channel) and any(map(self._causes_doubt, latest)):
+        is_resent = self.world.setup.resends(notification.channel)
+        if not is_resent and any(map(self._causes_doubt, latest)):
             return "in doubt"
         if self.is_poison(id):
             return "poison"
-        return self._has_run_out(envelope) and "expired"
+        if self._has_used_its_retries(envelope, latest):
+            return "out of retries"
+        return self._has_run_out(envelope, latest) and "expired"
 
-    def _has_run_out(self, envelope):
+    def _has_used_its_retries(self, envelope, deliveries):
+        """Whether its channel's policy allows no further attempt, and it has made each in time."""
+        retries = self.world.setup.retries_of(envelope.notification.channel)
+        attempts = [each for each in deliveries if each.requests or self._causes_doubt(each)]
+        if retries == "endless" or not attempts:
+            return False
+        began = self.observer.publications[attempts[0].id][envelope.generation].at
+        end = max(each.ended_at for each in deliveries)
+        is_over = len(attempts) > MOST_RETRIES
+        if retries == "timed":
+            is_over = end + RETRY_CAP + 1 > began + GIVE_UP_AFTER
+        return is_over and self._is_explained(envelope, attempts[-1].began_at)
+
+    def _has_run_out(self, envelope, deliveries):
         """Whether faults or quiet hours explain all the time up to its deadline.
 
-        ``steps.py`` checks the deadline itself.
+        It may be given up only when its next retry would be too late. ``steps.py`` checks the
+        deadline itself.
         """
-        expires_at = envelope.notification.expires_at
-        return bool(expires_at) and self._is_explained(envelope, expires_at.timestamp())
+        if not (expires_at := envelope.notification.expires_at):
+            return False
+        end, deadline = max(each.ended_at for each in deliveries), expires_at.timestamp()
+        return end + RETRY_CAP + 1 > deadline and self._is_explained(envelope, deadline)
 
     def _check_in_time(self, id, envelope):
         latest = (e for e in self.deliveries[id] if e.generation == envelope.generation)

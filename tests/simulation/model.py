@@ -10,11 +10,13 @@ from datetime import UTC
 from itertools import count
 from typing import NamedTuple
 
+from notify.core.channels import PHONE_CHANNELS
 from notify.core.family import ancestor_ids, run_id
 from notify.core.kinds import Kind
 from notify.core.labels import UNTIL_LABEL
 from notify.core.person import person_key
 from notify.core.quiet_hours import quiet_period
+from tests.simulation.consent import Consent
 
 IN_QUIET_HOURS = "sent in quiet hours"
 _FALSE_CONDITION, _OTHER_CHANNEL = "its condition was false", "sent outside its channels"
@@ -90,8 +92,7 @@ class Model:
     def __init__(self):
         self.tick = count(1).__next__
         self.requests, self.values, self.targets = {}, {}, {}
-        self.stopped = set()
-        """The channels and numbers that have replied STOP."""
+        self.consent = Consent()
         self.published, self.published_at = {}, {}
         self.taken = set()
         """The derived ids that unrelated notifications have."""
@@ -146,6 +147,17 @@ class Model:
     def is_urgent(self, target):
         return self.requests[target.request].get("priority") == "urgent"
 
+    def _is_still_urgent(self, target):
+        """A replay gives an urgent run the normal priority."""
+        return self.is_urgent(target) and target.id not in self.replayed
+
+    def is_stopped(self, message, *, is_urgent):
+        """Whether a STOP forbids sending the message now."""
+        application = application_of(message.id)
+        return self.consent.forbids(
+            message.channel, message.recipient, application, is_urgent=is_urgent
+        )
+
     def lineage(self, id, target):
         """The ids by which a target's content in this notification can be cancelled."""
         return {id, *ancestor_ids(id, self.published[id].labels), target.id, target.request}
@@ -168,9 +180,11 @@ class Model:
         if (person := target.person) is None:
             return {"webhook"} if target.path in self.disabled | gone else set()
         has_sms = person.sms and (person.paid or "-if" not in target.workflow)
-        has_sms = has_sms and ("sms", person.sms) not in self.stopped
-        usable = {"sms": has_sms, "email": person.email, "inbox": True}
-        usable["whatsapp"] = person.whatsapp and ("whatsapp", person.whatsapp) not in self.stopped
+        usable = {"sms": has_sms, "whatsapp": person.whatsapp, "email": person.email, "inbox": True}
+        application, is_urgent = application_of(target.id), self._is_still_urgent(target)
+        for each in PHONE_CHANNELS:
+            if self.consent.forbids(each, getattr(person, each), application, is_urgent=is_urgent):
+                usable[each] = False
         wanted = self.requests[target.request].get("channels", usable) if person.on else ()
         return {each for each in usable if not (usable[each] and each in wanted)}
 
@@ -231,7 +245,8 @@ class Model:
     def _rules(self, notification, target, now):
         channel, person = notification.channel, target.person
         yield target.request not in self.without_tenant, "its tenant was deleted"
-        yield (channel, notification.recipient) not in self.stopped, "sent after a STOP"
+        is_urgent = self.is_urgent(target) and notification.priority == "urgent"
+        yield not self.is_stopped(notification, is_urgent=is_urgent), "sent after a STOP"
         if person is None:
             yield target.path not in self.disabled, "sent to a disabled endpoint"
             return
@@ -242,6 +257,5 @@ class Model:
         channels = self.requests[target.request].get("channels", [channel])
         yield channel in channels, _OTHER_CHANNEL
         is_always = channel == "inbox" and UNTIL_LABEL not in notification.labels
-        # A replay gives an urgent run the normal priority.
-        is_urgent = self.is_urgent(target) and target.id not in self.replayed
+        is_urgent = self._is_still_urgent(target)
         yield is_always or is_urgent or not quiet_period(person.quiet, UTC, now), IN_QUIET_HOURS

@@ -23,6 +23,15 @@ class Request(NamedTuple):
     provider: str
 
 
+class Receipt(NamedTuple):
+    """A final receipt. ``blames`` is a key of ``carriers.FAILURES``, or None for a delivery."""
+
+    at: float
+    provider: str
+    state: str
+    blames: str | None
+
+
 class Publication(NamedTuple):
     """When a generation was first published, and in which delivery. None stands for the user."""
 
@@ -110,8 +119,10 @@ class Observer:
         """By name: when Redis, a process or a provider was away, and when a provider failed."""
         self.letters = set()
         """The id and the generation of each dead letter that the archiver has stored."""
-        self.receipt_times, self.idle_rounds = {}, []
-        """When each receipt was first published, and when the archiver has found nothing to do."""
+        self.receipts = defaultdict(list)
+        """The final receipts of each id and generation."""
+        self.idle_rounds = []
+        """The beginning and the end of each round in which the archiver has found nothing to do."""
         self.gone, self.first_loss_at = set(), math.inf
         self.has_lost_files, self._files_stored_at = False, 0.0
         self._under_way, self._by_owner, self._just_lost = [], {}, []
@@ -137,6 +148,10 @@ class Observer:
         finally:
             self._under_way.remove(delivery)
             task.delivery, delivery.ended_at = None, self._world.now
+
+    def applied_at(self, known_at):
+        """By when the archiver had certainly acted on all that it could know at that time."""
+        return next((end for start, end in self.idle_rounds if known_at < start), math.inf)
 
     def note_change(self):
         for delivery in self._under_way:
@@ -203,6 +218,9 @@ class Observer:
         has_lease = delivery.sending_at < (delivery.claimed_at or 0) + LEASE
         self._model.expect(has_lease, "sent without a valid claim", delivery.id)
         self._model.expect(not delivery.envelope.heartbeat, "reached a provider", delivery.id)
+        expires_at = delivery.notification.expires_at
+        is_in_time = not expires_at or self._world.now < expires_at.timestamp() + 0.01
+        self._model.expect(is_in_time, "sent after its deadline", delivery.id)
         return delivery
 
     def note_request(self, provider, recipient, outgoing, status):

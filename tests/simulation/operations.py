@@ -4,7 +4,6 @@ The rules use what the observer has seen at the servers, never Notify's response
 nothing where a fault has left both results possible.
 """
 
-from collections import Counter
 from contextlib import contextmanager
 
 from notify.core.channels import has_phone_numbers
@@ -16,11 +15,9 @@ _LONGEST_RETRY = 80
 
 
 class Operations:
-    """``demands`` counts the results that the rules have required."""
-
     def __init__(self, world, excuses):
         self.world, self.model, self.observer = world, world.model, world.observer
-        self.excuses, self.deliveries, self.demands = excuses, world.observer.deliveries, Counter()
+        self.excuses, self.deliveries = excuses, world.observer.deliveries
 
     def note_cancellation(self, id, refusal):
         """Checks the response to a cancellation, and notes in the model what follows from it.
@@ -30,11 +27,11 @@ class Operations:
         model, is_parent = self.model, self._is_parent(id)
         is_known = self._is_intact(id) and any(e.claimed_at for e in self.deliveries[id])
         if self._stops_something(id):
-            self._demand("a cancellation succeeds", not refusal, id)
+            self.world.demand("a cancellation succeeds", not refusal, id)
         elif is_known and not is_parent and self._is_out_of_reach(id):
-            self._demand("a cancellation is too late", refusal == "too-late", id)
+            self.world.demand("a cancellation is too late", refusal == "too-late", id)
         elif is_known:
-            self._demand("a cancellation finds its id", refusal != "not-found", id)
+            self.world.demand("a cancellation finds its id", refusal != "not-found", id)
         # One that is too late for an attempt or a message still stops all later ones.
         if not refusal or (is_known and (is_parent or self._is_unfinished(id))):
             model.cancelled[id] = model.tick()
@@ -58,11 +55,7 @@ class Operations:
             is_published = observer.envelopes[id].generation > before[id]
             if must is not None:
                 demand = "a replay sends it" if must else "a replay leaves it out"
-                self._demand(demand, is_published == must, id)
-
-    def _demand(self, what, holds, id):
-        self.demands[what] += 1
-        self.model.expect(holds, f"it is not true that {what}", id)
+                self.world.demand(demand, is_published == must, id)
 
     def _is_parent(self, id):
         return id in self.model.published and self.model.published[id].kind in PARENT_KINDS
@@ -96,6 +89,7 @@ class Operations:
             or self.excuses.is_in_doubt(id)
             or any(e.troubles for e in deliveries if e.claimed_at and e.settled_at > self.world.now)
             or self.observer.obstacles[id]
+            or self.excuses.may_have_no_retry_left(envelope)
             or (
                 envelope.notification.channel == "webhook"  # Its URL may have been suppressed.
                 and self.observer.gone
@@ -119,8 +113,8 @@ class Operations:
         if id not in model.published or not self._is_intact(id) or id in model.receipts:
             return None
         latest = [e for e in self.deliveries[id] if e.generation == envelope.generation]
-        if has_phone_numbers(own.channel) and any(each.is_unanswered for each in latest):
-            return False
+        if any(each.is_unanswered for each in latest) and has_phone_numbers(own.channel):
+            return None if self.world.setup.resends(own.channel) else False
         if own.expires_at and own.expires_at.timestamp() < self.world.now:
             return False
         targets = model.targets_behind(id)
@@ -135,7 +129,7 @@ class Operations:
             or (not resends and self.excuses.is_in_doubt(id))
             or any(e.is_cut_off and self.excuses.has_met_a_loss(id) for e in latest)
             or self._has_arrived(id)
-            or (own.channel, own.recipient) in model.stopped
+            or model.is_stopped(own, is_urgent=False)
             or paths & (model.disabled | self.observer.gone)
             or (paths and family & model.without_tenant)
         )

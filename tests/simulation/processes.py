@@ -12,6 +12,7 @@ from notify.archiver.mover import judging, moving
 from notify.archiver.poller import poll_stores
 from notify.archiver.restores import restore_jobs
 from notify.archiver.settling import ReceiptArchive
+from notify.archiver.streaks import ReceiptResults
 from notify.archiver.withdrawals import Withdrawals
 from notify.broker.topology import DEAD, INBOX, RECEIPTS
 from notify.delivery.health import Consuming
@@ -36,7 +37,8 @@ class Worker(Process):
         super().__init__(name)
         self.world, self.stopping, self.held, self.busy = world, Flag(), [], []
         self.factory = PipelineFactory(world.settings, self.stopping.wait)
-        self.queues, self.paused, self._has_worked = {}, set(), False
+        self.queues, self.paused, self.has_news = {}, set(), False
+        self._reported_at = world.now
 
     def run(self):
         world = self.world
@@ -47,6 +49,9 @@ class Worker(Process):
                 world.scheduler.wait(until=lambda: not self.busy)
                 world.end(self)
                 return
+            if self._has_missed_news():
+                self._exchange_news()
+                continue
             delivery = self._take(self._available())
             self._open(delivery.queued.queue)
             world.scheduler.spawn(self, partial(self._handle, delivery))
@@ -97,7 +102,7 @@ class Worker(Process):
         self.busy.remove(queued.queue)
         is_held = self.factory.ledger.restore.waiting
         if is_held or settlement.text != "waiting" or delivery.notification.channel != "person":
-            self._has_worked = True
+            self.has_news = True
             world.wake_archiver(at_once=is_held)
         if delivery in self.held:
             self.held.remove(delivery)
@@ -127,23 +132,34 @@ class Worker(Process):
                     return
                 if not waiting():
                     world.scheduler.wait(until=waiting)
+                    began = world.now
                 elif consuming is Consuming.ONE_ON_TRIAL:
                     self._handle(self._take(waiting()), on_trial=True)
 
-    def _has_news(self):
-        return self._has_worked or any(channel != "person" for channel, _ in self.busy)
+    def _must_report(self):
+        return self.has_news or any(channel != "person" for channel, _ in self.busy)
 
     def _report(self):
         """The jobs that run once a second. They rest while the worker is idle."""
-        world, reports = self.world, self.factory._reports
+        world = self.world
         while True:
             with suppress(Unavailable):
                 self.factory.ledger.restore.check()
-            world.scheduler.wait(until=lambda: world.redis.is_up and self._has_news())
+            world.scheduler.wait(until=lambda: world.redis.is_up and self._must_report())
             world.scheduler.wait(1)
-            self._has_worked = False
-            if reports._channels:
-                reports._report(reports._channels)
+            self.has_news = False
+            self._exchange_news()
+
+    def _has_missed_news(self):
+        """Whether a provider's state may have changed while those jobs rested."""
+        world = self.world
+        is_old = self._reported_at < world.now - 2
+        return is_old and world.redis.is_up and any(world.observer.failures.values())
+
+    def _exchange_news(self):
+        reports, self._reported_at = self.factory._reports, self.world.now
+        if reports._channels:
+            reports._report(reports._channels)
 
 
 class Archiver(Process):
@@ -163,6 +179,8 @@ class Archiver(Process):
         moving(stores.stream, stores.database, self, _ignore, sync=stores.change_sync)
         judging(stores.database, settings.archive.keep_sent, self)
         self.job(receipts.carry_out, lambda poll: poll.archive.has_due_receipts)
+        self._results = ReceiptResults(stores.database, stores.limits)
+        self.job(self._report_receipts, self._results.has_work)
         self.job(lambda: relay.publish(settings.callbacks), lambda poll: poll.archive.has_callbacks)
         self.job(Withdrawals(stores).step, lambda _: self._has_withdrawals())
         self._consume(DEAD, CountedArchive(stores.dead_letters, metrics))
@@ -209,6 +227,14 @@ class Archiver(Process):
         tasks = [scheduler.spawn(self, partial(make, each)) for each in steps]
         scheduler.wait(until=lambda: all(each.dead for each in tasks))
         return bool(steps) or poll.may_have_records
+
+    def _report_receipts(self):
+        try:
+            self._results.step()
+        finally:
+            for each in self.world.processes:
+                if isinstance(each, Worker):
+                    each.has_news = True
 
     def _has_withdrawals(self):
         return self.world.model.asked_to_withdraw and self.stores.inbox_deletions.unfinished()

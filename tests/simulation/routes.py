@@ -2,15 +2,24 @@
 
 from notify.core.channels import PHONE_CHANNELS
 from notify.core.kinds import Kind
+from tests.simulation.consent import Number
 from tests.simulation.model import application_of
 
 SHARED_SMS, DEDICATED_SMS = ("texts", "standby"), "bank-texts"
-WHATSAPP = "chats"
+WHATSAPP = ("chats", "other-chats")
 PERSONAL_CHANNELS = (*PHONE_CHANNELS, "email")
 
 
 def callback_path(application):
     return f"/callback/{application}"
+
+
+def numbers_on(channel, setup):
+    """The numbers of a channel's providers, to which people can reply."""
+    if channel == "whatsapp":
+        return [*map(Number, WHATSAPP)]
+    dedicated = [Number(DEDICATED_SMS, "bank", setup.stop_scope)] * setup.has_purposes
+    return [*map(Number, SHARED_SMS), *dedicated]
 
 
 def providers_for(notification, world):
@@ -20,8 +29,8 @@ def providers_for(notification, world):
     if notification.channel == "email":
         return ("mails",)
     if notification.channel == "whatsapp":
-        return (WHATSAPP,)
-    is_dedicated = world.has_purposes and application_of(notification.id) == "bank"
+        return WHATSAPP
+    is_dedicated = world.setup.has_purposes and application_of(notification.id) == "bank"
     return (DEDICATED_SMS,) if is_dedicated else SHARED_SMS
 
 

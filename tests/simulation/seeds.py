@@ -10,13 +10,14 @@ from contextlib import closing
 
 from tests.simulation.beats import BeatSite
 from tests.simulation.excuses import Excuses
+from tests.simulation.failover import check_failover
 from tests.simulation.operations import Operations
+from tests.simulation.plots import HISTORIES
 from tests.simulation.reports import Reports
 from tests.simulation.routes import check_routes
 from tests.simulation.schedule_history import ScheduleHistory
 from tests.simulation.site import Site
 from tests.simulation.steps import check_steps
-from tests.simulation.traffic import SimulatedHistory
 
 _MOST_FAILURES = 20
 
@@ -57,15 +58,17 @@ def run_seeds(seeds, directory, redis_port, *, of_schedules, until_failure, show
 
 def _play(world, seed):
     """Returns the problems, and counts that show what the checks had to judge."""
+    world.note(f"aims at {world.aim.name}, with {world.setup}")
     excuses = Excuses(world)
     operations = Operations(world, excuses)
-    with closing(SimulatedHistory(world, seed, operations)) as history:
+    with closing(HISTORIES[world.aim](world, seed, operations)) as history:
         history.play()
         excuses.check()
         check_steps(world)
         check_routes(world)
+        check_failover(world)
         problems = sorted({*Reports(history, excuses).problems()})
-    counts = {"ends": excuses.used, "traffic": history.arrived(), "demands": operations.demands}
+    counts = {"ends": excuses.used, "traffic": history.arrived(), "demands": world.demands}
     return problems, counts
 
 

@@ -1,7 +1,6 @@
 """What the simulated processes call: RabbitMQ and the providers as lists, and the real stores."""
 
 import json
-import math
 import re
 from collections import defaultdict
 from contextlib import contextmanager
@@ -125,13 +124,17 @@ class Gateways:
     def script(self, recipient, *answers):
         self._answers[recipient] = [each.status for each in answers]
 
-    def break_for_good(self, provider, status):
-        """From now on it responds to everything with this status, or for None cannot be reached."""
-        self._world.observer.note_absence(provider, math.inf)
+    def break_down(self, provider, status, seconds):
+        """For so long, it responds to everything with this status.
+
+        For None it cannot be reached, and for "silence" it accepts everything without a response.
+        """
+        until = self._world.now + seconds
+        self._world.observer.note_absence(provider, seconds)
         if status:
-            self._broken[provider] = status
+            self._broken[provider] = status, until
         else:
-            self.down_until[provider] = math.inf
+            self.down_until[provider] = max(self.down_until[provider], until)
 
     def send(self, provider, notification, url=None):
         """``url`` is the provider's own, if it does not post to the notification's recipient."""
@@ -142,10 +145,13 @@ class Gateways:
             world.observer.note_failure(provider)
             raise TemporaryFailure(Reason.CONNECTION_FAILED)
         answers = self._answers.get(recipient)
-        status = self._broken.get(provider) or (answers.pop(0) if answers else 200)
-        world.note(f"{provider} responds to {notification.id} with {status}")
+        fault, until = self._broken.get(provider, (None, 0))
+        fault = fault if world.now < until else None
+        is_silent = fault == "silence"
+        status = 200 if is_silent else fault or (answers.pop(0) if answers else 200)
+        world.note(f"{provider} responds to {notification.id} with {fault or status}")
         world.observer.note_request(provider, recipient, notification, status)
-        if world.is_lost(f"after {provider}"):
+        if world.is_lost(f"after {provider}") or is_silent:
             delivery.is_unanswered = True
             world.observer.note_failure(provider)
             raise UnknownOutcome(Reason.CONNECTION_LOST)
@@ -179,13 +185,15 @@ class RedisServer:
             self._client.eval(_COPY_KEYS, 0)
             self._synced_at = self._world.now
 
-    def fail(self, lost_seconds, down_seconds):
-        """A task that lets Redis take writes that it will lose, and then stops it for a while."""
+    def stop_syncing(self):
+        """From now on, Redis takes writes that ``fail`` will lose."""
+        self._synced_at = self._world.now
+        self.sync()
+
+    def fail(self, down_seconds):
+        """A task that stops Redis for a while."""
         world = self._world
-        if lost_seconds:
-            self._synced_at = world.now
-            self.sync()
-            world.scheduler.wait(lost_seconds)
+        if self._synced_at:
             self._client.swapdb(0, 1)
             world.observer.note_loss(self._synced_at)
             world.note(f"FAULT: Redis loses the last {world.now - self._synced_at:.3f} s")

@@ -23,43 +23,11 @@ from notify.telemetry.metrics import ArchiverMetrics, WorkerMetrics
 from notify.templates import Template
 from notify.templates.folder import read_folder
 from tests.simulation.clock import START, Clock
-from tests.simulation.model import LETTERS
-from tests.simulation.routes import DEDICATED_SMS, WHATSAPP, callback_path
+from tests.simulation.setups import COMMON_FILES, Setup
 from tests.simulation.world import World
-from tests.support.deployment import PROVIDERS, new_archive
+from tests.support.deployment import new_archive
 from tests.support.link_settings import links_environ
-from tests.support.workflows.endpoints_site import CALLBACK_SECRET, KEY
-from tests.support.workflows.people_site import CATEGORIES
-
-_SEND = '[send]\ndeadline = "5s"\n'
-_CHANNEL = f'[retry]\ncap = "20s"\njitter = 0\n{_SEND}'
-_BREAKER = 'breaker = { minimum = 3, longest = "20s" }\n'
-_SMS = PROVIDERS["sms"].replace("takes_idempotency_key = true\n", _BREAKER)
-_DEDICATED = _SMS.replace('"texts"', f'"{DEDICATED_SMS}"') + 'applications = ["bank"]\n'
-_WHATSAPP = f"""[[providers]]
-name = "{WHATSAPP}"
-type = "profile"
-profile = "whatsapp-cloud"
-values = {{ phone_number_id = "1", language = "en" }}
-sandbox = "${{NOTIFY_SANDBOX_HTTP}}"
-{_BREAKER}"""
-_FILES = {
-    "categories.toml": CATEGORIES,
-    "channels/sms.toml": _CHANNEL + _SMS + _SMS.replace('"texts"', '"standby"'),
-    "channels/email.toml": _CHANNEL + PROVIDERS["email"] + _BREAKER,
-    "channels/webhook.toml": _CHANNEL + PROVIDERS["webhook"],
-    "channels/inbox.toml": _SEND,
-    "channels/person.toml": _SEND,
-    "secrets/callback": CALLBACK_SECRET,
-    "callbacks.toml": "".join(
-        f"""[{name}]
-url = "${{NOTIFY_SANDBOX_HTTP}}{callback_path(name)}"
-secret_file = "callback"
-events = ["sent", "delivered", "undelivered", "failed", "unknown", "reached", "missed"]
-"""
-        for name in LETTERS
-    ),
-}
+from tests.support.workflows.endpoints_site import KEY
 
 
 class Site(ExitStack):
@@ -75,10 +43,11 @@ class Site(ExitStack):
         port = unused.getsockname()[1]
         self.http_url, self.config = f"http://127.0.0.1:{port}", directory / "config"
         main = f"[broker]\nretry_delays = {[*self.retry_delays]}\n[redis]\nreplicas = 0\n"
-        for name, text in (_FILES | {"notify.toml": main}).items():
-            (self.config / name).parent.mkdir(parents=True, exist_ok=True)
-            (self.config / name).write_text(text)
-        environ = links_environ(directory) | {
+        self._write(COMMON_FILES | {"notify.toml": main})
+        links, self._settings = links_environ(directory), {}
+        self._environ = links | {
+            "NOTIFY_RECEIPTS_URL": f"{self.http_url}/receipts",
+            "NOTIFY_RECEIPTS_SECRET_FILE": links["NOTIFY_LINKS_SECRET_FILE"],
             "NOTIFY_CONFIG": str(self.config),
             "NOTIFY_REDIS_URL": f"redis://127.0.0.1:{redis_port}/0",
             "NOTIFY_REDIS_TIMEOUT": "60s",
@@ -90,14 +59,7 @@ class Site(ExitStack):
             "NOTIFY_SANDBOX_SMTP_PORT": str(port),
             "NOTIFY_WEBHOOK_ALLOW": "127.0.0.0/8",
         }
-        self.settings = load_settings(environ=environ)
-        (optional := self.config / "channels/whatsapp.toml").write_text(_CHANNEL + _WHATSAPP)
-        self.with_whatsapp = load_settings(environ=environ)
-        assert not self.with_whatsapp.problems, self.with_whatsapp.problems
-        optional.unlink()
-        (self.config / "channels/sms.toml").write_text(_FILES["channels/sms.toml"] + _DEDICATED)
-        self.with_purposes = load_settings(environ=environ)
-        assert not self.with_purposes.problems, self.with_purposes.problems
+        self.settings = self.settings_for(Setup())
         self.clock, self.archiver_metrics = Clock(), ArchiverMetrics()
         self.redis = self.enter_context(redis.Redis("127.0.0.1", redis_port, socket_timeout=60))
         self._database = self.enter_context(Stores(self.settings)).database
@@ -108,8 +70,15 @@ class Site(ExitStack):
         for target, value in (self._calls() | self._threads() | self._shortcuts()).items():
             self.enter_context(patch(target, value))
 
+    def settings_for(self, setup):
+        if setup not in self._settings:
+            self._write(setup.files())
+            settings = self._settings[setup] = load_settings(environ=self._environ)
+            assert not settings.problems, settings.problems
+        return self._settings[setup]
+
     def open_stores(self):
-        stores = Stores(self.with_whatsapp if self.world.has_whatsapp else self.settings)
+        stores = Stores(self.world.settings)
         stores.database = self._database
         return stores
 
@@ -117,12 +86,17 @@ class Site(ExitStack):
     def new_world(self, seed):
         """Empties the stores, and resets time and randomness."""
         self.clock.set(START)
-        random.seed(seed)
         self._empty.backup(self._archive)
         shutil.rmtree(self.config / "templates", ignore_errors=True)
         self.world = self.world_class(self, seed)
+        random.seed(seed)
         with closing(self.world):
             yield self.world
+
+    def _write(self, files):
+        for name, text in files.items():
+            (path := self.config / name).parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text) if text else path.unlink(missing_ok=True)
 
     def _calls(self):
         """The seams at which a process calls a server."""

@@ -83,6 +83,6 @@ def _check_fallback(first, second, world):
         model.expect(has_waited, "its step began too early", second.id)
     _check_in_time(second, max(_beginning(first, observer)[1] + WAIT, sent[0].ended_at), world)
     if receipt is ReceiptState.DELIVERED and not is_denied:
-        known_at = max(observer.receipt_times[first.id, 1], sent[0].ended_at)
-        is_applied = any(known_at < start and end < earliest for start, end in observer.idle_rounds)
+        known_at = max(observer.receipts[first.id, 1][0].at, sent[0].ended_at)
+        is_applied = observer.applied_at(known_at) < earliest
         model.expect(not is_applied, "its step began after the person was reached", second.id)

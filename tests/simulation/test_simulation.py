@@ -23,6 +23,7 @@ MOST_EXCUSED = {
     "in doubt": 0.07,
     "resent after a loss": 0.03,
     "expired": 0.025,
+    "out of retries": 0.015,
     "poison": 0.015,
     "lost with Redis": 0.01,
 }
@@ -60,7 +61,13 @@ def test_what_has_no_excuse_arrives():
 def test_that_holds_for_every_kind_under_every_fault():
     output = simulate("20-199")
     assert counted("kinds", output) == {*Kind}
-    assert counted("faults", output) == {*FAULTS, "provider outage", "broken provider"}
+    assert counted("faults", output) == {
+        *FAULTS,
+        "provider outage",
+        "broken provider",
+        "provider that loses messages",
+        "loss during a send",
+    }
     assert counted("traffic", output) == {
         "replayed",
         "of urgent runs",
@@ -76,6 +83,9 @@ def test_that_holds_for_every_kind_under_every_fault():
         "a cancellation finds its id",
         "a replay sends it",
         "a replay leaves it out",
+        "a repeat goes to the same provider",
+        "every provider is asked before an urgent message ends",
+        "an urgent message avoids a provider that loses them",
     }
     assert_that_excuses_are_rare(output)
 

@@ -1,5 +1,6 @@
 """A history whose steps fall between the calls of running processes."""
 
+import math
 from collections import Counter
 from datetime import timedelta
 from types import SimpleNamespace
@@ -7,18 +8,17 @@ from types import SimpleNamespace
 from starlette.datastructures import QueryParams
 
 from notify import Client, Notification, People, Schedules
-from notify.broker.topology import DEAD, RECEIPTS, direct_to_queue
+from notify.broker.topology import DEAD, direct_to_queue
 from notify.core.channels import has_phone_numbers
 from notify.core.message import encode
-from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
-from notify.core.replies import Reply, encode_reply
 from notify.operations.heartbeat import heartbeat
 from notify.testing.sandbox import Answer
 from notify.web.api.problems import ProblemError
 from notify.web.api.tracking import cancel_labelled, cancel_notification
+from tests.simulation.carriers import DELIVERED, FAILURES, UNDELIVERED, Carriers
 from tests.simulation.history import ENDPOINTS, KINDS_OF_WORKFLOW, History
 from tests.simulation.model import ModelPerson, Target, application_of
-from tests.simulation.routes import DEDICATED_SMS, SHARED_SMS, WHATSAPP
+from tests.simulation.routes import DEDICATED_SMS, SHARED_SMS, WHATSAPP, numbers_on
 from tests.simulation.steps import WAIT
 
 _OUTAGES = [
@@ -63,8 +63,7 @@ CHANGES = {
     "replay_deliberately": 1,
     "resend": 0.5,
 }
-# This share of the seeds has no directory, and takes only these steps. Their faults all hit sends.
-_PLAIN_SHARE = 0.5
+# A seed without a directory takes only these steps. Its faults all hit sends.
 _PLAIN_STEPS = {
     *("send_plain", "repeat", "receipt", "refuse", "refuse_as_if_for_all", "wait"),
     *("fail_provider", "fail_redis", "cancel", "cancel_label", "replay", "replay_deliberately"),
@@ -78,12 +77,21 @@ AFTERWARDS = {"receipt": 1, "cancel": 1, "withdraw": 1, "resend": 0.5, "repeat":
 class SimulatedHistory(History):
     """No fault hits a step itself, and Redis never loses what a step has changed."""
 
-    collision_share, population = 0, 2
+    collision_share, population, kinds = 0, 2, KINDS_OF_WORKFLOW
+    plain_share, urgent_share, callback_share, bank_shares = 0.45, 0.25, 0.3, (0, 0, 0.5)
+    sleep_share = 0.3
+    """The share of urgent runs before which somebody's quiet hours begin or end."""
+    emails = 2
+    """The weight of email among plain messages, against 3 for phones."""
+    deadlines, deadline_share = (120,), 0.1
+    """The seconds that a plain message may last, and the share of normal ones with a deadline."""
 
     def __init__(self, world, seed, operations):
         self.world, self.stores, self.operations = world, world.site.open_stores(), operations
         self._other_tenant, self._seen = None, 0
-        self._bank_share = 0.5 if world.has_purposes else world.random.choice([0, 0, 0.5])
+        self._bank_share = (
+            0.5 if world.setup.has_purposes else world.random.choice(self.bank_shares)
+        )
         self._client = Client(world.settings, publisher=world.broker)
         self._published, self._numbers = [], iter(range(1000, 10000))
         people = People.on(self.stores, by="test")
@@ -95,12 +103,14 @@ class SimulatedHistory(History):
             client=lambda: self._client,
         )
         self.stores.ledger.mark()
-        kinds = world.random.sample(KINDS_OF_WORKFLOW, world.random.choice([1, 1, 1, 2]))
-        self.is_plain = world.random.random() < _PLAIN_SHARE
-        self._phones = ["sms", "whatsapp", "whatsapp"] if world.has_whatsapp else ["sms"] * 3
-        if world.has_whatsapp:
+        kinds = world.random.sample(self.kinds, world.random.choice([1, 1, 1, 2]))
+        self.is_plain = world.random.random() < self.plain_share
+        self._phones = ["sms"] * 3
+        if world.setup.has_whatsapp:
+            self._phones = ["sms", "whatsapp", "whatsapp"]
             self.every_step, kinds = _WHATSAPP_FIRST, dict.fromkeys(["plain-steps", *kinds[1:]])
         super().__init__(notify, seed, world.model, () if self.is_plain else kinds)
+        self.carriers = Carriers(world, self.stores, self.random)
 
     def close(self):
         self.stores.close()
@@ -108,7 +118,12 @@ class SimulatedHistory(History):
 
     def play(self):
         """Takes random steps, and returns when nothing is left to do."""
-        dice, scheduler = self.random, self.world.scheduler
+        self.world.start()
+        self._act()
+        self.world.scheduler.run()
+
+    def _act(self):
+        dice = self.random
         others = {k: v * dice.choice([0.1, 1, 3]) for k, v in (EVENTS | CHANGES).items()}
         (size,) = dice.choices([*_SIZES], _SIZES.values())
         first, *steps = self._draw(REQUESTS, size) + self._draw(others, 3 * size)
@@ -119,15 +134,17 @@ class SimulatedHistory(History):
         if dice.random() < _REFUSING_SHARE:
             steps.insert(steps.index(first) + 1, dice.choice(["cancel", "cancel", "replay"]))
             steps.insert(0, "refuse_everybody")
-        self.world.start()
         for step in steps:
             self._take(step)
-            scheduler.run(steps=dice.choice([0, 5, 15, 40, 100]), seconds=dice.choice([0.1, 2, 30]))
-            self._report_deliveries()
-        scheduler.run(until=self._report_deliveries)
+            self._go_on()
+        self.world.scheduler.run(until=self._report_deliveries)
         for step in self._draw(AFTERWARDS, size):
             self._take(step)
-        scheduler.run()
+
+    def _go_on(self):
+        steps, seconds = self.random.choice([0, 5, 15, 40, 100]), self.random.choice([0.1, 2, 30])
+        self.world.scheduler.run(steps=steps, seconds=seconds)
+        self._report_deliveries()
 
     def arrived(self):
         """Counts the arrivals of the rarer kinds of traffic."""
@@ -194,14 +211,18 @@ class SimulatedHistory(History):
             world.wake_archiver(at_once=True)
             world.scheduler.run(seconds=5, until=lambda: not letters)
 
-    def send_plain(self):
+    def send_plain(self, person=None, is_urgent=None):
         id, values, fields = self._request()
-        fields["tenant"], person = None, self._person()
-        channel = self.random.choice([*self._phones, "email", "email"])
+        fields["tenant"], person, dice = None, person or self._person(), self.random
+        channel = dice.choice(self._phones + ["email"] * self.emails)
         address = getattr(person, channel) or getattr(self._addresses(), channel)
         more = {"subject": "Hello"} if channel == "email" else {}
-        if self.random.random() < 0.3:
-            fields |= {"priority": "urgent", "expires_at": self.queues.now() + timedelta(minutes=2)}
+        if dice.random() < self.urgent_share if is_urgent is None else is_urgent:
+            fields["priority"] = "urgent"
+        if dice.random() < (0.85 if "priority" in fields else self.deadline_share):
+            lasts = timedelta(seconds=dice.choice(self.deadlines))
+            fields["expires_at"] = self.queues.now() + lasts
+            self._note("that expires in", lasts)
         self.model.targets[id] = Target(id, id, path=address)
         self._note("that is a plain", channel, "to", address, fields.get("priority", ""))
         body = f"#{values['code']}"
@@ -222,57 +243,24 @@ class SimulatedHistory(History):
         self.queues.publish(*direct_to_queue(encode(envelope, now=now)))
 
     def receipt(self, id=None):
-        """A provider reports on a message that it has accepted, perhaps again.
+        """A provider reports on a message that it has accepted, perhaps again."""
+        if ids := self._phone_arrivals():
+            sent = self.carriers.last_send(id or self.random.choice(ids[-3:]))
+            (state,) = self.random.choices([DELIVERED, UNDELIVERED], [3, 2])
+            self.carriers.report(sent, state, self.random.choice([*FAILURES]))
 
-        WhatsApp may contradict itself, and the message has then arrived.
-        """
-        deliveries = self.world.observer.deliveries
-        if ids := [each.id for each in self.model.arrivals if has_phone_numbers(each.channel)]:
-            id, now = id or self.random.choice(ids[-3:]), self.queues.now()
-            sent = [each for each in deliveries[id] if each.status == 200][-1]
-            state = self.random.choices([ReceiptState.DELIVERED, ReceiptState.UNDELIVERED], [3, 2])[
-                0
-            ]
-            generation, channel = sent.generation, sent.notification.channel
-            reported = self.model.receipts.setdefault(id, {})
-            if channel == "whatsapp" and state is ReceiptState.DELIVERED:
-                reported[generation] = state
-            final = reported.setdefault(generation, state)
-            state = state if channel == "whatsapp" else final
-            if final is ReceiptState.UNDELIVERED:
-                self.model.denied.add((id, generation))
-            self._note("a receipt says", id, state)
-            receipt = DeliveryReceipt(
-                channel=channel,
-                provider=sent.provider,
-                state=state,
-                at=now,
-                received_at=now,
-                id=id,
-                generation=generation,
-            )
-            self.queues.publish(RECEIPTS, encode_receipt(receipt))
-            self.world.observer.receipt_times.setdefault((id, generation), self.world.now)
-            self.world.wake_archiver(at_once=self.random.random() < 0.7)
+    def _phone_arrivals(self):
+        return [each.id for each in self.model.arrivals if has_phone_numbers(each.channel)]
 
     def reply(self):
-        """Somebody replies STOP, or START after a STOP. The API applies that, and publishes it."""
-        channel = self.random.choice(self._phones) if self.world.has_whatsapp else "sms"
-        if number := getattr(self._person(), channel):
-            self.model.stopped ^= {(channel, number)}
-            is_stop = (channel, number) in self.model.stopped
-            reply = Reply(
-                channel=channel,
-                provider="texts" if channel == "sms" else WHATSAPP,
-                sender=number,
-                keyword="STOP" if is_stop else "START",
-                stop=is_stop,
-                at=self.queues.now(),
-                identity=str(self.model.tick()),
-            )
-            self._note(number, "replies", reply.keyword, "by", channel)
-            self.stores.suppressions.apply_reply(reply)
-            self.queues.publish(RECEIPTS, encode_reply(reply))
+        """Somebody replies STOP, or mostly START after a STOP. Some replies arrive late."""
+        dice, channel = self.random, self.random.choice(self._phones)
+        if sender := getattr(self._person(), channel):
+            numbers = numbers_on(channel, self.world.setup)
+            to = dice.choice([*numbers, numbers[-1]])
+            is_stop = dice.random() < (0.25 if self.model.consent.stops(channel, sender) else 0.85)
+            age = dice.choice([0, 0, 0, 0, 100, 200])
+            self.carriers.reply(channel, sender, to, is_stop=is_stop, age=age)
 
     def switch_tenant(self):
         """Later steps concern the other of two tenants, whose endpoints have the same ids."""
@@ -289,7 +277,9 @@ class SimulatedHistory(History):
 
     def refuse_everybody(self):
         """Each address is refused once for good, or for its first few attempts."""
-        statuses = self.random.choice([[400], [400], [500] * 2, [403] * 4])
+        self._refuse_everybody(self.random.choice([[400], [400], [500] * 2, [403] * 4]))
+
+    def _refuse_everybody(self, statuses):
         for person in self.people:
             for recipient in (person.sms, person.email):
                 self.site.sandbox.script(recipient, *(Answer(status=each) for each in statuses))
@@ -298,10 +288,15 @@ class SimulatedHistory(History):
     def break_provider(self):
         """One of the two providers that stand by for each other never works again."""
         name = self.random.choices(SHARED_SMS, [4, 1])[0]
-        status = self.random.choice([None, 402, 403, 500])
-        self.world.gateways.break_for_good(name, status)
-        self.world.faults["broken provider"] += 1
-        self._note("FAULT:", name, "is broken for good, with", status or "no connection")
+        self._break_provider(name, self.random.choice([None, 402, 403, 500]))
+
+    def _break_provider(self, name, status, seconds=None):
+        if self.world.setup.has_keys and self.world.setup.retries == "endless":
+            seconds = seconds or 200  # A message that is pinned to it would be retried for a day.
+        self.world.gateways.break_down(name, status, seconds or math.inf)
+        self.world.faults["provider outage" if seconds else "broken provider"] += 1
+        span = f"for {seconds} s" if seconds else "for good"
+        self._note("FAULT:", name, f"is broken {span}, with", status or "no connection")
 
     def refuse_as_if_for_all(self):
         """A provider refuses one recipient's messages, with a code that may blame the account."""
@@ -316,15 +311,10 @@ class SimulatedHistory(History):
         self._note("refusing", path, 410)
 
     def fail_provider(self):
-        world = self.world
-        providers = self.random.choice(_OUTAGES + [[WHATSAPP]] * world.has_whatsapp)
+        chats = [WHATSAPP, WHATSAPP[:1]] * self.world.setup.has_whatsapp
         seconds = self.random.choice([10, 10, 40, 150])
-        for name in providers:
-            down_until = world.gateways.down_until
-            down_until[name] = max(down_until[name], world.now + seconds)
-            world.observer.note_absence(name, seconds)
-        world.faults["provider outage"] += 1
-        self._note("FAULT:", " and ".join(providers), f"down for {seconds} s")
+        for name in self.random.choice(_OUTAGES + chats):
+            self._break_provider(name, None, seconds)
 
     def fail_redis(self):
         """Requests arrive in Redis's last moments, and while it is down."""
@@ -352,7 +342,7 @@ class SimulatedHistory(History):
         if self.is_plain:
             return ModelPerson(id, **vars(self._addresses()))
         person = super()._create_person(id)
-        if self.world.has_whatsapp and self.random.random() < 0.85:
+        if self.world.setup.has_whatsapp and self.random.random() < 0.85:
             person.whatsapp = person.sms
             self.site.people.update(id, whatsapp=person.whatsapp)
         return person
@@ -368,12 +358,12 @@ class SimulatedHistory(History):
 
     def _request(self, workflow=None):
         id, values, fields = super()._request(workflow)
-        if self.random.random() < 0.3:
+        if self.random.random() < self.callback_share:
             fields["callback"] = application_of(id)
-        if workflow and self.random.random() < 0.15:
+        if workflow and self.random.random() < self.urgent_share:
             fields["priority"] = "urgent"
             self._note("that is urgent")
-            if self.random.random() < 0.4 and self._can_change():
+            if self.random.random() < self.sleep_share and self._can_change():
                 self._take("sleep")
         return id, values, fields
 

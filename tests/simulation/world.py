@@ -3,6 +3,8 @@
 import random
 from collections import Counter
 
+from notify.core.channels import has_phone_numbers
+from tests.simulation.aims import FAILING, aim_of
 from tests.simulation.clock import START
 from tests.simulation.model import Model
 from tests.simulation.observer import Observer
@@ -18,26 +20,22 @@ _MISSED_HEARTBEATS = 20
 class World:
     """Each seed has its own mix of faults, so that rare ones also occur together."""
 
-    purposes_share, whatsapp_share = 0.2, 0.2
-
-    def __init__(self, site, seed, model=None):
+    def __init__(self, site, seed, model=None, aim=None):
         self.random = dice = random.Random(f"world {seed}")
-        # A provider that works for others keeps the queues from pausing, so most seeds have none.
-        self.has_purposes = dice.random() < self.purposes_share
-        self.site, self.settings = site, site.with_purposes if self.has_purposes else site.settings
-        draw = random.Random(f"whatsapp {seed}").random()
-        self.has_whatsapp = not self.has_purposes and draw < self.whatsapp_share
-        self.settings = site.with_whatsapp if self.has_whatsapp else self.settings
+        self.aim = aim = aim or aim_of(seed)
+        self.setup = aim.draw_setup(random.Random(f"setup {seed}"))
+        self.site, self.settings = site, site.settings_for(self.setup)
         self.scheduler, self.model, self.log = Scheduler(site.clock, dice), model or Model(), []
-        self.observer, self.faults = Observer(self), Counter()
+        self.observer, self.faults, self.demands = Observer(self), Counter(), Counter()
         self.broker, self.gateways = Broker(self), Gateways(self, site.http_url)
         self.redis, self.sql = RedisServer(self, site.redis), SqlServer(self)
         self.processes, self._nature = [], Process("")
         self.archiver_is_due, self._archiver_timer = False, None
         self._weights = {name: each * dice.choice([0.05, 1, 1, 3]) for name, each in FAULTS.items()}
         self._fault_rate = dice.choice([0.02, 0.05, 0.1])
-        self._faults_left = dice.choice([3, 8, 16])
+        self._faults_left = dice.choice(aim.faults)
         self._archiver_lag = dice.choice([1, 30, 600, 600, 600])
+        self.has_prompt_archiver, self.ambushes = aim is FAILING, False
 
     @property
     def now(self):
@@ -56,6 +54,11 @@ class World:
         task = self.scheduler.task
         who = task.process.name if task else "user"
         self.log.append(f"{self.now - START:10.3f}  {who:8}  {text}")
+
+    def demand(self, what, holds, id):
+        """Checks a rule that applies only now and then, and counts how often it has applied."""
+        self.demands[what] += 1
+        self.model.expect(holds, f"it is not true that {what}", id)
 
     def later(self, seconds, work):
         return self.scheduler.spawn(self._nature, work, seconds)
@@ -82,7 +85,9 @@ class World:
     def is_lost(self, place):
         """Lets other tasks run, and may inject a fault. Returns whether the call must fail."""
         self.scheduler.wait(0)
-        if not (task := self.scheduler.task) or not self._faults_left:
+        if (task := self.scheduler.task) and task.delivery and self.ambushes:
+            self.ambush(task.delivery)
+        if not task or not self._faults_left:
             return False
         if self.random.random() >= self._fault_rate * self._exposure(task, place):
             return False
@@ -109,8 +114,41 @@ class World:
         self.redis.is_failing = True
         lost = self.random.choice([0, 0.01, 0.05, 1])
         down = self.random.choice([0.5, 3, 3, 30, 30, 150])
-        self.later(0, lambda: self.redis.fail(lost, down))
+
+        def fail():
+            if lost:
+                self.redis.stop_syncing()
+                self.scheduler.wait(lost)
+            self.redis.fail(down)
+
+        self.later(0, fail)
         return True
+
+    def ambush(self, delivery):
+        """Lets Redis lose the claim of a message to a phone, soon after its provider has got it.
+
+        A power failure may end that worker too, or both.
+        """
+        is_due = has_phone_numbers(delivery.notification.channel) and not delivery.claimed_at
+        if not is_due or self.redis.is_failing:
+            return
+        self.ambushes, self.redis.is_failing, dice = False, True, self.random
+        self.faults["loss during a send"] += 1
+        self.redis.stop_syncing()
+
+        def fail():
+            self.scheduler.wait(1, until=lambda: delivery.requests)
+            self.scheduler.wait(dice.choice([0, 0.002, 0.005]))
+            workers = [e for e in self.processes if isinstance(e, Worker) and not e.is_dead]
+            own = [each for each in workers if each is delivery.worker]
+            fault = dice.choice(["death", "death", "redelivery"])
+            for each in dice.choice([[], own, own, workers, workers]):
+                self.note(f"FAULT: {fault} of {each.name}")
+                each.troubles.append((self.now, fault))
+                self._inject(fault, each)
+            self.redis.fail(dice.choice([0.5, 3, 30]))
+
+        self.later(0, fail)
 
     def end(self, process):
         """Ends a process, and starts another as systemd would."""

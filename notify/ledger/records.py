@@ -12,7 +12,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.status import Progress
 from notify.core.stored_values import from_known_fields
-from notify.core.times import instant_from_ms
+from notify.core.times import EPOCH, instant_from_ms
 from notify.ledger.partitions import Partitions
 from notify.ledger.scripts import CLOSED, SUMMARIES, RecordField
 from notify.redis_client.commands import Command
@@ -128,9 +128,11 @@ class LedgerEntry:
     def progress(self) -> Progress:
         """The record in the terms from which a status is derived."""
         reason = self.step.reason if self.step and self.step.do == "dead" else ""
+        is_replayed = self.state == "waiting" and self.step is None  # its generation is new
+        is_released = self.state == "sending" and self.lease_until == EPOCH  # nothing was sent
         if self.state in ("dead", "unknown"):
             state = State.FAILED
-        elif self.state == "waiting" and self.step is None:  # a replay has opened the generation
+        elif is_replayed or is_released:
             state = State.QUEUED
         else:
             state = State(self.state)

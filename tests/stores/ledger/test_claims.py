@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from notify.core.record import State
 from notify.ledger import (
     Busy,
     Claim,
@@ -19,6 +20,7 @@ from notify.ledger import (
     Stale,
     Unpublished,
 )
+from notify.operations.cancelling.by_id import is_stopped
 from tests.support.deployment import ROOT
 from tests.support.redis.ledger_driver import (
     DEAD,
@@ -179,6 +181,15 @@ def test_a_claim_that_was_given_back_is_anyones_and_no_attempt(driver: LedgerDri
     driver.ledger.release(ID, claim)
     assert isinstance(driver.claim(1, 2, "third"), Busy)
     assert not driver.record(claim, "sent")
+
+
+def test_a_cancellation_stops_a_message_whose_claim_was_given_back(driver: LedgerDriver) -> None:
+    claim = driver.claimed(1, 1)
+    assert not is_stopped(driver.ledger.record(ID))
+    driver.ledger.release(ID, claim)
+    entry = driver.ledger.record(ID)
+    assert entry and entry.progress.state is State.QUEUED
+    assert is_stopped(entry)
 
 
 def test_a_claim_goes_on_to_the_next_provider(driver: LedgerDriver) -> None:

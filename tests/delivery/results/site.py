@@ -1,7 +1,7 @@
 """A site with the shipped settings on a simulated clock: real pipelines, limits, archive, metrics.
 
-RabbitMQ is a list for each queue. The urgent and the normal worker are greenlets, and each sends
-one message at a time. Time passes only while all of them wait.
+RabbitMQ is a list for each queue. Each delivery of the urgent and the normal worker is a greenlet.
+Time passes only while all of them wait.
 """
 
 import heapq
@@ -50,6 +50,14 @@ profile = "twilio"
 values = {{ account = "AC0123", sender = "+4915112345678", api = "https://{name}.example" }}
 secrets = {{ auth_token_file = "secret" }}
 """,
+    "whatsapp": """
+[[providers]]
+name = "{name}"
+type = "profile"
+profile = "twilio-whatsapp"
+values = {{ account = "AC0123", sender = "+4915112345678", api = "https://{name}.example" }}
+secrets = {{ auth_token_file = "secret" }}
+""",
     "email": """
 [[providers]]
 name = "{name}"
@@ -63,34 +71,79 @@ _IN_RULES = set(re.findall(r"notify_\w+", RULES.read_text(encoding="utf-8")))
 _IDLE_REPORTS = 10
 
 
-class Site:
-    """``providers`` has further lines for each provider's table, and ``senders`` for that table."""
+class _Lock:
+    """A lock whose callers wait on the simulated clock."""
 
-    def __init__(self, directory, redis_url, stack, monkeypatch, channel, providers, senders):
+    def __init__(self, site):
+        self._site, self._is_held, self._waiting = site, False, deque()
+
+    def acquire(self, timeout):
+        if self._is_held and timeout:
+            caller = getcurrent(), object()
+            self._waiting.append(caller)
+            self._site.at(timeout, self._give_up, caller)
+            return getcurrent().parent.switch()
+        was_free, self._is_held = not self._is_held, True
+        return was_free
+
+    def _give_up(self, caller):
+        if caller in self._waiting:
+            self._waiting.remove(caller)
+            caller[0].switch(False)
+
+    def release(self):
+        self._is_held = bool(self._waiting)
+        if self._waiting:
+            self._site.at(0, self._waiting.popleft()[0].switch, True)
+
+
+class Site:
+    """``providers`` has further lines for each provider's table, and ``senders`` for that table.
+
+    A worker sends one message at a time, unless it is ``concurrent`` as in the shipped settings.
+    The channel has second tries only with ``second_try``. While ``api_is_down``, receipts are lost,
+    and while ``archiver_is_down``, they wait.
+    """
+
+    def __init__(
+        self,
+        directory,
+        redis_url,
+        stack,
+        monkeypatch,
+        channel,
+        providers,
+        *,
+        senders="",
+        concurrent=False,
+        second_try=False,
+    ):
         self.channel, self.directory = channel, directory
+        self._concurrent, self.api_is_down, self.archiver_is_down = concurrent, False, False
         self.elapsed, self._start = 0.0, time.time()
         self._events, self._order, self._busy_until = [], itertools.count(), 0.0
         self.submitted, self.vendors, self._scrapes = {}, Vendors(self), []
         self.submitted_at, self._receipts = {}, []
-        self._configure(redis_url, providers, senders)
+        self._configure(redis_url, providers, senders, second_try)
         self._patch(monkeypatch)
         self.stores = stack.enter_context(Stores(self.settings))
-        self._results = ReceiptResults(self.stores.database, self.stores.limits)
-        self._results.step()
+        self.restart_archiver()
         self._workers = {name: self._worker(name, stack) for name in ("urgent", "normal")}
         self.at(1, self._each_second)
         self.at(0, self._scrape)
 
-    def _configure(self, redis_url, providers, senders):
+    def _configure(self, redis_url, providers, senders, second_try):
         config = self.directory / "config"
         (config / "channels").mkdir(parents=True)
         (config / "secrets").mkdir()
         (config / "secrets/secret").write_text(uuid4().hex)
         shutil.copy(ROOT / "config/notify.toml", config)
-        shipped = (ROOT / f"config/channels/{self.channel}.toml").read_text()
+        shipped = next((ROOT / "config/channels").rglob(f"{self.channel}.toml")).read_text()
+        shipped = re.sub(r"\n\[second_try\].*\n(\w.*\n)*", "\n", shipped)
         shipped = shipped.replace("\n[senders]\n", f"\n[senders]\n{senders}\n")
         tables = (_PROVIDERS[self.channel].format(name=n) + more for n, more in providers.items())
         own = shipped.partition("\n[[providers]]")[0] + "\n".join(tables)
+        own += '\n[second_try]\nwithin = "5m"\n' * second_try
         (config / f"channels/{self.channel}.toml").write_text(own)
         self.environ = {
             "NOTIFY_CONFIG": str(config),
@@ -120,6 +173,10 @@ class Site:
         monkeypatch.setattr(MailProvider, "send", send_email)
         monkeypatch.setattr(SITE_CLOCK, "now", self.now)
         for target, value in {
+            "notify.delivery.pipeline.time": SimpleNamespace(
+                monotonic=lambda: time.monotonic() + self.elapsed
+            ),
+            "notify.delivery.providers.Lock": partial(_Lock, self),
             "notify.providers.http.client.HttpClient.send": staticmethod(self.vendors.send_sms),
             "notify.stores.stores.Publisher": lambda *_: self,
             "notify.stores.stores.Limits": partial(Limits, clock=lambda: self.now().timestamp()),
@@ -131,7 +188,8 @@ class Site:
     def _worker(self, priority, stack):
         factory = PipelineFactory(self.settings, self.sleep)
         stack.callback(factory.close)
-        pipeline = factory.pipeline(self.channel, 2)
+        shipped = getattr(self.settings.channel(self.channel).queues, priority).concurrency
+        pipeline = factory.pipeline(self.channel, shipped if self._concurrent else 2)
         pipeline.draw = pipeline.providers._draw = random.Random(priority).random
         health = pipeline.providers.health
         pipeline.providers._clock = health._clock = lambda: self.elapsed
@@ -143,7 +201,8 @@ class Site:
             pipelines=SimpleNamespace(held=lambda: 0),
             pause=SimpleNamespace(reason=""),
             queue=deque(),
-            is_working=False,
+            idle=shipped if self._concurrent else 1,
+            sending=0,
         )
         register_gauges(factory.metrics, [worker])
         return worker
@@ -174,23 +233,35 @@ class Site:
 
     def _each_second(self):
         self.at(1, self._each_second)
-        if self._receipts:
-            self.stores.records.add_receipts(self._receipts)
-            self._receipts, self._busy_until = [], self.elapsed + 1
-            while move_batch(self.stores.stream, self.stores.database) or self._results.step():
-                pass
+        if not self.archiver_is_down:
+            self._archive()
         for worker in self._workers.values():
             if worker.pause.reason and worker.queue:
                 self._wake(worker)
             if self.elapsed < self._busy_until or round(self.elapsed) % _IDLE_REPORTS == 0:
                 worker.pipeline.providers.health.report()
 
+    # The archiver.
+
+    def restart_archiver(self):
+        self._results = ReceiptResults(self.stores.database, self.stores.limits)
+        self._results.step()
+
+    def _archive(self):
+        if self._receipts:
+            self.stores.records.add_receipts(self._receipts)
+            self._receipts, self._busy_until = [], self.elapsed + 1
+        elif self.channel == "email" or round(self.elapsed) % _IDLE_REPORTS:
+            return
+        while move_batch(self.stores.stream, self.stores.database) or self._results.step():
+            pass
+
     # RabbitMQ and the workers.
 
     def submit(self, id, recipient, priority="normal", **fields):
         """Queues a notification. An urgent one is a login code, which lives for five minutes."""
         if priority == "urgent":
-            fields["expires_at"] = self.now() + timedelta(minutes=5)
+            fields.setdefault("expires_at", self.now() + timedelta(minutes=5))
         if self.channel == "email":
             fields["subject"] = "Hello"
         self.submitted[id] = Notification(
@@ -206,8 +277,8 @@ class Site:
             self._wake(worker)
 
     def _wake(self, worker):
-        if not worker.is_working:
-            worker.is_working = True
+        if worker.idle and not (worker.pause.reason and worker.sending):
+            worker.idle, worker.sending = worker.idle - 1, worker.sending + 1
             self.at(0, lambda: greenlet(self._consume).switch(worker))
 
     def _consume(self, worker):
@@ -220,13 +291,15 @@ class Site:
             if consuming is Consuming.EVERYTHING:
                 worker.pause.reason = ""
             envelope = worker.queue.popleft()
+            if worker.queue and not worker.pause.reason:
+                self._wake(worker)
             try:
                 worker.pipeline.deliver(envelope, on_trial=bool(worker.pause.reason))
             except PauseQueue as error:
                 worker.queue.append(envelope)
                 worker.pause.reason = str(error)
                 break
-        worker.is_working = False
+        worker.idle, worker.sending = worker.idle + 1, worker.sending - 1
 
     def publish(self, exchange, message):
         if exchange.startswith("notify.delay."):
@@ -240,7 +313,8 @@ class Site:
     def post_receipt(self, provider, id, event):
         spec = self.settings.channel(self.channel).providers[0].receipt_spec
         scope = ReceiptScope(self.channel, provider, id, "1")
-        self._receipts.append(read_receipt(event, spec, scope, self.now()))
+        if not self.api_is_down:
+            self._receipts.append(read_receipt(event, spec, scope, self.now()))
 
     # What operators see.
 

@@ -16,16 +16,29 @@ LATENCY = 0.05
 
 @dataclass(frozen=True)
 class Accept:
-    """The message is accepted. If its receipt has an ``error``, it does not arrive."""
+    """The message is accepted. If its receipt has an ``error``, it does not arrive.
+
+    ``receipt_after`` is None if no final receipt comes. An ``interim`` one comes at once.
+    """
 
     error: int | None = None
-    receipt_after: float = 2.0
+    receipt_after: float | None = 2.0
+    interim: bool = False
 
 
 @dataclass(frozen=True)
 class Http:
     status: int
     code: int | None = None
+    retry_after: int | None = None
+
+
+@dataclass(frozen=True)
+class Slow:
+    """The ``behavior`` takes so many seconds."""
+
+    behavior: object
+    seconds: float
 
 
 @dataclass(frozen=True)
@@ -54,11 +67,13 @@ class Vendors:
         self.requests, self.last_request = [], {}
 
     def _respond(self, provider, notification):
-        behavior = self.behave(provider, notification)
+        behavior, seconds = self.behave(provider, notification), LATENCY
+        if isinstance(behavior, Slow):
+            behavior, seconds = behavior.behavior, behavior.seconds
         arrived = isinstance(behavior, Accept) and behavior.error is None
         self.requests.append(Request(self._site.elapsed, provider, notification.id, arrived))
         self.last_request[notification.id] = self._site.elapsed
-        self._site.sleep(LATENCY)
+        self._site.sleep(seconds)
         if behavior == CLOSED_PORT:
             raise TemporaryFailure(Reason.CONNECTION_FAILED)
         if behavior == NO_RESPONSE:
@@ -72,10 +87,14 @@ class Vendors:
         behavior = self._respond(provider, self._site.submitted[id])
         if isinstance(behavior, Http):
             body = json.dumps({"code": behavior.code, "message": "No"}).encode()
-            return Response(status=behavior.status, body=body, whole=True)
+            headers = {"retry-after": str(behavior.retry_after)} if behavior.retry_after else {}
+            return Response(status=behavior.status, headers=headers, body=body, whole=True)
         status = "undelivered" if behavior.error else "delivered"
         receipt = {"MessageStatus": status, "ErrorCode": str(behavior.error or "")}
-        self._site.at(behavior.receipt_after, self._site.post_receipt, provider, id, receipt)
+        if behavior.interim:
+            self._site.at(0.3, self._site.post_receipt, provider, id, {"MessageStatus": "sent"})
+        if behavior.receipt_after is not None:
+            self._site.at(behavior.receipt_after, self._site.post_receipt, provider, id, receipt)
         body = json.dumps({"sid": f"SM{len(self.requests)}"}).encode()
         return Response(status=201, body=body, whole=True)
 

@@ -1,53 +1,131 @@
 """Tells the providers' streaks what the receipts say, so that workers can prefer what arrives.
 
-The job follows the records' changes, because a receipt may be matched long after it came. Its
-cursor is in memory: a report may be repeated, and the next receipts replace one that is missed.
+The job follows the records' changes, because a receipt may be matched long after it came. A minute
+later it reads the same changes again, and finds the records that no receipt has changed since.
+
+Only these positions are in memory: a report may be repeated, and the next messages replace one that
+is missed. Redis knows which routes report deliveries.
 """
 
-from collections import defaultdict
-from typing import Final
+from collections import defaultdict, deque
+from collections.abc import Sequence
+from functools import cache
+from typing import Any, Final, NamedTuple
 
 from notify.archive.database import Database
-from notify.archive.records.settled import read_settled
+from notify.archive.records.settled import read_settled, with_interim_receipts
 from notify.archiver.poller import Poll
 from notify.core.archive_meta import LAST_RECORD
+from notify.core.channels import has_phone_numbers
 from notify.core.record import State
 from notify.limits import Limits, ProviderAccount
-from notify.limits.evidence import evidence_of_receipt
-from notify.limits.results import Failure, Results, Success
+from notify.limits.evidence import RECEIPT_WITHIN, FailureKind, evidence_of_receipt
+from notify.limits.results import Failure, Results, Success, keys_of
 from notify.recipients.routes import Route
 
 _CHANGES_AT_ONCE: Final = 2000
+_MINUTE: Final = round(RECEIPT_WITHIN * 1e6)
+
+
+class _Review(NamedTuple):
+    """So many ``changes`` that are read again when they are ``due``."""
+
+    due: int
+    after: int
+    changes: int
 
 
 class ReceiptResults:
-    """Reports the records that receipts have settled."""
+    """Reports the records that receipts have settled, and those whose receipts are missing."""
 
     def __init__(self, archive: Database, limits: Limits) -> None:
         self._archive = archive
         self._limits = limits
         self._cursor: int | None = None
+        self._reviews: deque[_Review] = deque()
 
     def has_work(self, poll: Poll) -> bool:
         """May run beside ``step``. Without any receipt, it skips the changes that it has seen."""
         last = poll.archive.meta.get(LAST_RECORD, 0)
         if not poll.archive.has_receipts:
             self._cursor = last
-        return last != self._cursor
+        return last != self._cursor or bool(self._reviews)
 
     def step(self) -> bool:
-        """Reports a page of changes, and returns whether more follow. Raises ``Unavailable``."""
-        page = read_settled(self._archive, self._cursor, _CHANGES_AT_ONCE)
+        """Reports a page of changes, and reviews an earlier one. Returns whether more follow.
+
+        Raises ``Unavailable``.
+        """
+        after, now, reviews = self._cursor, self._limits.instant(), self._reviews
+        page = read_settled(self._archive, after, _CHANGES_AT_ONCE)
+        self._report(page.records, now, is_review=False)
+        self._cursor = page.cursor
+        if after is not None and any(each.state != State.DELIVERED for each in page.records):
+            reviews.append(_Review(now + _MINUTE, after, page.cursor - after))
+        if reviews and reviews[0].due <= now:
+            unchanged = read_settled(self._archive, reviews[0].after, reviews[0].changes).records
+            self._report(unchanged, now, is_review=True)
+            reviews.popleft()
+        return page.has_more or bool(reviews and reviews[0].due <= now)
+
+    def _report(self, records: Sequence[Any], now: int, *, is_review: bool) -> None:
         results: dict[ProviderAccount, Results] = defaultdict(Results)
-        for each in page.records:
-            own = results[ProviderAccount(channel=each.channel, provider=each.provider)]
-            route, at, seen = Route.parse(each.route), each.sent_at, each.changed_at
+        successes = cache(self._limits.successes)
+        waiting = [e.id for e in records if is_review and e.state == State.SENT and _is_urgent(e)]
+        heard_of = with_interim_receipts(self._archive, waiting)
+        for each in records:
+            if each.state == (State.DELIVERED if is_review else State.SENT):
+                continue
+            account = ProviderAccount(channel=each.channel, provider=each.provider)
+            route = Route.parse(each.route)
             if each.state == State.DELIVERED:
-                own.succeed(route, Success(at, seen), of_receipts=True)
-            elif evidence := evidence_of_receipt(each.reason):
-                code, recipient = each.code or "", each.recipient_key
-                own.fail(Failure(each.id, at, seen, seen, evidence, code, route, recipient))
+                result: Success | FailureKind | None = Success(each.sent_at, each.changed_at)
+            else:
+                last = successes(account).get(keys_of(route, True).route)
+                reports_deliveries = last is not None and not last.is_assumed
+                if each.state == State.UNDELIVERED:
+                    result = _judge_receipt(each, reports_deliveries, is_review=is_review)
+                else:
+                    has_interim = (each.id, each.generation) in heard_of
+                    result = _judge_silence(each, reports_deliveries, now, has_interim=has_interim)
+            if isinstance(result, Success):
+                results[account].succeed(route, result, of_receipts=True)
+            elif result and each.generation == 1:  # A later one has failed before.
+                results[account].fail(_failure(each, result, route))
         for account, own in results.items():
             self._limits.add_results(account, own)
-        self._cursor = page.cursor
-        return page.has_more
+
+
+def _judge_receipt(record: Any, reports_deliveries: bool, *, is_review: bool) -> FailureKind | None:
+    """Returns what an undelivered record counts as in this reading.
+
+    Where deliveries are assumed, a failure is as late as they are, unless it blames us. Otherwise
+    the few failures in a campaign's first minute would be a streak.
+    """
+    evidence = evidence_of_receipt(record.reason, urgent=_is_urgent(record))
+    is_assumed = has_phone_numbers(record.channel) and not reports_deliveries
+    is_late = is_assumed and evidence is FailureKind.UNDELIVERED
+    return evidence if is_late == is_review else None
+
+
+def _judge_silence(
+    record: Any, reports_deliveries: bool, now: int, *, has_interim: bool
+) -> Success | FailureKind | None:
+    """Returns what a record counts as that has had no final receipt for a minute.
+
+    Only an interim receipt proves that the provider's receipts could reach Notify at that time.
+    """
+    if reports_deliveries:
+        return FailureKind.MISSING if has_interim and _is_urgent(record) else None
+    is_assumed = has_phone_numbers(record.channel)
+    return Success(record.sent_at, now, is_assumed=True) if is_assumed else None
+
+
+def _is_urgent(record: Any) -> bool:
+    return bool(record.priority == "urgent")
+
+
+def _failure(record: Any, evidence: FailureKind, route: Route) -> Failure:
+    at, is_missing = record.sent_at, evidence is FailureKind.MISSING
+    seen, code = (at + _MINUTE, "") if is_missing else (record.changed_at, record.code or "")
+    return Failure(record.id, at, seen, seen, evidence, code, route, record.recipient_key)

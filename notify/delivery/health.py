@@ -207,11 +207,18 @@ class ProviderHealth:
         *,
         overdue: bool,
         retry_in: float,
+        used_up_deadline: bool = False,
     ) -> None:
-        """Adds a failed attempt to the provider's streaks, once its next step is decided."""
-        if (route := reservation.route) is None:
+        """Adds a failed attempt to the provider's streaks, once its next step is decided.
+
+        A second try adds nothing, because a standby may get only those to dead numbers.
+        """
+        if (route := reservation.route) is None or envelope.undelivered_by:
             return
         evidence, now = evidence_of(failure, overdue=overdue), self._limits.instant()
+        of_any_route = _strikes_any_route(failure, evidence)
+        if used_up_deadline and evidence is not FailureKind.RECIPIENT:
+            evidence = FailureKind.SILENCE
         failed, first_queued = envelope.notification, micros(envelope.retrying_since)
         at = reservation.at if reservation.first_attempt else max(0, min(first_queued, now))
         recipient = hash_recipient(failed.channel, failed.recipient)
@@ -220,7 +227,7 @@ class ProviderHealth:
             results = self._samples[reservation.name].results
             results.fail(
                 Failure(failed.id, at, now, due, evidence, code, route, recipient),
-                of_any_route=_strikes_any_route(failure, evidence),
+                of_any_route=of_any_route,
             )
             is_news = len(results.failures) == _MANY_FAILURES
         if is_news and evidence is not FailureKind.RECIPIENT and not self.against(route):
@@ -234,15 +241,13 @@ class ProviderHealth:
         found = ((name, each.against(route)) for name, each in self._streaks.items())
         return {name: streaks for name, streaks in found if streaks}
 
-    def take_probe(
-        self, name: str, streaks: Sequence[Streak], *, urgent: bool, is_standby: bool
-    ) -> bool:
+    def take_probe(self, name: str, streaks: Sequence[Streak], *, urgent: bool) -> bool:
         """Returns whether the caller may try a failing provider first.
 
         Raises ``LedgerUnavailable``.
         """
-        breaker = self._providers[name].breaker
-        return self._probes.take(name, streaks, breaker, urgent=urgent, is_standby=is_standby)
+        every = self._providers[name].breaker.open_for
+        return self._probes.take(name, streaks, every, urgent=urgent)
 
     def condition(self, name: str) -> ProviderCondition:
         with self._samples_lock:

@@ -13,26 +13,19 @@ def any_works(providers: Sequence[ProviderStatus], failing: Collection[str]) -> 
     return any(not each.quota_reached and each.name not in failing for each in usable)
 
 
-def set_back(
-    providers: Sequence[ProviderStatus], against: Mapping[str, Sequence[Streak]], *, probed: str
-) -> tuple[dict[str, int], set[str]]:
-    """Returns the ranks that the streaks ``against`` providers give them, and those not to use.
+def ranks_of(against: Mapping[str, Sequence[Streak]], *, probed: str) -> dict[str, int]:
+    """Returns the ranks that the streaks ``against`` providers give them; the others have 0.
 
-    The ``probed`` provider comes first. Among the failing ones, those that lose messages come last.
-    A half-open breaker keeps its place, because it has probes of its own. What is accepted but does
-    not arrive is no fallback for a provider that works.
+    The ``probed`` provider comes first. The failing ones come last, also if their breakers are half
+    open, and those that lose messages last of all.
     """
-    ranks, unused, has_choice = {probed: -1}, set(), any_works(providers, against)
-    for each in providers:
-        if each.name == probed or not (streaks := against.get(each.name)):
-            continue
-        if each.availability is not Availability.ON_TRIAL:
-            ranks[each.name] = 2 if any(streak.loses_messages for streak in streaks) else 1
-        # A wide streak that is not proven may say nothing about this destination.
-        certain = (e for e in streaks if e.is_proven or e.scope.destination is not None)
-        if has_choice and any(streak.scope.of_receipts for streak in certain):
-            unused.add(each.name)
-    return ranks, unused
+    ranks = {name: 1 + any(e.loses_messages for e in streaks) for name, streaks in against.items()}
+    return ranks | {probed: -1}
+
+
+def not_delivering(against: Mapping[str, Sequence[Streak]]) -> set[str]:
+    """Returns the providers that accept messages, which then do not arrive."""
+    return {name for name, streaks in against.items() if any(e.scope.of_receipts for e in streaks)}
 
 
 def in_order(

@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from notify.config.limits import BreakerSettings
 from notify.limits import Limits, ProviderAccount
 from notify.limits.streaks import Scope, Streak
 
@@ -15,7 +14,10 @@ _MOST_SCOPES: Final = 1000
 
 
 class Probes:
-    """Gives each failing streak one probe in a period, across all workers. Thread-safe."""
+    """Gives each failing streak one probe in a period, across all workers. Thread-safe.
+
+    If the provider's breaker is half open, that probe is also the breaker's trial.
+    """
 
     def __init__(self, channel: str, limits: Limits, clock: Callable[[], float]) -> None:
         self._channel = channel
@@ -25,28 +27,16 @@ class Probes:
         self._next: dict[tuple[str, Scope], float] = {}
         self._passed: Counter[tuple[str, Scope]] = Counter()
 
-    def take(
-        self,
-        name: str,
-        streaks: Sequence[Streak],
-        breaker: BreakerSettings,
-        *,
-        urgent: bool,
-        is_standby: bool,
-    ) -> bool:
+    def take(self, name: str, streaks: Sequence[Streak], every: float, *, urgent: bool) -> bool:
         """Returns whether the caller's notification is the probe. Raises ``LedgerUnavailable``.
 
-        ``streaks`` are those against its route at the provider ``name``, the widest first. The
-        provider ``is_standby`` if one that works comes before it. No message depends on its
-        recovery then, so it gets fewer probes, and none that could be lost.
+        ``streaks`` are those against its route at the provider ``name``, the widest first.
+        ``every`` is the period, in seconds.
         """
-        losing = [each for each in streaks if each.loses_messages]
-        may_be_lost = any(each.is_current or each.scope.of_receipts for each in losing)
-        if is_standby and (losing or (urgent and any(each.is_current for each in streaks))):
-            return False
+        may_be_lost = any(each.loses_messages for each in streaks)
         if may_be_lost and urgent:
             return False
-        key, every = (name, streaks[0].scope), breaker.longest if is_standby else breaker.open_for
+        key = name, streaks[0].scope
         with self._lock:
             if len(self._passed) > _MOST_SCOPES:
                 self._passed.clear()

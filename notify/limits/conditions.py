@@ -44,8 +44,8 @@ def has_streaks(provider: AnyProvider) -> bool:
 def streaks_of(channel: str, provider: AnyProvider, state: ProviderState) -> Streaks:
     """Returns the streaks that count.
 
-    Only a delivery ends a streak of receipts, so the provider must report deliveries. Many email
-    accounts are set up to report only bounces, so there one must have been seen.
+    Only a delivery ends a streak of receipts, so the provider must report deliveries, or one must
+    have been assumed. Many email accounts report only bounces, so there one must have been seen.
     """
     streaks, spec = state.streaks, provider.receipt_spec
     if streaks is NO_STREAKS or not has_streaks(provider):
@@ -160,6 +160,8 @@ def describe_streak(streak: Streak) -> str:
     """Describes a streak for people, in words that follow the provider's name."""
     _, sender, destination = streak.scope
     what = "were undelivered" if streak.scope.of_receipts else "have failed"
+    if streak.evidence is FailureKind.MISSING:
+        what = "got no final receipt"
     if streak.evidence is FailureKind.RECIPIENT:
         what = "were refused for their recipient or content"
     words = (

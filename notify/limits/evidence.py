@@ -22,7 +22,7 @@ class FailureKind(StrEnum):
     OUTAGE = "outage"
     """No connection, or a server error."""
     SILENCE = "silence"
-    """No response, so that the outcome is unknown."""
+    """No response, so that the outcome is unknown, or a failure that used up the deadline."""
     ACCOUNT = "account"
     """A refusal that a list attributes to our account, or a rate limit that has lasted."""
     REFUSAL = "refusal"
@@ -38,27 +38,37 @@ class FailureKind(StrEnum):
     BLAMED = "blamed"
     """A receipt that blames our account or sender."""
     UNDELIVERED = "undelivered"
-    """A receipt that blames neither us nor the recipient, or has an unlisted code."""
+    """Any other receipt that says that the message did not arrive."""
+    MISSING = "missing"
+    """An interim receipt, which no final one has followed within ``RECEIPT_WITHIN``."""
 
 
 NEEDED: Final = dict.fromkeys(FailureKind, 3) | {
     FailureKind.BLAMED: 5,
     FailureKind.UNEXPLAINED: 10,
     FailureKind.UNDELIVERED: 20,
+    FailureKind.MISSING: 20,
     FailureKind.RECIPIENT: 20,
 }
-"""How many different notifications must fail like this, without a success between them."""
-PATIENCE: Final = {FailureKind.LIMITED: 300.0, FailureKind.DEFERRED: 900.0}
+"""How many failures of this kind make a streak. ``Results.fail`` says which are different."""
+RECEIPT_WITHIN: Final = 60.0
+"""The seconds after which a message without a final receipt is judged."""
+PATIENCE: Final = {
+    FailureKind.LIMITED: 300.0,
+    FailureKind.DEFERRED: 900.0,
+    # When our API stops, the messages of its last seconds have only their interim receipts.
+    FailureKind.MISSING: 2 * RECEIPT_WITHIN,
+}
 """For how many seconds these must go on before they count. A healthy provider causes them too."""
 OVERDUE_AFTER: Final = 300.0
 """The age from which a retry that is still rate-limited or greylisted counts at once."""
-OF_RECEIPTS: Final = frozenset({FailureKind.BLAMED, FailureKind.UNDELIVERED})
+OF_RECEIPTS: Final = frozenset({FailureKind.BLAMED, FailureKind.UNDELIVERED, FailureKind.MISSING})
 OF_ANY_DESTINATION: Final = frozenset(
     {FailureKind.OUTAGE, FailureKind.SILENCE, FailureKind.ACCOUNT, FailureKind.LIMITED}
 )
 """The failures that an unusual destination does not explain."""
-LOSES_MESSAGES: Final = frozenset({FailureKind.SILENCE, FailureKind.UNEXPLAINED})
-"""The failed attempts after which no other provider gets the message."""
+LOSES_MESSAGES: Final = OF_RECEIPTS | {FailureKind.SILENCE, FailureKind.UNEXPLAINED}
+"""The failures after which no other provider gets the message in time."""
 
 
 def evidence_of(failure: DeliveryFailure, *, overdue: bool = False) -> FailureKind:
@@ -86,9 +96,13 @@ def evidence_of(failure: DeliveryFailure, *, overdue: bool = False) -> FailureKi
     return FailureKind.OUTAGE
 
 
-def evidence_of_receipt(reason: str | None) -> FailureKind | None:
-    """Classifies an ``undelivered`` receipt by its reason. None if it blames the recipient."""
-    if reason in (Reason.RECIPIENT_REFUSED, Reason.RECIPIENT_UNAVAILABLE):
+def evidence_of_receipt(reason: str | None, *, urgent: bool = False) -> FailureKind | None:
+    """Classifies an ``undelivered`` receipt by its reason.
+
+    None if it blames the recipient, unless the message was ``urgent``: a campaign may go to many
+    dead numbers, but people ask for login codes with their phones at hand.
+    """
+    if not urgent and reason in (Reason.RECIPIENT_REFUSED, Reason.RECIPIENT_UNAVAILABLE):
         return None
     blames_us = reason in (Reason.PROVIDER_DENIED, Reason.PROVIDER_REFUSED)
     return FailureKind.BLAMED if blames_us else FailureKind.UNDELIVERED

@@ -26,7 +26,7 @@ from notify.core.clock import site_now
 from notify.directory.changes import log_key
 from notify.errors import InvalidInput
 from notify.limits import scripts
-from notify.limits.results import Results
+from notify.limits.results import Results, Success, read_successes
 from notify.limits.values import (
     CapWindow,
     Denied,
@@ -433,6 +433,14 @@ class Limits:
     def add_results(self, account: ProviderAccount, results: Results) -> None:
         """Adds results to the account's streaks, for a process that makes no reports."""
         self._run(scripts.ADD_RESULTS, self._keys(account, "streaks"), *results.encode())
+
+    def successes(self, account: ProviderAccount) -> dict[str, Success]:
+        """Returns the account's latest successes by their keys, which ``keys_of`` makes."""
+        command = Command[str | None](
+            "HGET", *self._keys(account, "streaks"), "successes", read_only=True
+        )
+        self._redis.execute(command)
+        return read_successes(command.reply or "")
 
     def forgive(self, account: ProviderAccount, *, receipts: bool) -> None:
         """Closes the breaker, and ends the streaks of attempts; with ``receipts``, all streaks."""

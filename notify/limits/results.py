@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from notify.limits.evidence import OF_RECEIPTS, FailureKind
+from notify.limits.evidence import OF_ANY_DESTINATION, OF_RECEIPTS, FailureKind
 from notify.recipients.routes import Route, one_line
 
 MOST_FAILURES: Final = 200
@@ -23,14 +23,19 @@ MOST_SUCCESSES: Final = 50
 """So many routes that have succeeded are kept for each source, and as many senders."""
 LONGEST_LAG: Final = 300_000_000
 """A delivery says nothing about what was sent so many microseconds later."""
+_ASSUMED: Final = "assumed"
 _KINDS: Final = {each.value: each for each in FailureKind}
 
 
 class Success(NamedTuple):
-    """When a notification was sent, and when Notify learned that it succeeded. Microseconds."""
+    """When a notification was sent, and when Notify learned that it succeeded. Microseconds.
+
+    A delivery ``is_assumed`` on a route that has never reported one, if no receipt denies it.
+    """
 
     at: int
     seen: int
+    is_assumed: bool = False
 
 
 class Failure(NamedTuple):
@@ -84,15 +89,20 @@ class Results:
 
     def succeed(self, route: Route, success: Success, *, of_receipts: bool = False) -> None:
         if (earlier := self.successes.get((route, of_receipts))) is not None:
-            success = Success(max(earlier.at, success.at), max(earlier.seen, success.seen))
+            at, seen = max(earlier.at, success.at), max(earlier.seen, success.seen)
+            success = Success(at, seen, earlier.is_assumed and success.is_assumed)
         self.successes[route, of_receipts] = success
 
     def fail(self, failure: Failure, *, of_any_route: bool = False) -> None:
-        """Adds a failure. With ``of_any_route``, a success on any route ends it."""
+        """Adds a failure. With ``of_any_route``, a success on any route ends it.
+
+        It replaces an earlier failure of the same notification. If the destination may be the
+        cause, it replaces that of the same recipient, who may ask for a code again and again.
+        """
         keys = keys_of(failure.route, failure.evidence in OF_RECEIPTS)
-        stored = failure._replace(
-            id=_hash(failure.id), code=one_line(failure.code), recipient=failure.recipient[:3]
-        )
+        recipient = failure.recipient[:3]
+        id = failure.id if failure.evidence in OF_ANY_DESTINATION else recipient or failure.id
+        stored = failure._replace(id=_hash(id), code=one_line(failure.code), recipient=recipient)
         self.failures.append((keys.provider if of_any_route else keys.route, stored))
 
     def __add__(self, later: "Results") -> "Results":
@@ -105,7 +115,7 @@ class Results:
         """Returns the lines of the failures, and those of the successes."""
         failures = ("\t".join(map(str, (key, *each))) for key, each in self.failures)
         successes = (
-            f"{key}\t{each.at}\t{each.seen}"
+            f"{key}\t{each.at}\t{each.seen}" + f"\t{_ASSUMED}" * each.is_assumed
             for scope, each in self.successes.items()
             for key in keys_of(*scope)
         )
@@ -134,7 +144,7 @@ def read_failures(text: str) -> Iterator[tuple[str, Failure]]:
 
 def read_successes(text: str) -> dict[str, Success]:
     lines = (line.split("\t") for line in text.split("\n") if line)
-    return {key: Success(int(at), int(seen)) for key, at, seen, *_ in lines}
+    return {key: Success(int(at), int(seen), _ASSUMED in rest) for key, at, seen, *rest in lines}
 
 
 def _hash(text: str) -> str:

@@ -27,8 +27,8 @@ _SECOND: Final = 1_000_000
 _GRACE: Final = 30 * _SECOND
 _BRIEF_OUTAGE: Final = 120 * _SECOND
 _QUIET: Final = 3600 * _SECOND
-# So many refusals are needed for a page if all concern one recipient.
-_OF_ONE_RECIPIENT: Final = 10
+# So many recipients prove a streak, even if another route has succeeded later than theirs.
+_MANY_RECIPIENTS: Final = 20
 
 
 class Scope(NamedTuple):
@@ -43,9 +43,8 @@ class Scope(NamedTuple):
 class Streak:
     """A streak that is long enough to count as failing.
 
-    It ``is_proven`` if it is long enough without the failures that an unusual destination, sender
-    or recipient may have caused. It ``is_current`` while a retry waits, and for an hour after its
-    last failure.
+    It ``is_proven`` if no unusual destination or sender explains it. It ``is_current`` while a
+    retry waits, and for an hour after its last failure, unless it was a brief outage.
     """
 
     scope: Scope
@@ -58,15 +57,12 @@ class Streak:
     is_untested: bool
     """Whether it may depend on the destination, and the provider has had no success at all."""
     is_current: bool
+    loses_messages: bool
+    """Whether any of its messages was lost, or had to wait for the deadline."""
 
     @property
     def is_of_provider(self) -> bool:
         return self.scope.sender is None
-
-    @property
-    def loses_messages(self) -> bool:
-        """Whether its messages fail in such a way that no other provider gets them."""
-        return self.scope.of_receipts or self.evidence in LOSES_MESSAGES
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -145,7 +141,8 @@ def _streak(
 ) -> Streak | None:
     """Returns the streak of these failures, unless it is too short or has lapsed.
 
-    An outage of less than two minutes has passed as soon as no retry waits.
+    An outage of less than two minutes has passed as soon as no retry waits. If it has lost
+    messages, its streak stays, because nothing has shown a recovery.
     """
     counted = _without_impatient(failures)
     if not _are_enough(counted):
@@ -156,24 +153,25 @@ def _streak(
     is_brief = (
         kinds <= {FailureKind.OUTAGE, FailureKind.SILENCE} and last.seen - first < _BRIEF_OUTAGE
     )
-    if now - last.seen >= LAPSE or (is_brief and not is_awaited):
+    loses_messages = not kinds.isdisjoint(LOSES_MESSAGES)
+    if now - last.seen >= LAPSE or (is_brief and not is_awaited and not loses_messages):
         return None
-    is_current = is_awaited or now - last.seen < _QUIET
     return Streak(
         scope=scope,
         length=len({each.id for each in counted}),
         since=datetime.fromtimestamp(first / _SECOND, UTC),
         evidence=last.evidence,
         code=last.code,
-        is_proven=_are_proof([each for each in counted if _is_usual(each, succeeded)]),
+        is_proven=_are_proof(counted, succeeded),
         is_untested=keys_of(last.route, scope.of_receipts).provider not in succeeded
         and kinds.isdisjoint(OF_ANY_DESTINATION),
-        is_current=is_current,
+        is_current=is_awaited or (not is_brief and now - last.seen < _QUIET),
+        loses_messages=loses_messages,
     )
 
 
 def _without_impatient(failures: Sequence[Failure]) -> Sequence[Failure]:
-    """Leaves out the rate limits and deferrals that have not gone on for long enough."""
+    """Leaves out the kinds of failure that need patience, and have not gone on for long enough."""
     for evidence, seconds in PATIENCE.items():
         own = [each for each in failures if each.evidence is evidence]
         if own and max(e.seen for e in own) - min(e.at for e in own) < seconds * _SECOND:
@@ -186,15 +184,20 @@ def _are_enough(failures: Iterable[Failure]) -> bool:
     return sum(shares.values()) > 1 - 1e-9
 
 
-def _are_proof(failures: Sequence[Failure]) -> bool:
-    """Whether they are enough, and not just one person's requests for another login code."""
-    is_general = any(each.evidence in OF_ANY_DESTINATION for each in failures)
-    is_personal = not is_general and len({each.recipient for each in failures}) == 1
-    return len(failures) >= _OF_ONE_RECIPIENT * is_personal and _are_enough(failures)
+def _are_proof(failures: Sequence[Failure], succeeded: Mapping[str, Success]) -> bool:
+    """Whether enough failures would have struck any route, or struck that of the last success.
 
-
-def _is_usual(failure: Failure, succeeded: Mapping[str, Success]) -> bool:
-    """Whether a failure is of a route that has worked, or would have struck any route."""
-    keys = keys_of(failure.route, failure.evidence in OF_RECEIPTS)
-    is_new_provider = keys.provider not in succeeded
-    return failure.evidence in OF_ANY_DESTINATION or keys.route in succeeded or is_new_provider
+    Failures on other routes that have worked need many recipients. So do the refusals of a
+    provider that has had no success, because it may only have been renamed.
+    """
+    telling, recipients = [], set()
+    for each in failures:
+        of_receipts = each.evidence in OF_RECEIPTS
+        keys = keys_of(each.route, of_receipts)
+        own, last = succeeded.get(keys.route), succeeded.get(keys.provider)
+        is_usual = own is not None and own.at == last.at if last else of_receipts
+        if is_usual or each.evidence in OF_ANY_DESTINATION:
+            telling.append(each)
+        if own or not last:
+            recipients.add(each.recipient)
+    return _are_enough(telling) or len(recipients) >= _MANY_RECIPIENTS

@@ -290,19 +290,19 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
 
       # A provider that reports only bounces can be silent for good reasons. The offset gives the
-      # receipts for a sudden batch time to arrive.
+      # receipts for a sudden batch time to arrive. An interim receipt says nothing about delivery.
       - alert: NotifyReceiptsMissed
         expr: >-
           sum by (channel, provider) (increase(notify_attempts_total{outcome="sent"}[50m] offset 10m)) > 20
           and sum by (channel, provider) (increase(notify_receipts_total{state="delivered"}[1d])) > 0
-          unless sum by (channel, provider) (increase(notify_receipts_total[1h])) > 0
+          unless sum by (channel, provider) (increase(notify_receipts_total{state!="pending"}[1h])) > 0
         for: 5m
         labels: {severity: ticket, problem: silence}
         annotations:
-          summary: "no receipts from {{ $labels.provider }}"
+          summary: "no final receipts from {{ $labels.provider }}"
           description: >-
-            The provider accepts notifications but has sent no receipt for an hour. Either its receipts
-            are not reaching Notify, or it is not delivering.
+            The provider accepts notifications but has sent no final receipt for an hour. Either its
+            receipts are not reaching Notify, or it is not delivering.
           runbook_url: "{{ $externalURL }}/user/notify/receipts-missed.md"
 
       # The series appears with the first such receipt, which increase() alone would miss. With

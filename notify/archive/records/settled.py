@@ -1,26 +1,28 @@
-"""Reads the records that receipts have settled, in the order of their changes."""
+"""Reads the records that receipts settle, in the order of their changes."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Final, NamedTuple
 
 from sqlalchemy import Row, bindparam, select
 
-from notify.archive.database import Database
+from notify.archive.database import Database, among
 from notify.archive.records.rows import CHANGES
-from notify.archive.schema import META, NOTIFICATIONS
+from notify.archive.schema import META, NOTIFICATIONS, RECEIPTS
+from notify.core.receipts import ReceiptState
 from notify.core.record import State
 
 _COLUMNS: Final = NOTIFICATIONS.c
 _COUNTER: Final = select(META.c.value).where(CHANGES)
 # The caller filters the states, so that no planner prefers an index that begins with the state.
 _PAGE: Final = select(
-    *_COLUMNS["id", "channel", "provider", "route", "state", "reason", "code"],
-    *_COLUMNS["sent_at", "changed_at", "recipient_key"],
+    *_COLUMNS["id", "generation", "channel", "provider", "route", "state", "reason", "code"],
+    *_COLUMNS["sent_at", "changed_at", "recipient_key", "priority"],
 ).where(_COLUMNS.change.between(bindparam("first"), bindparam("last")), _COLUMNS.route.is_not(None))
+_ACCEPTED: Final = (State.SENT, State.DELIVERED, State.UNDELIVERED)
 
 
 class SettledPage(NamedTuple):
-    """Records with a route and a final receipt, and the number of the page's last change."""
+    """Accepted records with a route, and the number of the page's last change."""
 
     records: Sequence[Row[Any]]
     cursor: int
@@ -35,6 +37,19 @@ def read_settled(archive: Database, after: int | None, changes: int) -> SettledP
             return SettledPage((), counter, False)
         last = min(counter, after + changes)
         rows = connection.execute(_PAGE, {"first": after + 1, "last": last}).all()
-    final = (State.DELIVERED, State.UNDELIVERED)
-    settled = [each for each in rows if each.state in final and each.sent_at and each.provider]
-    return SettledPage(settled, last, last < counter)
+    accepted = [each for each in rows if each.state in _ACCEPTED and each.sent_at and each.provider]
+    return SettledPage(accepted, last, last < counter)
+
+
+def with_interim_receipts(archive: Database, ids: Collection[str]) -> set[tuple[str, int]]:
+    """Returns those of these ids that have an interim receipt, each with its generation.
+
+    Raises ``StoreUnavailable``.
+    """
+    if not ids:
+        return set()
+    columns = RECEIPTS.c
+    with archive.reading() as connection:
+        query = select(columns.id, columns.generation, columns.state)
+        rows = connection.execute(query.where(among(connection, columns.id, ids))).all()
+    return {(each.id, each.generation) for each in rows if each.state == ReceiptState.PENDING}

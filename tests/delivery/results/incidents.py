@@ -44,6 +44,7 @@ def _filtered_campaign(site):
     send(site), send(site, to=ABROAD)
     respond(site, FILTERED, BOTH, lambda each: each.priority == "normal")
     send(site, 70, 1, priority="normal")
+    site.run(70)
     send(site, 2)
 
 
@@ -126,7 +127,7 @@ def handsets_blamed(site):
 
 
 def handsets_blamed_rarely(site):
-    _all_fail(site, Accept(30005), 24, 240)
+    _all_fail(site, Accept(30005), 22, 135)
 
 
 def everybody_asks_again(site):

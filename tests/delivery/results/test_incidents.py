@@ -16,11 +16,11 @@ pytestmark = [pytest.mark.redis, pytest.mark.costly]
 TABLE = """
 incident                  channel   site     lost  within  main     alert
 stale_and_country         sms       standby  0     1       2-2      ticket
-stale_and_country_normal  sms       standby  0     1       2-2      ticket
-stale_and_429             sms       standby  0     15      1-7      ticket
-stale_and_429             sms       second   0     1       1-7      ticket
-stale_and_pause           sms       standby  0     1       1-1      ticket
-stale_and_deadline        sms       standby  0     1       1-1      ticket
+stale_and_country_normal  sms       standby  0     1       2-2      -
+stale_and_429             sms       standby  0     15      1-7      -
+stale_and_429             sms       second   0     1       1-7      -
+stale_and_pause           sms       standby  0     1       1-1      -
+stale_and_deadline        sms       standby  0     1       1-1      -
 one_person                sms       standby  0     1       2-2      -
 open_breaker              sms       standby  0     1       0-0      ticket
 mixed_failures            sms       standby  0     1       0-0      ticket
@@ -28,7 +28,7 @@ no_greeting               email     standby  0     31      3-3      ticket
 handsets_blamed           sms       standby  21    1       20-21    ticket
 handsets_blamed           sms       alone    45    1       45-45    page
 handsets_blamed_rarely    sms       standby  21    1       20-21    ticket
-everybody_asks_again      sms       standby  63    1       58-63    ticket
+everybody_asks_again      sms       standby  63    1       20-63    ticket
 never_delivered           sms       standby  28    1       20-28    ticket
 disabled_sender           whatsapp  standby  6     1       5-6      ticket
 silent                    sms       standby  28    1       20-28    ticket

@@ -5,11 +5,13 @@ import pytest
 
 from notify import Notification
 from notify.config import BreakerSettings
+from notify.core.message import Envelope
+from notify.core.outcomes import CannotSend, Reason
 from notify.delivery.routes import find_route
 from notify.limits import ProviderAccount
 from notify.limits.conditions import conditions_of
 from notify.limits.evidence import FailureKind
-from notify.limits.results import MOST_FAILURES, Failure, Results, Success
+from notify.limits.results import MOST_FAILURES, Failure, Results, Success, keys_of
 from notify.operations.lookup.advice import advise
 from notify.recipients.routes import Route, calling_code
 from tests.delivery.results.vendors import CLOSED_PORT, Accept, Http, Smtp
@@ -124,14 +126,23 @@ def test_a_probe_that_may_be_lost_is_one_normal_message_in_twenty(start):
     assert (send(site), flags(site)) == (["main"], (False, False))
 
 
-def test_a_provider_whose_receipts_fail_is_used_only_if_no_other_works(start):
+def test_a_normal_message_uses_a_provider_whose_receipts_fail_only_if_no_other_works(start):
     site = start(main="", standby="")
     fail(site, BLAMED)
     send(site, 5)
     site.vendors.behave = lambda name, _: BLAMED if name == "main" else CLOSED_PORT
-    assert send(site, 2, apart=0) == ["standby"] * 2
-    assert "main" in send(site, 2)
+    assert set(send(site, 2, priority="normal", apart=10)) == {"standby"}
+    assert "main" in send(site, 2, priority="normal", apart=10)
     assert flags(site) == (True, True)
+
+
+def test_a_login_code_falls_back_to_such_a_provider_from_its_first_retry(start):
+    site = start(main="", standby="")
+    fail(site, BLAMED)
+    send(site, 5)
+    site.vendors.behave = lambda name, _: BLAMED if name == "main" else CLOSED_PORT
+    assert send(site, apart=0) == ["standby"]
+    assert send(site, 0) + send(site, 0) == ["standby", "main"]
 
 
 def test_all_workers_share_one_probe_in_ten_seconds(start):
@@ -218,18 +229,20 @@ def test_a_login_code_passes_a_breaker_that_server_errors_have_opened(start, res
             20,
             "check the provider (main: at least 20 notifications in a row were undelivered",
         ),
-        (30005, 20, "check the recipient"),
+        (30005, 19, "check the recipient"),
+        (30005, 20, "check the provider"),
     ],
 )
 def test_the_advice_for_an_undelivered_sms(start, error, count, advice):
     site = start()
+    send(site)
     fail(site, Accept(error))
     send(site, count)
-    assert advice in advise(site.story("n0"), site.now()).text
+    assert advice in advise(site.story("n1"), site.now()).text
 
 
 @pytest.mark.parametrize("outage", [0, 4])
-@pytest.mark.parametrize(("trouble", "lost"), [(BLAMED, 5), (Http(504), 5)])
+@pytest.mark.parametrize(("trouble", "lost"), [(BLAMED, 5), (Http(504), 3)])
 def test_an_earlier_outage_of_both_does_not_keep_traffic_from_the_standby(
     start, outage, trouble, lost
 ):
@@ -243,22 +256,23 @@ def test_an_earlier_outage_of_both_does_not_keep_traffic_from_the_standby(
     assert send(site, 20, apart=15).count("main") == lost
 
 
-def test_a_standby_gets_a_probe_after_the_outage_that_it_shared(start):
+def test_a_standby_gets_no_probe_and_is_failing_until_it_sends(start):
     site = start(main="", standby="")
     fail(site, CLOSED_PORT, ("main", "standby"))
     send(site, 4, apart=60)
     fail(site, Accept())
     site.run(90)
-    assert (send(site), flags(site, "standby")) == (["main"], (True, False))
-    assert send(site, 3, priority="normal") == ["standby", "main", "main"]
-    assert flags(site, "standby") == (False, False)
+    assert send(site, 3, priority="normal", apart=120) == ["main"] * 3
+    assert flags(site, "standby") == (True, False)
+    fail(site, CLOSED_PORT)
+    assert (send(site), flags(site, "standby")) == (["main", "standby"], (False, False))
 
 
 def test_foreign_numbers_page_nobody_although_the_standby_has_never_sent(start):
     site = start(main="", standby="")
     send(site)
     fail(site, Http(400, 21408), ("main", "standby"))
-    send(site, 5, CHINA)
+    send(site, 25, CHINA)
     assert (flags(site), flags(site, "standby")) == ((True, False), (True, False))
     send(site, 3)
     assert flags(site) == (True, True)
@@ -291,15 +305,80 @@ def test_late_deliveries_of_old_messages_hide_no_trouble(start):
     assert send(site, 30, apart=60).count("main") <= 10
 
 
-def test_one_persons_refused_codes_page_only_when_there_are_ten(start):
+def test_one_persons_refused_codes_count_once(start):
     site = start()
     send(site)
     fail(site, REFUSED)
     for number in range(10):
-        assert flags(site) == (number >= 3, False)
         site.submit(f"again{number}", f"{HOME}9999", "urgent")
         site.run(20)
+    send(site)
+    assert flags(site) == (False, False)
+    send(site)
     assert flags(site) == (True, True)
+
+
+def test_a_route_that_did_not_succeed_last_pages_at_twenty_recipients(start):
+    site = start()
+    send(site, 1, ABROAD), send(site)
+    fail(site, REFUSED)
+    send(site, 19, ABROAD)
+    assert flags(site) == (True, False)
+    send(site, 2, ABROAD)
+    assert flags(site) == (True, True)
+
+
+def test_a_few_timeouts_at_night_page_nobody(start):
+    site = start()
+    send(site)
+    fail(site, Http(504))
+    send(site, 3)
+    site.run(60)
+    assert flags(site) == (True, False)
+
+
+def test_failed_second_tries_to_dead_numbers_are_no_streak_of_the_standby(start):
+    site = start(main="", standby="", second_try=True)
+    for number in range(5):
+        text = Notification(channel="sms", recipient=f"{HOME}{number:04}", body="Hi")
+        providers = site._workers["normal"].pipeline.providers
+        reserved = providers.reserve(text, excluded=["main"], second_try=True)
+        again = Envelope(notification=text, generation=2, undelivered_by="main")
+        failure = CannotSend(Reason.UNSUPPORTED, code="21612")
+        providers.health.record_failure(reserved, failure, again, overdue=True, retry_in=0)
+    site.run(20)
+    assert flags(site, "standby") == (False, False)
+
+
+def test_a_second_try_uses_a_provider_whose_receipts_fail(start):
+    site = start(main="", standby="", third="")
+    fail(site, BLAMED)
+    send(site, 5)
+    providers = site._workers["normal"].pipeline.providers
+    text = Notification(channel="sms", recipient=f"{HOME}9999", body="Hi")
+    assert providers.reserve(text, excluded=["standby", "third"]).name == "main"
+    tried = {"tried": ["standby", "third"], "retried": ["third"]}
+    assert providers.reserve_another(text, **tried) is None
+    assert providers.reserve_another(text, **tried, second_try=True).name == "main"
+
+
+def test_the_streaks_that_0_8_0_stored_are_read_and_ended(start):
+    site = start(main="", standby="")
+    now, keys = site.stores.limits.instant(), keys_of(Route("", "+49"), True)
+    failures = (
+        f"{keys.route}\t{number:012x}\t{now - 9}\t{now}\t{now}\tblamed\t30034\t|+49\t{number}"
+        for number in range(5)
+    )
+    stored = {
+        "failures": "\n".join(failures),
+        "successes": "\n".join(f"{key}\t{now - 99}\t{now - 90}" for key in keys),
+        "latest": now,
+    }
+    site.stores.redis.client.hset(f"{site.settings.redis.prefix}:a:sms:main:streaks", mapping=stored)
+    site.run(10)
+    assert (send(site), condition(site).fails_all) == (["standby"], True)
+    send(site, 20, priority="normal")
+    assert (send(site), flags(site)) == (["main"], (False, False))
 
 
 @pytest.mark.parametrize(("stage", "pages"), [("final dot", True), ("RCPT", False)])
@@ -328,9 +407,8 @@ def test_a_campaign_that_fails_beside_working_login_codes_is_a_ticket(start, res
 def report(site, *failures, successes=()):
     results, now = Results(), site.stores.limits.instant()
     for number, (route, kind, age) in enumerate(failures):
-        results.fail(
-            Failure(f"{now}-{number}", now - age, now, now, kind, "a\tb\nc", route, str(number))
-        )
+        id, recipient = f"{now}-{number}", f"{(number + round(site.elapsed)) % 4096:03x}"
+        results.fail(Failure(id, now - age, now, now, kind, "a\tb\nc", route, recipient))
     for route, age in successes:
         results.succeed(route, Success(now - age, now - age), of_receipts=True)
     account = ProviderAccount(channel=site.channel, provider="main")
@@ -382,7 +460,7 @@ def test_a_clock_that_is_put_back_hides_no_failure(start):
     account, now = ProviderAccount(channel="sms", provider="main"), site.stores.limits.instant()
     site.stores.limits.add_results(account, Results({(Route("", "+49"), False): Success(now, now)}))
     site.elapsed -= 7200
-    fail(site, REFUSED)
+    fail(site, Http(403, 10001))
     send(site, 3)
     assert flags(site) == (True, True)
 

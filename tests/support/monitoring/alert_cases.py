@@ -43,6 +43,7 @@ REPORTED = 'notify_receipts_total{channel="sms",provider="acme",state="delivered
 MISDIRECTED = 'notify_misdirected_receipts_total{channel="sms",provider="acme"}'
 LOST_REPLIES = 'notify_unreadable_replies_total{provider="acme",why="sender"}'
 UNLISTED = REPORTED.replace("delivered", "unlisted")
+INTERIM = REPORTED.replace("delivered", "pending")
 BOUNCED = REPORTED.replace("delivered", "undelivered")
 COMPLAINED = 'notify_complaints_total{channel="sms",provider="acme"}'
 HEARTBEAT = "notify_heartbeat_last_success_timestamp_seconds"
@@ -620,6 +621,13 @@ def _more() -> list[Case]:
             "NotifyReceiptsMissed/silence",
             "fires",
             {TAKEN: "0+5x90", REPORTED: "0+5x9 45x80"},
+            _ticket(channel="sms", provider="acme"),
+            at="90m",
+        ),
+        case(
+            "NotifyReceiptsMissed/silence",
+            "fires although interim receipts come",
+            {TAKEN: "0+5x90", INTERIM: "0+5x90", REPORTED: "0+5x9 45x80"},
             _ticket(channel="sms", provider="acme"),
             at="90m",
         ),

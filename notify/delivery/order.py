@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from notify.limits.availability import Availability, ProviderStatus
+from notify.limits.evidence import OF_RECEIPTS, FailureKind
 from notify.limits.streaks import Streak
 
 
@@ -23,9 +24,18 @@ def ranks_of(against: Mapping[str, Sequence[Streak]], *, probed: str) -> dict[st
     return ranks | {probed: -1}
 
 
-def not_delivering(against: Mapping[str, Sequence[Streak]]) -> set[str]:
-    """Returns the providers that accept messages, which then do not arrive."""
-    return {name for name, streaks in against.items() if any(e.scope.of_receipts for e in streaks)}
+def not_worth_trying(
+    against: Mapping[str, Sequence[Streak]], *, urgent: bool, first_attempt: bool, second_try: bool
+) -> set[str]:
+    """Returns the providers to leave out while another one works: those whose receipts fail.
+
+    They accept a message and lose it, so a retry is better. An urgent message takes that risk from
+    its first retry, or at once if it could get a ``second_try``, which no missing receipt causes.
+    """
+    if urgent and not first_attempt:
+        return set()
+    risky = {FailureKind.MISSING} if urgent and second_try else OF_RECEIPTS
+    return {name for name, streaks in against.items() if any(e.evidence in risky for e in streaks)}
 
 
 def in_order(

@@ -27,9 +27,12 @@ from notify.config import load_settings
 from notify.config.receipts import ReceiptScope
 from notify.core.clock import SITE_CLOCK
 from notify.core.message import Envelope, decode
+from notify.core.outcomes import Accepted
+from notify.core.second_tries import second_envelope
 from notify.delivery.health import Consuming
 from notify.delivery.results import PauseQueue
 from notify.ledger import stream
+from notify.ledger.second_tries import SecondTry
 from notify.limits import Limits
 from notify.operations.lookup.status import look_up
 from notify.providers.email.smtp import MailProvider
@@ -166,7 +169,7 @@ class Site:
             record = read(entry, fields)
             if not record.sent_at:
                 return record
-            sent_at = self._start + self.vendors.last_request[record.id]
+            sent_at = self._start + self.vendors.last_request.get(record.id, self.elapsed)
             return replace(record, sent_at=datetime.fromtimestamp(sent_at, UTC))
 
         monkeypatch.setattr(stream, "_decode", read_record)
@@ -270,6 +273,23 @@ class Site:
         self.submitted_at[id] = self.elapsed
         self._queue(Envelope(notification=self.submitted[id]))
 
+    def submit_second_try(self, notification, provider):
+        """Queues a second try, as if ``provider`` had accepted the notification and lost it."""
+        self.submitted[notification.id] = notification
+        first = Envelope(notification=notification)
+        again, ledger = second_envelope(first, provider), self.stores.ledger
+        terms = self._workers["normal"].pipeline.terms
+        ledger.record_sent(
+            notification.id,
+            ledger.claim(first, "owner", terms, redelivered=False, provider=provider),
+            content_hash=notification.content_hash,
+            acceptance=Accepted(provider=provider),
+            retention=terms.retention,
+            envelope=first,
+            second_try=SecondTry(again, self.now() + timedelta(minutes=5), 300),
+        )
+        self._queue(again)
+
     def _queue(self, envelope):
         worker = self._workers[envelope.notification.priority]
         worker.queue.append(envelope)
@@ -310,9 +330,9 @@ class Site:
     def close(self):
         pass
 
-    def post_receipt(self, provider, id, event):
+    def post_receipt(self, provider, id, event, generation="1"):
         spec = self.settings.channel(self.channel).providers[0].receipt_spec
-        scope = ReceiptScope(self.channel, provider, id, "1")
+        scope = ReceiptScope(self.channel, provider, id, generation)
         if not self.api_is_down:
             self._receipts.append(read_receipt(event, spec, scope, self.now()))
 

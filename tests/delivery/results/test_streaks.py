@@ -5,8 +5,6 @@ import pytest
 
 from notify import Notification
 from notify.config import BreakerSettings
-from notify.core.message import Envelope
-from notify.core.outcomes import CannotSend, Reason
 from notify.delivery.routes import find_route
 from notify.limits import ProviderAccount
 from notify.limits.conditions import conditions_of
@@ -337,29 +335,41 @@ def test_a_few_timeouts_at_night_page_nobody(start):
     assert flags(site) == (True, False)
 
 
-def test_failed_second_tries_to_dead_numbers_are_no_streak_of_the_standby(start):
-    site = start(main="", standby="", second_try=True)
-    for number in range(5):
+def send_second_tries(site, count, undelivered_by):
+    """Returns the providers that were asked."""
+    before = len(site.vendors.requests)
+    for _ in range(count):
+        number = len(site.submitted)
         text = Notification(channel="sms", recipient=f"{HOME}{number:04}", body="Hi")
-        providers = site._workers["normal"].pipeline.providers
-        reserved = providers.reserve(text, excluded=["main"], second_try=True)
-        again = Envelope(notification=text, generation=2, undelivered_by="main")
-        failure = CannotSend(Reason.UNSUPPORTED, code="21612")
-        providers.health.record_failure(reserved, failure, again, overdue=True, retry_in=0)
+        site.submit_second_try(text, undelivered_by)
+    site.run(4)
+    return [each.provider for each in site.vendors.requests[before:]]
+
+
+@pytest.mark.parametrize("trouble", [Http(400, 21612), BLAMED])
+def test_failed_second_tries_are_no_streak_of_the_standby(start, trouble):
+    site = start(main="", standby="", second_try=True)
+    fail(site, trouble, ["standby"])
+    assert send_second_tries(site, 6, "main") == ["standby"] * 6
     site.run(20)
     assert flags(site, "standby") == (False, False)
 
 
 def test_a_second_try_uses_a_provider_whose_receipts_fail(start):
-    site = start(main="", standby="", third="")
+    site = start(main="", standby="", third="", second_try=True)
     fail(site, BLAMED)
     send(site, 5)
-    providers = site._workers["normal"].pipeline.providers
-    text = Notification(channel="sms", recipient=f"{HOME}9999", body="Hi")
-    assert providers.reserve(text, excluded=["standby", "third"]).name == "main"
-    tried = {"tried": ["standby", "third"], "retried": ["third"]}
-    assert providers.reserve_another(text, **tried) is None
-    assert providers.reserve_another(text, **tried, second_try=True).name == "main"
+    fail(site, CLOSED_PORT, ["third"])
+    assert send_second_tries(site, 1, "standby") == ["third", "main"]
+
+
+def test_a_possible_second_try_is_no_reason_to_risk_a_silent_provider(start):
+    site = start(main="", standby="", second_try=True)
+    send(site)
+    fail(site, Accept(interim=True, receipt_after=None))
+    send(site, 30, apart=10)
+    fail(site, CLOSED_PORT, ["standby"])
+    assert send(site, apart=0) == ["standby"]
 
 
 def test_the_streaks_that_0_8_0_stored_are_read_and_ended(start):
@@ -374,7 +384,9 @@ def test_the_streaks_that_0_8_0_stored_are_read_and_ended(start):
         "successes": "\n".join(f"{key}\t{now - 99}\t{now - 90}" for key in keys),
         "latest": now,
     }
-    site.stores.redis.client.hset(f"{site.settings.redis.prefix}:a:sms:main:streaks", mapping=stored)
+    site.stores.redis.client.hset(
+        f"{site.settings.redis.prefix}:a:sms:main:streaks", mapping=stored
+    )
     site.run(10)
     assert (send(site), condition(site).fails_all) == (["standby"], True)
     send(site, 20, priority="normal")

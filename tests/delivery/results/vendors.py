@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 from urllib.parse import parse_qsl, urlsplit
 
@@ -83,7 +84,9 @@ class Vendors:
     def send_sms(self, request, deadline):
         provider = urlsplit(request.url).hostname.partition(".")[0]
         callback = dict(parse_qsl(request.body.decode()))["StatusCallback"]
-        id = dict(parse_qsl(urlsplit(callback).query))["id"]
+        query = dict(parse_qsl(urlsplit(callback).query))
+        id = query["id"]
+        post = partial(self._site.post_receipt, provider, id, generation=query["generation"])
         behavior = self._respond(provider, self._site.submitted[id])
         if isinstance(behavior, Http):
             body = json.dumps({"code": behavior.code, "message": "No"}).encode()
@@ -92,9 +95,9 @@ class Vendors:
         status = "undelivered" if behavior.error else "delivered"
         receipt = {"MessageStatus": status, "ErrorCode": str(behavior.error or "")}
         if behavior.interim:
-            self._site.at(0.3, self._site.post_receipt, provider, id, {"MessageStatus": "sent"})
+            self._site.at(0.3, post, {"MessageStatus": "sent"})
         if behavior.receipt_after is not None:
-            self._site.at(behavior.receipt_after, self._site.post_receipt, provider, id, receipt)
+            self._site.at(behavior.receipt_after, post, receipt)
         body = json.dumps({"sid": f"SM{len(self.requests)}"}).encode()
         return Response(status=201, body=body, whole=True)
 

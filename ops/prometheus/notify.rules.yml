@@ -373,7 +373,28 @@ groups:
           summary: "more than 10% of the messages through {{ $labels.provider }} are undelivered"
           description: >-
             The provider accepts messages, but reported {{ $value | printf "%.0f" }} as undelivered in
-            the last hour. They are not retried, and have no dead letters.
+            the last hour. They have no dead letters, and only some get a second try.
+          runbook_url: "{{ $externalURL }}/user/notify/delivery-rates.md"
+
+      # At least 3, and more than a fifth. Only a second try that arrived counts, since it shows that
+      # the number was reachable.
+      - alert: NotifyDeliveryRates
+        expr: >-
+          sum by (channel, provider) (
+            (notify_second_tries_total{priority="urgent",outcome="delivered"} unless last_over_time(notify_second_tries_total{priority="urgent",outcome="delivered"}[1h] offset 1h))
+            or increase(notify_second_tries_total{priority="urgent",outcome="delivered"}[1h])
+          ) >= 3
+          > sum by (channel, provider) (
+            (notify_attempts_total{priority="urgent",outcome="sent"} unless last_over_time(notify_attempts_total{priority="urgent",outcome="sent"}[1h] offset 1h))
+            or increase(notify_attempts_total{priority="urgent",outcome="sent"}[1h])
+          ) / 5
+        for: 5m
+        labels: {severity: ticket, problem: second_tries}
+        annotations:
+          summary: "many urgent messages through {{ $labels.provider }} need a second try"
+          description: >-
+            In the last hour, another provider delivered {{ $value | printf "%.0f" }} urgent messages
+            that {{ $labels.provider }} had reported as undelivered. They arrived late, and cost twice.
           runbook_url: "{{ $externalURL }}/user/notify/delivery-rates.md"
 
       # At least 3, and more than 0.3% of at least 20 messages. People complain hours after a send.

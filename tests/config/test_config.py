@@ -42,6 +42,7 @@ def test_the_shipped_files_say_what_holds_without_them_in_few_lines() -> None:
         if channel is shipped.channels["sms"]:
             expected["queues"]["normal"]["concurrency"] = 32
             expected["texts"]["transliterate"] = True
+            expected["second_try"]["within"] = 300
         if channel is shipped.channels["webhook"]:
             expected["retry"]["give_up_after"]["normal"] = 4 * 86400
         expected["queues"]["bulk"] = expected["queues"]["normal"]

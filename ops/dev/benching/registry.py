@@ -29,6 +29,7 @@ from benching.scenarios import (
     rendering,
     scale,
     schedules,
+    second_tries,
     shipped,
     signed_email,
     small_site,
@@ -57,6 +58,7 @@ class Scenario:
 SCENARIOS: Final = (
     Scenario("shipped", "As shipped", shipped.run, own=shipped.own),
     Scenario("content", "Kept content", content.run, by_default=False),
+    Scenario("second-tries", "Second tries", second_tries.run, by_default=False),
     Scenario("deliver", "Delivering and recording", delivering.run, own=delivering.own),
     Scenario("api", "The HTTP API", api.run, own=api.own),
     Scenario("receipts", "Receipts in the API", receipts.run),

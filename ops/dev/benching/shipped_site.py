@@ -107,8 +107,8 @@ class ShippedSite:
         with Stores(self._settings) as stores, stores.database.reading() as connection:
             return int(connection.exec_driver_sql(query).scalar_one())
 
-    def post(self, *requests: bytes) -> None:
-        post_all(self._port, requests, 202)
+    def post(self, *requests: bytes, status: int = 202) -> None:
+        post_all(self._port, requests, status)
 
     def sms(self, sender: str, id: str, number: int, priority: str = "normal") -> bytes:
         fields = {"channel": "sms", "recipient": phone(number), "priority": priority}

@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
+from uuid import uuid4
 
 import pytest
 import redis
@@ -32,11 +33,13 @@ from notify.config.receipts import ReceiptScope
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
+from notify.core.record import State
 from notify.local.servers import PrivateServers
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
 from tests.operations.alerts.prometheus import Witness, faster, running, shipped_rules
 from tests.operations.alerts.troubles import TROUBLES
+from tests.support.archive.records import sent
 from tests.support.deployment import Deployment, Process, sms
 from tests.support.monitoring.alertmanager import Alertmanager, running_alertmanager
 from tests.support.monitoring.promtool import RULES, condition_of, conditions_of
@@ -233,6 +236,7 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     somebody_opts_out(stage)
     a_reply_has_no_sender(stage, replies_url)
     a_receipt_is_misdirected(stage)
+    codes_need_a_second_try(stage)
     the_last_receipts_come(stage)
     a_callback_has_no_application(stage)
     stage.see(a_stranger_joins, a_schedule_breaks, gateways_fail, letters_die)
@@ -370,6 +374,27 @@ def a_receipt_is_misdirected(stage: Stage) -> None:
         eventually(lambda: stores.records.get(text.id), "the record")
         stores.publisher.publish(RECEIPTS, encode_receipt(receipt))
     stage.witness.until("NotifyReceiptsMissed/account", seconds=90)
+
+
+def codes_need_a_second_try(stage: Stage) -> None:
+    """The archive gets records of both tries, and the archiver the receipts for the second."""
+    alert = "NotifyDeliveryRates/second_tries"
+
+    def rescue(stores: Stores) -> bool:
+        now, id = datetime.now(UTC), uuid4().hex
+        first = sent(id, priority="urgent", provider="texts", created_at=now, changed_at=now)
+        first = replace(first, sent_at=now)
+        second = replace(first, generation=2, provider="standby")
+        stores.records.add([replace(first, state=State.UNDELIVERED, second_try_until=now), second])
+        arrived = {"state": ReceiptState.DELIVERED, "at": now, "received_at": now}
+        receipt = DeliveryReceipt(channel="sms", provider="standby", id=id, generation=2, **arrived)
+        stores.publisher.publish(RECEIPTS, encode_receipt(receipt))
+        stage.deployment.send(sms(priority="urgent"))
+        time.sleep(0.2)
+        return alert in stage.witness.seen
+
+    with Stores(stage.deployment.settings) as stores:
+        eventually(partial(rescue, stores), alert, 60)
 
 
 def the_last_receipts_come(stage: Stage) -> None:

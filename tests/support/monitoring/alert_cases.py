@@ -45,6 +45,10 @@ LOST_REPLIES = 'notify_unreadable_replies_total{provider="acme",why="sender"}'
 UNLISTED = REPORTED.replace("delivered", "unlisted")
 INTERIM = REPORTED.replace("delivered", "pending")
 BOUNCED = REPORTED.replace("delivered", "undelivered")
+CODES = TAKEN.replace("{", '{priority="urgent",')
+RESCUED = (
+    'notify_second_tries_total{channel="sms",priority="urgent",provider="acme",outcome="delivered"}'
+)
 COMPLAINED = 'notify_complaints_total{channel="sms",provider="acme"}'
 HEARTBEAT = "notify_heartbeat_last_success_timestamp_seconds"
 URGENT_PAGE = {"channel": "sms", "priority": "urgent", "severity": "page"}
@@ -663,6 +667,35 @@ def _more() -> list[Case]:
                 "for few messages": {TAKEN: "_x70 19x20", BOUNCED: "_x70 19x20"},
                 "for 5% in three parts": {TAKEN: "0+20x90", REPORTED: "0+57x90", BOUNCED: "0+3x90"},
                 "an hour later": {TAKEN: "0+4x90", BOUNCED: "0+4x20 80x70"},
+            }.items()
+        ),
+        *(
+            case(
+                "NotifyDeliveryRates/second_tries",
+                f"fires {when}",
+                series,
+                _ticket(channel="sms", provider="acme"),
+                at="90m",
+            )
+            for when, series in {
+                "for the first three codes": {CODES: "_x70 3x20", RESCUED: "_x70 3x20"},
+                "for filtered codes among delivered orders": {
+                    TAKEN.replace("{", '{priority="normal",'): "0+50x90",
+                    CODES: "0+1x90",
+                    RESCUED: "0+1x90",
+                },
+            }.items()
+        ),
+        *(
+            case("NotifyDeliveryRates/second_tries", f"is silent {when}", series, at="90m")
+            for when, series in {
+                "for two": {CODES: "_x70 2x20", RESCUED: "_x70 2x20"},
+                "for a tenth": {CODES: "0+10x90", RESCUED: "0+1x90"},
+                "for numbers that no provider reaches": {
+                    CODES: "0+1x90",
+                    RESCUED.replace("delivered", "queued"): "0+1x90",
+                },
+                "an hour later": {CODES: "0+1x90", RESCUED: "0+1x20 20x70"},
             }.items()
         ),
         *(

@@ -14,7 +14,7 @@ from tests.support.forking import run_python
 ROOT = Path(__file__).parents[3]
 # A few that share servers, so that several processes can run them side by side.
 GROUPS = {
-    "shipped": ("shipped", "small", "steady", "content"),
+    "shipped": ("shipped", "small", "steady", "content", "second-tries"),
     "publishing": ("publish", "api", "email", "outbox"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
     "broadcasting": ("broadcast", "status", "events"),

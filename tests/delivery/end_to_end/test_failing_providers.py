@@ -137,6 +137,46 @@ def test_receipts_blame_the_sender(start, vendors):
     assert site.until_sent(last.id).provider == "main"
 
 
+def test_a_renamed_provider_keeps_its_receipts_while_the_old_name_drains(start, vendors):
+    """Follows ``ops/runbooks/rename-a-provider.md``."""
+    site = start("main")
+    file = site.directory / "config/channels/sms.toml"
+    head, mark, table = file.read_text().partition("[[providers]]")
+
+    def restart(*names):
+        while running:
+            running.pop().stop()
+        tables = (table.replace('"main"', f'"{n}"\nvendor_account = "ours"') for n in names)
+        file.write_text(head + "".join(mark + each for each in tables))
+        running.extend([site.api(), site.archiver(), site.worker(priority="urgent")])
+
+    def send(number):
+        site.send(text := code(number))
+        provider = site.until_sent(text.id).provider
+        form = dict(parse_qsl(vendors["main"].seen[-1].body.decode()))
+        return text.id, provider, form["StatusCallback"]
+
+    def confirm(url):
+        receipt = {"MessageSid": "SM1", "MessageStatus": "delivered"}
+        return requests.post(url, data=receipt, timeout=10).status_code
+
+    running = []
+    restart("main")
+    earlier, _, old_url = send(0)
+    restart("renamed", "main")
+    assert (
+        site.cli("providers", "test", "renamed", "--to", "+491701234567", "--yes").returncode == 0
+    )
+    assert site.cli("providers", "drain", "sms", "main").returncode == 0
+    assert "/receipts/renamed/" in site.cli("providers", "receipts", "renamed").stdout
+    later, provider, new_url = send(1)
+    assert (provider, confirm(old_url), confirm(new_url)) == ("renamed", 200, 200)
+    for id in (earlier, later):
+        eventually(lambda id=id: f"{id}: delivered" in site.cli("status", id).stdout, "the receipt")
+    restart("renamed")
+    assert confirm(old_url) == 401
+
+
 def test_a_milter_of_postfix_is_down(start):
     if os.geteuid():
         pytest.skip("only root can start Postfix")

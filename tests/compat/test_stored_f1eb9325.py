@@ -132,9 +132,13 @@ def test_the_run_and_the_digest_wait_for_their_time(site):
     site.work_off()
     assert site.received() == {}
     assert [site.json(f"status {id}")["state"] for id in (RUN, DIGEST)] == ["waiting"] * 2
+
+    def items():
+        return [e["id"] for e in site.json(f"status {DIGEST}")["run_timeline"] if e.get("id")]
+
     # A new item joins the digest that the release opened.
-    items = [each.get("id") for each in site.json(f"status {DIGEST}")["run_timeline"]]
-    assert [*filter(None, items)] == [f"comment-{number}" for number in (1, 2, 3, 4)]
+    eventually(lambda: "comment-4" in items(), "the archive has the new item")
+    assert items() == [f"comment-{number}" for number in (1, 2, 3, 4)]
 
 
 def test_the_links_keys_and_passwords_that_the_release_gave_out_still_work(site):

@@ -171,11 +171,16 @@ def test_an_item_that_its_restored_digest_lacks_is_lost_and_can_join_again(site)
 def test_a_restored_digest_that_was_sent_takes_no_item_and_is_dropped(site):
     who, workflow = site.someone(), write_digest(site, 'wait = "8s"')
     site.start_worker()
-    site.until_archived(first := send_item(site, who, workflow, 1), "routed")
+    first = send_item(site, who, workflow, 1)
+    eventually(lambda: site.stores.digests.membership(first), "its digest")
+    site.losses.stop_workers()  # The digest stays open, however long the snapshot waits.
     digest, snapshot = site.stores.digests.membership(first).digest.id, site.losses.snapshot()
+    assert not site.stores.digests.get(digest).closed_at
+    site.start_worker()
     site.until_archived(f"{digest}:email", "sent")
     site.losses.restore(snapshot, marked=False)
     eventually(lambda: site.stores.digests.get(digest).closed_at, "the archiver's restore")
+    eventually(lambda: not site.ledger.restore.state().waiting, "the end of the hold")
 
     site.start_worker()
     second = send_item(site, who, workflow, 2)

@@ -30,6 +30,7 @@ from notify.ledger.cancellations import (
 from notify.ledger.partitions import Partition
 from notify.ledger.records import NextStep
 from notify.ledger.suspensions import Suspensions
+from notify.ledger.worker_notes import WorkerNotes
 from notify.recipients import mask
 from notify.redis_client.commands import Once, OnKey
 from notify.redis_client.connection import Command, SharedRedis
@@ -130,6 +131,7 @@ class ClaimSteps(LedgerBase):
     ) -> None:
         super().__init__(redis, prefix, replicas, max_backlog)
         self.restore = RestoreWatch(redis, prefix=prefix)
+        self.worker_notes = WorkerNotes(self.partitions)
         self._suspensions = Suspensions(len(self.partitions.all), self._recover)
         self._cancellations_met: dict[str, Cancellation] = {}
         self._unanswered: dict[tuple[str, str], Claimed] = {}
@@ -192,6 +194,7 @@ class ClaimSteps(LedgerBase):
         )
         self._unanswered.pop((id, owner), None)
         try:
+            self.worker_notes.require(partition)
             lack = self.partitions.replicate(
                 "a claim", partition.own(script), *at_home, cancellations, *commands
             )
@@ -206,6 +209,7 @@ class ClaimSteps(LedgerBase):
                     raise lack
                 return OnHold()
         except LedgerUnavailable as error:
+            self.worker_notes.expire(partition)
             unanswered = Claimed(
                 owner=owner, generation=envelope.generation, attempt=envelope.attempt
             )

@@ -11,7 +11,6 @@ their markers.
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 from notify.config.settings import RedisSettings
@@ -21,7 +20,6 @@ from notify.directory.restore.watch import WATCH_FUNCTIONS
 from notify.errors import ShardUnavailable
 from notify.ledger.partitions import Partition, Partitions
 from notify.redis_client.connection import Command, Script
-from notify.redis_client.durability import wait_until_durable
 
 COUNTER_FIELD: Final = "counter"
 
@@ -73,10 +71,10 @@ class DurableCounters:
             with suppress(ShardUnavailable):
                 partitions.execute(*(_raise(e, archived.get(_row(e), 0), value) for e in own))
                 shards.append(own)
-        self._wait(home, settings)
+        partitions.wait_until_durable(home, settings)
         for own in shards:
             with suppress(ShardUnavailable):
-                self._wait(own[0], settings)
+                partitions.wait_until_durable(own[0], settings)
                 durable += own
         # A server that was restarted or replaced meanwhile has confirmed without having the value.
         kept = [each for each, found in self._read(durable).items() if found >= value]
@@ -89,11 +87,6 @@ class DurableCounters:
         for each in restored:
             if each.place:
                 self._partitions.confirm(each, _raise(each, 0, archived.get(_row(each), 0)))
-
-    def _wait(self, at: Partition, settings: RedisSettings) -> None:
-        self._partitions.confirm(at, Command[str]("SET", at.probe, 1, "EX", 60))
-        own = settings.model_copy(update={"prefix": at.prefix})
-        self._partitions.on_server(at, partial(wait_until_durable, settings=own, marker=at.probe))
 
     def _read(self, places: Iterable[Partition]) -> dict[Partition, int]:
         reads: dict[Partition, Command[int]] = {

@@ -34,7 +34,7 @@ from notify.ledger.compaction import STORE_FUNCTIONS
 from notify.ledger.counters import COUNTER_FIELD
 from notify.ledger.health import ServerNeeds, check_settings
 from notify.ledger.partitions import Partition, Partitions
-from notify.ledger.scripts import STREAM, MarkerField
+from notify.ledger.scripts import STREAM, WORKERS, MarkerField
 from notify.ledger.stream import RecordStream
 from notify.ledger.tombstones import COMPACTED, TOMBSTONE_FUNCTIONS
 from notify.redis_client.connection import Command, Script, SharedRedis
@@ -321,7 +321,7 @@ class LedgerMove:
                         family, _, rest = key.removeprefix(f"{partition.prefix}:").partition(":")
                         if family in _OF_IDS or (family == COMPACTED and rest):
                             families[family].append(key)
-                        elif family in (COMPACTED, STREAM):
+                        elif family in (COMPACTED, STREAM, WORKERS):
                             families[""].append(key)
                     for family, found in families.items():
                         for start in range(0, len(found), _KEYS_PER_SCRIPT):

@@ -7,15 +7,19 @@ A single Redis is one partition, whose prefix is ``redis.prefix``. A cluster has
 prefixes end with a hash tag. Everything else stays on the Redis of ``redis.url``, which is "home".
 """
 
-from collections import defaultdict
+import time
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any, Final, TypeVar, cast
 
+from notify.config.settings import RedisSettings
 from notify.core.partitions import partition_of, partition_of_hash
 from notify.errors import LedgerUnavailable, ShardUnavailable
 from notify.ledger import scripts
 from notify.redis_client.cluster import ClusteredRedis, unanswered
 from notify.redis_client.connection import Command, Replication, Script, SharedRedis, translated
+from notify.redis_client.durability import wait_until_durable
 from notify.redis_client.rewriting import rewrite_append_only_file
 
 _T = TypeVar("_T")
@@ -41,6 +45,9 @@ TAGS: Final = (
 """The Redis hash tag of each partition, which is a stored format. Each tag's slot is in the middle
 of its sixteenth of all slots, so that shards with equal ranges get equal shares."""
 _KEYS_PER_SCAN: Final = 500
+# No restart or failover interrupts the steps for fewer seconds.
+_GAP: Final = 0.1
+_GAPS_KEPT: Final = 64
 
 
 class Partition:
@@ -52,7 +59,10 @@ class Partition:
         self.marker = f"{prefix}:marker"
         self.stream = f"{prefix}:{scripts.STREAM}"
         self.probe = f"{prefix}:probe"
+        self.workers = f"{prefix}:{scripts.WORKERS}"
         self.steps_seen = 0
+        self._seen_at = 0.0
+        self._before_gaps: deque[tuple[int, float]] = deque(maxlen=_GAPS_KEPT)
         self.place = prefix if on_cluster else ""
 
     def key(self, id: str) -> str:
@@ -63,8 +73,21 @@ class Partition:
         """Remembers the count of steps with which a reply begins, and returns the rest."""
         steps, *answer = reply
         # Threads may race here. At worst a lower count is remembered until the next step.
+        now = time.monotonic()
+        if now - self._seen_at > _GAP:
+            self._before_gaps.append((self.steps_seen, self._seen_at))
+        self._seen_at = now
         self.steps_seen = max(self.steps_seen, steps)
         return answer
+
+    def sightings(self) -> list[tuple[int, int]]:
+        """Returns the latest count and those before recent gaps, each with its age in milliseconds.
+
+        After a restart, one of them is the last count that this process saw on the former server.
+        """
+        seen = [*self._before_gaps.copy(), (self.steps_seen, self._seen_at)]
+        now = time.monotonic()
+        return [(steps, int((now - at) * 1000)) for steps, at in seen if steps]
 
     def own(self, command: Command[_T]) -> Command[_T]:
         """Directs a command to this partition. Required for any command on its keys."""
@@ -183,6 +206,12 @@ class Partitions:
         self.on_server(
             partition, lambda server: self.replication(server).confirm(partition.prefix, *commands)
         )
+
+    def wait_until_durable(self, at: Partition, settings: RedisSettings) -> None:
+        """Returns once the earlier writes to a partition's server survive a restart or failover."""
+        self.confirm(at, Command[str]("SET", at.probe, 1, "EX", 60))
+        own = settings.model_copy(update={"prefix": at.prefix})
+        self.on_server(at, partial(wait_until_durable, settings=own, marker=at.probe))
 
     def on_server(self, partition: Partition, work: Callable[[SharedRedis], _T]) -> _T:
         """Calls ``work``, which must be safe to repeat, with the server that has a partition."""

@@ -77,7 +77,7 @@ def _wait_with_info(connection: Any, deadline: float) -> bool:
     unless an earlier one has covered all writes. So after two reports of no running fsync, both
     from after that time, the writes are on disk.
     """
-    info, policy = connection.info(), _fsync_policy(connection)
+    info, policy = connection.info(), fsync_policy(connection)
     if not int(info.get("aof_enabled", 1)):
         problem = "appendonly is off, so writes do not reach its disk"
         raise LedgerUnavailable(problem, server="Redis", not_durable=True)
@@ -105,7 +105,7 @@ def _wait_with_info(connection: Any, deadline: float) -> bool:
     return False
 
 
-def _fsync_policy(connection: Any) -> str:
+def fsync_policy(connection: Any) -> str:
     """Returns ``appendfsync``, or its default if the server refuses CONFIG, as hosted ones do."""
     try:
         return str(connection.config_get("appendfsync").get("appendfsync", "everysec"))

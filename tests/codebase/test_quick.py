@@ -18,6 +18,7 @@ GUARANTEES = {
     "If Notify cannot know": ("delivery/end_to_end/test_bad_days", "an_interrupted_send"),
     "A person who has opted out": ("workflows/runs/test_runs", "a_person_who_opted_out"),
     "On [three hosts]": ("delivery/end_to_end/test_sentinels", "workers_go_on"),
+    "An SMS whose claim": ("stores/redis/test_restarts", "no_lost_claim_is_granted"),
     "A failover of a Redis": ("stores/managed/test_redis", "every_process_works"),
     "On [a cluster]": ("stores/redis_cluster/test_partitions", "an_id_is_known_during"),
     "A provider outage": ("delivery/end_to_end/test_failover", "an_outage_of_the_first"),

@@ -25,8 +25,8 @@ MUTANTS = {
     ),
     "expired-lease-is-granted": Mutant(
         "notify.ledger.scripts",
-        "if released then return grant(",
-        "if released or tonumber(lease_until) <= now then return grant(",
+        "if released then",
+        "if released or tonumber(lease_until) <= now then",
     ),
     "unpublished-step-is-forgotten": Mutant(
         "notify.ledger.scripts", "if unpublished then return {", "if false then return {"
@@ -47,7 +47,7 @@ MUTANTS = {
         "notify.workflows.router", "self._publish_step(evaluation, each)", "pass"
     ),
     "a-lost-send-is-redelivered": Mutant(
-        "notify.ledger.scripts", "      if redelivered == '1' then\n", "      if false then\n"
+        "notify.ledger.scripts", "if redelivered ~= '1' then return end", "if true then return end"
     ),
     "stream-is-trimmed-before-the-commit": Mutant(
         "notify.archiver.mover", "removed = self.remove(saved)", "    removed = self.remove(saved)"

@@ -20,6 +20,8 @@ the hash that ``watch`` describes. The others are kept with the store that they 
 | ``archive.records.counter``  |              | exporter, recover  | than Redis                    |
 | Partitions' markers          | each claim   | each claim, the    | lost claims that the archive  |
 | ``ledger.scripts``           |              | doctor, recover    | never had                     |
+| Workers' notes               | each worker  | each worker, a     | a restart that may have lost  |
+| ``ledger.worker_notes``      |              | redelivery's claim | claims that no survivor saw   |
 | Missing queues               | whoever      | the doctor, the    | a deleted queue, or an empty  |
 | ``stores.queue_losses``      | declares     | exporter, recover  | RabbitMQ                      |
 | Queues' identities           | whoever      | whoever declares,  | queues that were replaced     |

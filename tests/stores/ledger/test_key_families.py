@@ -175,6 +175,9 @@ def fill_every_family(stores, driver):
     driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat", ex=600)
     driver.raw.set(f"{driver.prefix}:move", "the lock of a move", ex=600)
     driver.raw.hset(f"{driver.prefix}:closed", "n", 1)
+    stores.ledger.worker_notes.begin(RedisSettings())
+    stores.ledger.worker_notes.renew()
+    driver.raw.set(f"{driver.prefix}:again:{OWNER}", "a copy for a second try", ex=600)
     driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
 
     limits = LimitSettings.model_validate({"rate": "50/s", "concurrency": 5, "daily": 100})

@@ -25,15 +25,20 @@ def main():
     parser.add_argument("--schedules", action="store_true", help="run the histories with beats")
     parser.add_argument("--history", action="store_true", help="print the history of every seed")
     parser.add_argument("--mutant", choices=MUTANTS, help="add this bug, and stop when it is found")
+    parser.add_argument("--aim", help='run only the seeds with this aim, such as "receipts"')
     options = parser.parse_args()
     if "SIMULATED_CLOCK" not in os.environ:
         return restart_under_the_clock()
     if options.mutant:
         mutate(options.mutant)
-    from tests.simulation.seeds import run_seeds  # Notify is imported only after the mutation.
+    from tests.simulation.aims import aim_of  # Notify is imported only after the mutation.
+    from tests.simulation.seeds import run_seeds
 
+    seeds = [e for each in options.seeds for e in each if options.aim in (None, aim_of(e).name)]
+    if not seeds:
+        return f"none of these seeds aims at {options.aim}"
     failures = run_seeds(
-        [seed for each in options.seeds for seed in each],
+        seeds,
         Path(os.environ["SIMULATED_CLOCK"]).parent,
         int(os.environ["SIMULATED_REDIS_PORT"]),
         of_schedules=options.schedules,

@@ -18,6 +18,9 @@ class Aim(NamedTuple):
     whatsapp: float = 0.2
     limited_retries: float = 0.1
     keys: float = 0.1
+    second_tries: float = 0.7
+    prompt_archiver: float = 0
+    """Where the archiver is not prompt, it may take minutes to notice a receipt."""
     faults: tuple = (3, 8, 16)
     """The choices for the number of faults at calls."""
 
@@ -31,14 +34,25 @@ class Aim(NamedTuple):
             has_whatsapp=not stop_scope and dice.random() < self.whatsapp,
             retries=sometimes(self.limited_retries, "counted", "timed") or "endless",
             has_keys=dice.random() < self.keys,
+            has_second_tries=dice.random() < self.second_tries,
         )
 
 
 ANYTHING = Aim("anything")
 CONSENT = Aim("consent", purposes=0.9, whatsapp=1, limited_retries=0, keys=0, faults=(0, 0, 3))
 LOST_SENDS = Aim("lost sends", purposes=0, limited_retries=0, keys=0, faults=(0, 0, 2))
-RECEIPTS = Aim("receipts", purposes=0.1, whatsapp=0.4, faults=(0, 3, 8))
-FAILING = Aim("failing providers", 0, 0.15, limited_retries=0.5, keys=0.3, faults=(0, 0, 0, 3))
+RECEIPTS = Aim(
+    "receipts", purposes=0.1, whatsapp=0.4, second_tries=0.9, prompt_archiver=0.8, faults=(0, 3, 8)
+)
+FAILING = Aim(
+    "failing providers",
+    0,
+    0.15,
+    limited_retries=0.5,
+    keys=0.35,
+    prompt_archiver=1,
+    faults=(0, 0, 0, 3),
+)
 _CYCLE = (
     *(ANYTHING, RECEIPTS, ANYTHING, FAILING, ANYTHING, LOST_SENDS, ANYTHING, CONSENT),
     *(ANYTHING, RECEIPTS, ANYTHING, FAILING, ANYTHING, LOST_SENDS, ANYTHING, RECEIPTS),

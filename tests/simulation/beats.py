@@ -11,7 +11,7 @@ from tests.simulation.scheduler import Process
 from tests.simulation.site import Site
 from tests.simulation.world import World
 
-_ONE_SETUP = Aim("schedules", purposes=0, whatsapp=0, limited_retries=0, keys=0)
+_ONE_SETUP = Aim("schedules", purposes=0, whatsapp=0, limited_retries=0, keys=0, second_tries=0)
 
 
 def _ignore(*_, **__):
@@ -47,7 +47,7 @@ class Beat(Process):
 class Arrivals:
     """Takes the place of the ``Model``, and only notes when each occurrence has arrived."""
 
-    asked_to_withdraw = False
+    asked_to_withdraw = second_tries = frozenset()
     tick = note_published = _ignore
 
     def __init__(self, world):

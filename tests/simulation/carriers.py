@@ -10,7 +10,9 @@ from tests.simulation.observer import Receipt
 from tests.simulation.routes import numbers_on
 
 DELIVERED, UNDELIVERED = ReceiptState.DELIVERED, ReceiptState.UNDELIVERED
+BLOCK = "a block"
 FAILURES = {
+    BLOCK: {"code": "blocked", "reason": Reason.RECIPIENT_REFUSED.value, "unwanted": True},
     "unlisted": {"code": "999"},
     "the handset": {"code": "unreachable", "reason": Reason.RECIPIENT_UNAVAILABLE.value},
     "the account": {"code": "account_refused", "reason": Reason.PROVIDER_DENIED.value},
@@ -85,4 +87,4 @@ class Carriers:
         )
         world.note(f"{provider} reports {sent.id} ({sent.generation}) as {state} {receipt.code}")
         world.broker.publish(RECEIPTS, encode_receipt(receipt))
-        world.wake_archiver(at_once=self._dice.random() < 0.7 or world.has_prompt_archiver)
+        world.wake_archiver(at_once=self._dice.random() < 0.7)

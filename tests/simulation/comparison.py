@@ -119,9 +119,16 @@ class Comparison:
         return any(each.channel != "inbox" and self._counts(each.id) for each in self.arrivals[run])
 
     def _counts(self, id):
-        if receipt := self.model.receipts.get(id, {}).get(self.stories[id].generation):
+        if receipt := self._final_receipt(id):
             return receipt == State.DELIVERED
         return self.model.published[id].labels.get(UNTIL_LABEL) != "delivered"
+
+    def _final_receipt(self, id):
+        """That of its latest generation, but a delivery of either try prevails."""
+        receipts = self.model.receipts.get(id, {})
+        if id in self.model.second_tries and State.DELIVERED in receipts.values():
+            return State.DELIVERED
+        return receipts.get(self.stories[id].generation)
 
     def _observe(self, id):
         story, arrived = self.stories[id], id in self.arrived
@@ -183,6 +190,10 @@ class Comparison:
 
     def _check_sent_once(self, target):
         arrivals = [each for each in self.arrivals[target.id] if not self.is_in_doubt(each.id)]
+        tried_twice = {each.id: each for each in arrivals if each.id in self.model.second_tries}
+        arrivals = [each for each in arrivals if each.id not in tried_twice] + [
+            *tried_twice.values()
+        ]
         channels = Counter(each.channel for each in arrivals)
         self.model.expect({*channels.values()} <= {1}, "sent twice on a channel", target.id)
         steps = [e for e in arrivals if e.channel != "inbox" and e.id not in self.model.replayed]

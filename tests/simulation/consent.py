@@ -18,9 +18,6 @@ class Consent:
 
     def __init__(self):
         self._latest = defaultdict(dict)
-        self.refusing = set()
-        """The channels and recipients that a receipt has asked to suppress. The archiver does that
-        later, so it excuses a message, but forbids none."""
 
     def note_reply(self, channel, sender, to, *, is_stop, at):
         replies = self._latest[channel, sender]

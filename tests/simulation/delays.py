@@ -16,14 +16,16 @@ _LONGEST_FREEZE = 45
 _RETRY = 20
 # A message that is not urgent may wait so long after a refusal, or if it has found no provider.
 _SLOW_RETRY = 80
-# A breaker opens after so many failures. Its probe, and then a waiting message, can take so long.
+# A breaker opens after so many requests, if most have failed. Its probe, and then a waiting
+# message, can take so long.
 _BREAKER_MINIMUM, _BREAKER_AFTERMATH = 3, 50
 
 
-def unexplained_wait(notification, began, ended, world):
+def unexplained_wait(notification, began, ended, world, generation=1):
     """The longest part of that time which no fault explains, in seconds."""
     observer = world.observer
-    unusable = {name: _unusable(name, observer) for name in providers_for(notification, world)}
+    providers = providers_for(notification, world, generation)
+    unusable = {name: _unusable(name, observer) for name in providers}
     reasons = [
         *observer.absences["Redis"],
         *_common(observer.absences["worker 1"], observer.absences["worker 2"]),
@@ -52,7 +54,8 @@ def _unusable(provider, observer):
 
 
 def _tripped(provider, observer):
-    failures = observer.failures[provider][_BREAKER_MINIMUM - 1 :]
+    needed = _BREAKER_MINIMUM - (provider in observer.responsive)
+    failures = observer.failures[provider][needed - 1 :]
     return [(at, at + _BREAKER_AFTERMATH) for at in failures]
 
 
@@ -86,6 +89,14 @@ def _is_usable(provider, at, observer):
     return not any(start <= at <= end for start, end in _unusable(provider, observer))
 
 
+def _is_on_trial(provider, at, observer):
+    """Whether its breaker may still be half open, and another message has taken the one trial."""
+    was_tripped = any(start < at for start, _ in _tripped(provider, observer))
+    return was_tripped and any(
+        at - 1.5 < each <= at + 0.1 for each, _ in observer.requests[provider]
+    )
+
+
 def may_lose_messages(provider, at, observer):
     """Whether a provider has reported so many messages as undelivered that it may be avoided."""
     failed = (
@@ -105,7 +116,9 @@ def _retry(delivery, providers, is_pinned, observer):
     is_urgent = delivery.notification.priority == "urgent"
     tries_all = is_urgent and delivery.envelope.attempt > 1
     is_left = (
-        _is_usable(name, at, observer) and (tries_all or not may_lose_messages(name, at, observer))
+        _is_usable(name, at, observer)
+        and not _is_on_trial(name, at, observer)
+        and (tries_all or not may_lose_messages(name, at, observer))
         for name in providers
         if name not in tried
     )

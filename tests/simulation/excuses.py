@@ -12,6 +12,7 @@ from notify.core.receipts import ReceiptState
 from tests.simulation.delays import PATIENCE, unexplained_wait
 from tests.simulation.model import IN_QUIET_HOURS, NO_EXCUSES
 from tests.simulation.routes import PERSONAL_CHANNELS
+from tests.simulation.second_tries import deadline, stopping_receipts
 from tests.simulation.setups import GIVE_UP_AFTER, MOST_RETRIES, RETRY_CAP
 
 
@@ -29,6 +30,8 @@ class Excuses:
                 self._require(self._of_message(id, envelope), "never arrived", id)
                 if envelope.notification.channel in PERSONAL_CHANNELS:
                     self._check_in_time(id, envelope)
+                if id in self.observer.second_tries:
+                    self._check_in_time(id, self.deliveries[id][0].envelope)
         for target in self.model.targets.values():
             if target.person:
                 self._require(self._of_run(target), "a usable step was not taken", target.id)
@@ -39,7 +42,7 @@ class Excuses:
 
     def is_in_doubt(self, id):
         """Whether faults keep Notify from knowing that no provider has the notification."""
-        return any(map(self._causes_doubt, self.deliveries[id]))
+        return any(map(self.causes_doubt, self.deliveries[id]))
 
     def is_poison(self, id):
         interrupted = filter(self._is_interruption, self.deliveries[id])
@@ -61,7 +64,7 @@ class Excuses:
         """Whether its workflow was edited, and Redis has lost a write of the workflow's files."""
         return len(target.versions) > 1 and self.observer.has_lost_files
 
-    def _causes_doubt(self, delivery):
+    def causes_doubt(self, delivery):
         return delivery.is_unanswered or self._is_interruption(delivery)
 
     def _is_interruption(self, delivery):
@@ -72,13 +75,12 @@ class Excuses:
         self.used[excuse or "none"] += 1
 
     def _check_sent_once(self, id, channel):
-        """An arrival may be repeated only if Notify cannot know of it, or a receipt denies it."""
-        sent = [
-            each
-            for each in self.deliveries[id]
-            if each.status == 200 and (id, each.generation) not in self.model.denied
-        ]
+        """An arrival may be repeated only if Notify cannot know of it, or in a later generation
+        after a receipt has denied it."""
+        sent = [each for each in self.deliveries[id] if each.status == 200]
         for first, second in combinations(sorted(sent, key=lambda each: each.sending_at), 2):
+            if (id, first.generation) in self.model.denied and first.generation < second.generation:
+                continue
             if self.world.setup.resends(channel) and (
                 first.is_unanswered or first.was_interrupted(first.sending_at)
             ):
@@ -99,9 +101,12 @@ class Excuses:
 
     def _of_message(self, id, envelope):
         model, notification = self.model, envelope.notification
-        if any(each.status == 200 for each in self.deliveries[id]):
-            return "arrived"
         latest = [e for e in self.deliveries[id] if e.generation == envelope.generation]
+        is_second_try = self.observer.is_second_try(id, envelope.generation)
+        if any(each.status == 200 for each in (latest if is_second_try else self.deliveries[id])):
+            return "arrived"
+        if is_second_try and (excuse := self._of_second_try(envelope, latest)):
+            return excuse
         if any(each.status in (400, 410) for each in latest):
             return "refused"
         targets = model.targets_of(notification)
@@ -109,7 +114,7 @@ class Excuses:
         if (targets and all(unwanted)) or self.observer.obstacles[id] - NO_EXCUSES:
             return "unwanted"
         is_resent = self.world.setup.resends(notification.channel)
-        if not is_resent and any(map(self._causes_doubt, latest)):
+        if not is_resent and any(map(self.causes_doubt, latest)):
             return "in doubt"
         if self.is_poison(id):
             return "poison"
@@ -117,10 +122,24 @@ class Excuses:
             return "out of retries"
         return self._has_run_out(envelope, latest) and "expired"
 
+    def _of_second_try(self, envelope, deliveries):
+        """The excuses that only a second try has. Redis keeps its permit for a limited time."""
+        id = envelope.notification.id
+        if stopping_receipts(id, self.observer):
+            return "unwanted"
+        first = [
+            each for each in self.deliveries[id] if each.generation == 1 and each.status == 200
+        ]
+        if any(each.is_forgotten for each in first):
+            return "lost with Redis"
+        until = deadline(id, first[0].sending_at, self.model)
+        has_begun = any(each.requests and not each.is_forgotten for each in deliveries)
+        return not has_begun and self._is_explained(envelope, until) and "expired"
+
     def _has_used_its_retries(self, envelope, deliveries):
         """Whether its channel's policy allows no further attempt, and it has made each in time."""
         retries = self.world.setup.retries_of(envelope.notification.channel)
-        attempts = [each for each in deliveries if each.requests or self._causes_doubt(each)]
+        attempts = [each for each in deliveries if each.requests or self.causes_doubt(each)]
         if retries == "endless" or not attempts:
             return False
         began = self.observer.publications[attempts[0].id][envelope.generation].at
@@ -138,8 +157,8 @@ class Excuses:
         """
         if not (expires_at := envelope.notification.expires_at):
             return False
-        end, deadline = max(each.ended_at for each in deliveries), expires_at.timestamp()
-        return end + RETRY_CAP + 1 > deadline and self._is_explained(envelope, deadline)
+        end, until = max(each.ended_at for each in deliveries), expires_at.timestamp()
+        return end + RETRY_CAP + 1 > until and self._is_explained(envelope, until)
 
     def _check_in_time(self, id, envelope):
         latest = (e for e in self.deliveries[id] if e.generation == envelope.generation)
@@ -152,7 +171,7 @@ class Excuses:
         if IN_QUIET_HOURS in self.observer.obstacles[own.id]:
             return True
         began = self.observer.publications[own.id][envelope.generation].at
-        return unexplained_wait(own, began, end, self.world) <= PATIENCE
+        return unexplained_wait(own, began, end, self.world, envelope.generation) <= PATIENCE
 
     def _of_request(self, target):
         model = self.model

@@ -6,6 +6,7 @@ from tests.simulation.routes import providers_for
 
 # Workers read the streaks once a second.
 _UNTIL_WORKERS_KNOW = 2.5
+_ATTEMPTS_FOR_A_STREAK = 3
 
 
 def check_failover(world):
@@ -48,7 +49,7 @@ def _check_all_were_asked(deliveries, attempts, world):
         asked = {request.provider for each in attempts for request in each.requests}
         holds = all(
             name in asked or all(may_be_tripped(name, e.began_at, world.observer) for e in attempts)
-            for name in providers_for(attempts[0].notification, world)
+            for name in providers_for(attempts[0].notification, world, attempts[0].generation)
         )
         world.demand("every provider is asked before an urgent message ends", holds, id)
 
@@ -56,10 +57,11 @@ def _check_all_were_asked(deliveries, attempts, world):
 def _check_loser_is_avoided(attempt, world):
     """An urgent message does not begin at a provider that loses messages while the other works."""
     observer, at = world.observer, attempt.began_at - _UNTIL_WORKERS_KNOW
-    providers = providers_for(attempt.notification, world)
+    providers = providers_for(attempt.notification, world, attempt.generation)
     losers = [each for each in providers if _is_known_to_lose(each, at, world)]
+    losers += [each for each in providers if _is_known_to_be_silent(each, at, observer)]
     is_clean = all(
-        not observer.failures[each] and not _receipts_of(each, observer)
+        each not in observer.failing and not _receipts_of(each, observer)
         for each in {*providers} - {*losers}
     )
     # A restarted archiver skips the receipts that it has missed.
@@ -67,6 +69,14 @@ def _check_loser_is_avoided(attempt, world):
     if len(losers) == 1 < len(providers) and is_clean and not has_faults:
         is_avoided = attempt.requests[0].provider not in losers
         world.demand("an urgent message avoids a provider that loses them", is_avoided, attempt.id)
+
+
+def _is_known_to_be_silent(provider, at, observer):
+    """Whether it has left enough messages without a response, and has responded to none."""
+    asked = {each for when, each in observer.requests[provider] if when < at}
+    is_silent = all(each.is_unanswered and each.provider == provider for each in asked)
+    ended = {each.id for each in asked if each.ended_at < at}
+    return is_silent and len(ended) >= _ATTEMPTS_FOR_A_STREAK
 
 
 def _receipts_of(provider, observer):

@@ -49,7 +49,7 @@ class History:
     """``log`` has a line for each thing that has happened, to explain a failure."""
 
     tenant_share, collision_share, channels_share = 0.2, 0.08, 0.15
-    population, every_step = 3, EVERY_STEP
+    population, steps, every_step = 3, STEPS, EVERY_STEP
 
     def __init__(self, notify, seed, model=None, kinds=KINDS_OF_WORKFLOW):
         self.notify, self.site, self.queues = notify, notify.site, notify.queues
@@ -193,8 +193,8 @@ class History:
 
     # Operations
 
-    def cancel(self):
-        if id := self._pick(self.troubled):
+    def cancel(self, id=None):
+        if id := id or self._pick(self.troubled):
             self._cancel(id)
 
     def cancel_label(self):
@@ -343,7 +343,7 @@ class History:
         )
         always = self.random.choice(["", 'always = ["inbox"]'])
         rule = 'digest = { wait = "30m", max_items = 100 }' if is_digest else always
-        steps = self.random.choice(self.every_step if "steps" in name else STEPS)
+        steps = self.random.choice(self.every_step if "steps" in name else self.steps)
         if "-if" in name:
             steps = steps.replace('["sms"]', SMS_IF_PAID)
             rule = CHOICE_OF_DIGESTS if is_digest else rule

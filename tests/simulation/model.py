@@ -105,6 +105,8 @@ class Model:
         self.replayed, self.arrivals, self.problems = set(), [], []
         self.receipts = {}
         """What providers have reported of each id, by its generation."""
+        self.second_tries = set()
+        """The ids of the messages that the archiver has published again."""
         self.denied = set()
         """The ids and generations with a failed receipt. On WhatsApp, a delivery may follow."""
 

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from notify.core.channels import has_phone_numbers
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.person import person_key
 from notify.ledger import scripts
@@ -117,13 +118,18 @@ class Observer:
         self.publications, self.callback_paths = defaultdict(dict), defaultdict(set)
         self.absences, self.failures = defaultdict(list), defaultdict(list)
         """By name: when Redis, a process or a provider was away, and when a provider failed."""
+        self.requests = defaultdict(list)
+        """When each provider was asked, and in which delivery."""
+        self.failing, self.responsive = set(), set()
+        """The providers that have had a temporary failure, and those that have not only failed."""
         self.letters = set()
         """The id and the generation of each dead letter that the archiver has stored."""
         self.receipts = defaultdict(list)
         """The final receipts of each id and generation."""
+        self.second_tries = self._model.second_tries
         self.idle_rounds = []
         """The beginning and the end of each round in which the archiver has found nothing to do."""
-        self.gone, self.first_loss_at = set(), math.inf
+        self.gone, self.first_loss_at, self._losses = set(), math.inf, []
         self.has_lost_files, self._files_stored_at = False, 0.0
         self._under_way, self._by_owner, self._just_lost = [], {}, []
 
@@ -153,6 +159,13 @@ class Observer:
         """By when the archiver had certainly acted on all that it could know at that time."""
         return next((end for start, end in self.idle_rounds if known_at < start), math.inf)
 
+    def is_second_try(self, id, generation):
+        return generation == 2 and id in self.second_tries
+
+    def has_lost(self, start, end):
+        """Whether Redis has lost any write from that time."""
+        return any(since <= end and start <= until for since, until in self._losses)
+
     def note_change(self):
         for delivery in self._under_way:
             self._note_obstacles(delivery)
@@ -161,6 +174,13 @@ class Observer:
         """Keeps the first envelope of each id's latest generation."""
         envelope, delivery = queued.envelope, self._delivery
         id, queued.source = envelope.notification.id, delivery
+        is_by_archiver = (
+            self._world.scheduler.task and self._world.scheduler.task.process.name == "archiver"
+        )
+        if is_by_archiver and has_phone_numbers(envelope.notification.channel):
+            self._world.note(f"publishes a second try of {id}")
+            self._model.expect(envelope.generation == 2, "got a third try", id)
+            self.second_tries.add(id)
         self.publications[id].setdefault(
             envelope.generation, Publication(self._world.now, delivery)
         )
@@ -197,6 +217,7 @@ class Observer:
     def note_loss(self, since):
         self.has_lost_files |= self._files_stored_at >= since
         self.first_loss_at = min(self.first_loss_at, self._world.now)
+        self._losses.append((since, self._world.now))
         for deliveries in self.deliveries.values():
             for each in deliveries:
                 each.is_forgotten |= each.wrote_at >= since
@@ -207,13 +228,16 @@ class Observer:
     def note_absence(self, name, seconds):
         self.absences[name].append((self._world.now, self._world.now + seconds))
 
-    def note_failure(self, provider):
-        """Takes a failure that may count for the provider's breaker."""
-        self.failures[provider].append(self._world.now)
+    def note_failure(self, provider, *, trips=True):
+        """Takes a failure that counts for the provider's streak, and perhaps for its breaker."""
+        self.failing.add(provider)
+        if trips:
+            self.failures[provider].append(self._world.now)
 
     def note_sending(self, provider):
         delivery = self._delivery
         delivery.requests.append(Request(self._world.now, provider))
+        self.requests[provider].append((self._world.now, delivery))
         delivery.sending_at = min(delivery.sending_at, self._world.now)
         has_lease = delivery.sending_at < (delivery.claimed_at or 0) + LEASE
         self._model.expect(has_lease, "sent without a valid claim", delivery.id)
@@ -227,6 +251,8 @@ class Observer:
         delivery = self._delivery
         self._model.expect(delivery.status != 200, "failed over after it arrived", delivery.id)
         delivery.provider, delivery.status = provider, status
+        if status in (200, 400, 403):
+            self.responsive.add(provider)
         if status == 410:
             self.gone.add(recipient)
             self.note_change()
@@ -255,7 +281,14 @@ class Observer:
         self._model.note_arrival(delivery.notification, recipient, text, delivery.objections)
 
     def _objections(self, delivery):
-        return self._model.objections(delivery.notification, self._world.broker.now())
+        model, id = self._model, delivery.id
+        found = model.objections(delivery.notification, self._world.broker.now())
+        # A cancellation that was too late for the first try is in time for the second.
+        if self.is_second_try(id, delivery.generation):
+            targets = model.targets_of(delivery.notification)
+            if any(model.cancelled_at(id, each, or_asked=True) for each in targets):
+                found.append(("got a second try after its cancellation", id))
+        return found
 
     def _note_obstacles(self, delivery):
         model, notification = self._model, delivery.notification

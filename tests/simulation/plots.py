@@ -1,16 +1,35 @@
 """The steps of the seeds that have an aim. Each plot is random too, but within its subject."""
 
+from notify.testing.sandbox import Answer
 from tests.simulation import aims
-from tests.simulation.carriers import DELIVERED, FAILURES, UNDELIVERED
+from tests.simulation.carriers import BLOCK, DELIVERED, FAILURES, UNDELIVERED
+from tests.simulation.history import STEPS
 from tests.simulation.routes import SHARED_SMS, WHATSAPP
+from tests.simulation.servers import SILENCE
 from tests.simulation.traffic import SimulatedHistory
+
+# The archiver passes about so many places, before and after calls, while it acts on a receipt.
+_PLACES_OF_A_RECEIPT = 60
+_ERRORS = (None, 402, 403, 403, 500)
+_INTERFERENCES = {
+    "failure": 1.5,
+    "delivery": 3,
+    "block": 1,
+    "nothing new": 2,
+    "cancel": 3,
+    "cancel_label": 1,
+    "reply": 0.7,
+    "repeat": 1.5,
+    "wait": 0.5,
+}
 
 
 class Plot(SimulatedHistory):
     """Its requests are plain messages to phones, or runs."""
 
     plain_share, urgent_share, sleep_share, emails = 0.7, 0.5, 0, 0
-    kinds = ("plain", "plain-steps")
+    kinds, channels_share = ("plain", "plain", "plain-steps"), 0
+    steps = tuple(each for each in STEPS if each.startswith('[{ send = ["sms"]'))
 
     def _request_one(self):
         self._take("send_plain" if self.is_plain or self.random.random() < 0.2 else "send")
@@ -26,10 +45,10 @@ class Plot(SimulatedHistory):
 class Replies(Plot):
     """One person replies to several providers, and gets messages of both applications."""
 
-    population, urgent_share, bank_shares = 1, 0.6, (0.5,)
+    population, urgent_share, bank_shares, callback_share = 1, 0.6, (0.5,), 0
 
     def _act(self):
-        for _ in range(self.random.randint(2, 3)):
+        for _ in range(self.random.randint(4, 5)):
             for _ in range(self.random.randint(1, 3)):
                 self._take("reply")
             self._request_one()
@@ -54,56 +73,94 @@ class LostSends(Plot):
 
 
 class Receipts(Plot):
-    """Receipts come early, late, repeatedly and in contradiction, between a user's changes."""
+    """Receipts come early, late and in contradiction. Something interferes with a second try."""
 
-    population, plain_share, urgent_share = 1, 0.5, 0.8
+    population, plain_share, urgent_share, callback_share = 1, 0.55, 0.9, 0.5
+    deadlines = (120, 120, 120, 30)
 
     def _act(self):
         dice = self.random
-        for _ in range(dice.choice([1, 1, 2])):
-            if dice.random() < 0.15:
-                self._refuse_everybody([500])
+        for _ in range(dice.choice([2, 3])):
+            self._refuse_everybody(dice.choice([[], [], [500]]))
             self._request_one()
             if sent := self._run_until_it_arrives():
+                self._trouble_the_second_try()
                 self._follow(sent)
+            self.world.scheduler.run(seconds=dice.choice([3, 30]))
+
+    def _trouble_the_second_try(self):
+        dice = self.random
+        if dice.random() < 0.1:
+            for name in (SHARED_SMS[1], WHATSAPP[1]):
+                self._break_provider(name, dice.choice([SILENCE, None]), 30)
+        else:
+            self._refuse_everybody(dice.choice([[], [], [400], [500], [403], [403] * 2]))
 
     def _follow(self, first):
-        dice, scheduler = self.random, self.world.scheduler
-        for _ in range(dice.randint(1, 4)):
-            scheduler.run(steps=dice.choice([0, 10, 40, 400]), seconds=dice.choice([0.3, 2, 30]))
-            sent = dice.choice([first, self.carriers.last_send(first.id)])
-            kind = dice.choices([UNDELIVERED, DELIVERED, "other", "step"], [5, 2, 1, 2])[0]
-            if kind == "other":
-                self.carriers.report_nothing_new(sent)
-            elif kind == "step":
-                self._take(dice.choice(["cancel", "cancel_label", "reply", "repeat", "wait"]))
-            else:
-                self.carriers.report(sent, kind, dice.choice([*FAILURES]))
+        dice, world = self.random, self.world
+        events = dice.choices([*_INTERFERENCES], _INTERFERENCES.values(), k=dice.randint(0, 2))
+        events.insert(dice.choice([0, 0, 1]), "failure")
+        for event in events:
+            steps, seconds = dice.choice([0, 10, 80, 400, 400]), dice.choice([0.3, 2, 2, 2, 30])
+            world.scheduler.run(steps=steps, seconds=seconds)
+            self._interfere(event, first, self.carriers.last_send(first.id))
+            if event == "failure" and dice.random() < 0.5:
+                world.archiver_dies_in = dice.randrange(_PLACES_OF_A_RECEIPT)
+
+    def _interfere(self, event, first, last):
+        dice, report = self.random, self.carriers.report
+        if event == "failure":
+            report(last, UNDELIVERED, dice.choice([e for e in FAILURES if e != BLOCK]))
+        elif event == "block":
+            report(first, UNDELIVERED, BLOCK)
+        elif event == "delivery":
+            report(dice.choice([first, first, last]), DELIVERED)
+        elif event == "nothing new":
+            self.carriers.report_nothing_new(last)
+        elif event == "cancel":
+            (target,) = self.model.targets_of(first.notification)
+            self._take("cancel", dice.choice([first.id, target.request]))
+        else:
+            self._take(event)
 
 
 class FailingProviders(Plot):
     """A provider fails for several people in a row. Then it, or its standby, gets more to do."""
 
     population, plain_share, callback_share = 6, 1, 0.05
-    deadlines, deadline_share = (120, 120, 60, 30), 0.5
+    urgent_share, deadlines, deadline_share = 0.6, (120, 60, 30, 4), 0.6
 
     def _act(self):
         world, dice = self.world, self.random
         self._phones = ["whatsapp" if world.setup.has_whatsapp else "sms"]
         first, second = WHATSAPP if world.setup.has_whatsapp else SHARED_SMS
-        if dice.random() < 0.5:
+        trouble = dice.choice(["receipts", "receipts", "silence", "errors", "errors"])
+        if world.setup.resends(self._phones[0]) and dice.random() < 0.7:
+            self._pin_a_message()
+            trouble = "errors"
+        if trouble == "receipts":
             self._lose_messages()
         else:
-            self._break(first, for_good=dice.random() < 0.7)
-            for person in self.people[: dice.choice([0, 3, 4])]:
+            status = SILENCE if trouble == "silence" else dice.choice(_ERRORS)
+            self._break_provider(first, status, dice.choice([None, None, 15, 60]))
+            for person in self.people[: dice.choice([1, 3, 4])]:
                 self.send_plain(person)
                 world.scheduler.run(seconds=dice.choice([0, 0.2, 2]))
-            if dice.random() < 0.6:
-                can_last = world.setup.retries != "endless"
-                self._break(second, for_good=can_last and dice.random() < 0.5)
+            world.scheduler.run(seconds=dice.choice([0, 4, 25]))
+        if dice.random() < (0.2 if trouble == "silence" else 0.6):
+            can_last = world.setup.retries != "endless"
+            seconds = dice.choice([15, 60, 200, None if can_last else 200])
+            self._break_provider(second, dice.choice([*_ERRORS, SILENCE]), seconds)
         for _ in range(dice.randint(2, 3)):
             self._request_one()
             world.scheduler.run(seconds=dice.choice([0.2, 2, 12, 30]))
+
+    def _pin_a_message(self):
+        """The first provider accepts a message without a response, so that it must be resent."""
+        person = self.people[-1]
+        self.site.sandbox.script(person.sms, Answer(status=SILENCE))
+        self.send_plain(person)
+        self._run_until_it_arrives()
 
     def _lose_messages(self):
         """The first provider accepts five messages, and reports each as undelivered."""
@@ -115,11 +172,6 @@ class FailingProviders(Plot):
             self.carriers.report(sent, UNDELIVERED, "the account")
         world.faults["provider that loses messages"] += 1
         world.scheduler.run(seconds=self.random.choice([5, 5, 15]))
-
-    def _break(self, name, *, for_good):
-        statuses = [None, 402, 403, 500, "silence"]
-        seconds = None if for_good else self.random.choice([15, 60, 200])
-        self._break_provider(name, self.random.choice(statuses), seconds)
 
 
 HISTORIES = {

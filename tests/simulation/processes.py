@@ -11,6 +11,7 @@ from notify.archiver.letters import CountedArchive
 from notify.archiver.mover import judging, moving
 from notify.archiver.poller import poll_stores
 from notify.archiver.restores import restore_jobs
+from notify.archiver.second_tries import SecondTryRelay
 from notify.archiver.settling import ReceiptArchive
 from notify.archiver.streaks import ReceiptResults
 from notify.archiver.withdrawals import Withdrawals
@@ -24,6 +25,7 @@ from notify.worker.queue import WorkQueue
 from tests.simulation.scheduler import Process
 
 _CONCURRENCY = 2
+_TIMED_JOBS_EVERY = 31
 
 
 def _ignore(*_):
@@ -154,7 +156,7 @@ class Worker(Process):
         """Whether a provider's state may have changed while those jobs rested."""
         world = self.world
         is_old = self._reported_at < world.now - 2
-        return is_old and world.redis.is_up and any(world.observer.failures.values())
+        return is_old and world.redis.is_up and world.observer.failing
 
     def _exchange_news(self):
         reports, self._reported_at = self.factory._reports, self.world.now
@@ -170,7 +172,14 @@ class Archiver(Process):
         self.world, self.stores = world, world.site.open_stores()
         self.stop, self.stopping, self._jobs, self._connection = Flag(), Flag(), [], 0
         stores, metrics, settings = self.stores, world.site.archiver_metrics, world.settings
-        receipts = ReceiptArchive(stores.records, stores.ledger, stores.suppressions, metrics)
+        self._second_tries = SecondTryRelay(stores, metrics, stores.publisher)
+        receipts = ReceiptArchive(
+            stores.records,
+            stores.ledger,
+            stores.suppressions,
+            metrics,
+            second_tries=self._second_tries,
+        )
         relay = CallbackRelay(stores.database, stores.publisher, metrics)
         change_jobs(stores.change_sync, stores.database, self, _ignore)
         del self._jobs[1]  # The copies only matter after an upgrade or a restore of the archive.
@@ -180,7 +189,6 @@ class Archiver(Process):
         judging(stores.database, settings.archive.keep_sent, self)
         self.job(receipts.carry_out, lambda poll: poll.archive.has_due_receipts)
         self._results = ReceiptResults(stores.database, stores.limits)
-        self.job(self._report_receipts, self._results.has_work)
         self.job(lambda: relay.publish(settings.callbacks), lambda poll: poll.archive.has_callbacks)
         self.job(Withdrawals(stores).step, lambda _: self._has_withdrawals())
         self._consume(DEAD, CountedArchive(stores.dead_letters, metrics))
@@ -216,17 +224,27 @@ class Archiver(Process):
         self.stores.close()
 
     def _work(self):
-        """Makes a step of each job that has work. Returns whether there may be more."""
+        """Makes a step of each job that has work. Returns whether there may be more.
+
+        Two jobs mostly wait for a time to pass. They run less often, and count only if they fail.
+        """
+        poll, scheduler, finished = poll_stores(self.stores), self.world.scheduler, []
 
         def make(step):
             with suppress(PublishError, Unavailable):
                 step()
+                finished.append(step)
 
-        poll, scheduler = poll_stores(self.stores), self.world.scheduler
         steps = [step for step, has_work in self._jobs if has_work(poll)]
-        tasks = [scheduler.spawn(self, partial(make, each)) for each in steps]
+        waiting = {
+            self._report_receipts: self._results,
+            self._second_tries.tidy: self._second_tries,
+        }
+        if timed := [step for step, job in waiting.items() if job.has_work(poll)]:
+            self.world.wake_archiver(after=_TIMED_JOBS_EVERY)
+        tasks = [scheduler.spawn(self, partial(make, each)) for each in steps + timed]
         scheduler.wait(until=lambda: all(each.dead for each in tasks))
-        return bool(steps) or poll.may_have_records
+        return bool(steps) or len(finished) < len(timed) or poll.may_have_records
 
     def _report_receipts(self):
         try:

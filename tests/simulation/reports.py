@@ -2,6 +2,7 @@
 
 import math
 
+from notify.core.channels import has_phone_numbers
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.outcomes import Reason
 from notify.core.record import Result, State
@@ -9,6 +10,7 @@ from notify.drills.status_evidence import family_ids
 from tests.simulation.comparison import Comparison
 from tests.simulation.observer import LEASE
 from tests.simulation.routes import callbacks_of
+from tests.simulation.second_try_reports import check_story
 
 
 class Reports(Comparison):
@@ -65,8 +67,13 @@ class Reports(Comparison):
         )
         if story.state in (State.FAILED, State.UNKNOWN):
             expect(story.letters, "has no dead letter", id)
-        if receipt := self.model.receipts.get(id, {}).get(story.generation):
+        if receipt := self._final_receipt(id):
             expect(story.state == receipt, f"is {story.state} despite its receipt", id)
+        else:
+            is_settled = story.state in (State.DELIVERED, State.UNDELIVERED)
+            expect(not is_settled, f"is {story.state} without a receipt", id)
+        if has_phone_numbers(self.model.published[id].channel):
+            check_story(id, story, self.excuses)
         # An event ends the delivery to a disabled endpoint itself, without a callback.
         is_claimed = any(each.claimed_at for each in self.observer.deliveries[id])
         is_passed_over = story.reason == Reason.ENDPOINT_DISABLED and not is_claimed

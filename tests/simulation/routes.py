@@ -22,8 +22,14 @@ def numbers_on(channel, setup):
     return [*map(Number, SHARED_SMS), *dedicated]
 
 
-def providers_for(notification, world):
-    """The providers that may send a message to a person, or the one that evaluates a run."""
+def providers_for(notification, world, generation=1):
+    """The providers that may send a message to a person, or the one that evaluates a run.
+
+    A second try must not go to the provider that has reported the first as undelivered.
+    """
+    if world.observer.is_second_try(notification.id, generation):
+        failed = [each.provider for each in world.observer.receipts[notification.id, 1][:1]]
+        return [each for each in providers_for(notification, world) if each not in failed]
     if notification.channel == "person":
         return ("router",)
     if notification.channel == "email":
@@ -40,7 +46,7 @@ def check_routes(world):
         for each in deliveries:
             if each.notification.channel in PERSONAL_CHANNELS:
                 used = {request.provider for request in each.requests}
-                allowed = {*providers_for(each.notification, world)}
+                allowed = {*providers_for(each.notification, world, each.generation)}
                 model.expect(used <= allowed, "went to a provider that is not for it", id)
     for id, paths in observer.callback_paths.items():
         wanted = {callback_path(each) for each in callbacks_of(id, model)}

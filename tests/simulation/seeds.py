@@ -16,6 +16,7 @@ from tests.simulation.plots import HISTORIES
 from tests.simulation.reports import Reports
 from tests.simulation.routes import check_routes
 from tests.simulation.schedule_history import ScheduleHistory
+from tests.simulation.second_tries import check_second_tries
 from tests.simulation.site import Site
 from tests.simulation.steps import check_steps
 
@@ -67,6 +68,7 @@ def _play(world, seed):
         check_steps(world)
         check_routes(world)
         check_failover(world)
+        check_second_tries(world)
         problems = sorted({*Reports(history, excuses).problems()})
     counts = {"ends": excuses.used, "traffic": history.arrived(), "demands": world.demands}
     return problems, counts

@@ -32,6 +32,8 @@ _READERS = {
         None, SimpleNamespace(**message.properties), message.body
     ),
 }
+SILENCE = 504
+"""With this status, a provider accepts a message, but the outcome is unknown."""
 _REFUSALS = {
     400: lambda: PermanentFailure(Reason.REFUSED),
     402: lambda: TemporaryFailure(Reason.PROVIDER_DENIED),
@@ -127,7 +129,7 @@ class Gateways:
     def break_down(self, provider, status, seconds):
         """For so long, it responds to everything with this status.
 
-        For None it cannot be reached, and for "silence" it accepts everything without a response.
+        For None, it cannot be reached.
         """
         until = self._world.now + seconds
         self._world.observer.note_absence(provider, seconds)
@@ -146,17 +148,16 @@ class Gateways:
             raise TemporaryFailure(Reason.CONNECTION_FAILED)
         answers = self._answers.get(recipient)
         fault, until = self._broken.get(provider, (None, 0))
-        fault = fault if world.now < until else None
-        is_silent = fault == "silence"
-        status = 200 if is_silent else fault or (answers.pop(0) if answers else 200)
-        world.note(f"{provider} responds to {notification.id} with {fault or status}")
+        status = (world.now < until and fault) or (answers.pop(0) if answers else 200)
+        world.note(f"{provider} responds to {notification.id} with {status}")
+        is_silent, status = status == SILENCE, 200 if status == SILENCE else status
         world.observer.note_request(provider, recipient, notification, status)
         if world.is_lost(f"after {provider}") or is_silent:
             delivery.is_unanswered = True
             world.observer.note_failure(provider)
             raise UnknownOutcome(Reason.CONNECTION_LOST)
         if status in (402, 403, 500):
-            world.observer.note_failure(provider)
+            world.observer.note_failure(provider, trips=status != 403)
         if status != 200:
             raise _REFUSALS[status]()
         return Accepted(provider=provider)

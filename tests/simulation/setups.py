@@ -10,6 +10,7 @@ from tests.support.workflows.endpoints_site import CALLBACK_SECRET
 from tests.support.workflows.people_site import CATEGORIES
 
 RETRY_CAP, MOST_RETRIES, GIVE_UP_AFTER = 20, 3, 150
+SECOND_TRY_WITHIN = 90
 _RETRIES = {
     "endless": "",
     "counted": f"max_retries = {MOST_RETRIES}\n",
@@ -50,6 +51,7 @@ class Setup(NamedTuple):
     retries: str = "endless"
     has_keys: bool = False
     """Whether the SMS providers take an idempotency key, so that an unknown outcome is resent."""
+    has_second_tries: bool = False
 
     @property
     def has_purposes(self):
@@ -64,7 +66,8 @@ class Setup(NamedTuple):
 
     def files(self):
         """The text of each file, or None if it does not exist."""
-        rules = _RETRY + _RETRIES[self.retries] + _SEND
+        rules = f'[second_try]\nwithin = "{SECOND_TRY_WITHIN}s"\n' * self.has_second_tries
+        rules += _RETRY + _RETRIES[self.retries] + _SEND
         profile = _SMS + "takes_idempotency_key = true\n" * self.has_keys
         sms = rules + 'unknown = "resend"\n' * self.has_keys + _providers(SHARED_SMS, profile)
         if self.has_purposes:

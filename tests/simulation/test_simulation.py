@@ -67,6 +67,7 @@ def test_that_holds_for_every_kind_under_every_fault():
         "broken provider",
         "provider that loses messages",
         "loss during a send",
+        "death after a receipt",
     }
     assert counted("traffic", output) == {
         "replayed",
@@ -74,6 +75,7 @@ def test_that_holds_for_every_kind_under_every_fault():
         "of the second application",
         "of the second tenant",
         "by purpose",
+        "by a second try",
         "by WhatsApp",
         "past a broken provider",
     }
@@ -86,6 +88,11 @@ def test_that_holds_for_every_kind_under_every_fault():
         "a repeat goes to the same provider",
         "every provider is asked before an urgent message ends",
         "an urgent message avoids a provider that loses them",
+        "a second try follows a failed receipt",
+        "a delivery or a block stops a second try",
+        "a delivery of either try prevails",
+        "an unsent second try changes nothing",
+        "a rescued run is not missed",
     }
     assert_that_excuses_are_rare(output)
 

@@ -158,6 +158,7 @@ class SimulatedHistory(History):
                 "of the second application": application_of(id) == "bank",
                 "of the second tenant": f"other{self.seed}" in tenants,
                 "by WhatsApp": channel == "whatsapp",
+                "by a second try": id in model.second_tries,
                 "by purpose": provider == DEDICATED_SMS,
                 "past a broken provider": channel == "sms"
                 and "broken provider" in self.world.faults,
@@ -180,15 +181,16 @@ class SimulatedHistory(History):
         steps = [each for each in weights if each in _PLAIN_STEPS or not self.is_plain]
         return self.random.choices(steps, [weights[each] for each in steps], k=count)
 
-    def _take(self, step):
+    def _take(self, step, *arguments):
         world = self.world
-        self._wait_for_its_moment(step)
+        if not arguments:
+            self._wait_for_its_moment(step)
         if step == "replay" and not world.broker.has_had_letters:
             return
         if step in CHANGES:
             world.scheduler.run(until=self._can_change)
         waiting = len(world.broker.ready)
-        getattr(self, step)()
+        getattr(self, step)(*arguments)
         if step in REQUESTS:
             self._published += world.broker.ready[waiting:]
         elif step in CHANGES:
@@ -283,7 +285,7 @@ class SimulatedHistory(History):
         for person in self.people:
             for recipient in (person.sms, person.email):
                 self.site.sandbox.script(recipient, *(Answer(status=each) for each in statuses))
-        self._note("refusing everybody", *statuses)
+        self._note("refusing everybody", *statuses or ["no more"])
 
     def break_provider(self):
         """One of the two providers that stand by for each other never works again."""

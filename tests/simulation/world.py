@@ -1,10 +1,11 @@
 """The processes and servers of one seed, and the faults that hit them."""
 
+import math
 import random
 from collections import Counter
 
 from notify.core.channels import has_phone_numbers
-from tests.simulation.aims import FAILING, aim_of
+from tests.simulation.aims import aim_of
 from tests.simulation.clock import START
 from tests.simulation.model import Model
 from tests.simulation.observer import Observer
@@ -35,7 +36,11 @@ class World:
         self._fault_rate = dice.choice([0.02, 0.05, 0.1])
         self._faults_left = dice.choice(aim.faults)
         self._archiver_lag = dice.choice([1, 30, 600, 600, 600])
-        self.has_prompt_archiver, self.ambushes = aim is FAILING, False
+        if dice.random() < aim.prompt_archiver:
+            self._archiver_lag = 1
+        self.ambushes = False
+        self.archiver_dies_in = math.inf
+        """The archiver dies before or after a call, once it has passed so many such places."""
 
     @property
     def now(self):
@@ -63,13 +68,13 @@ class World:
     def later(self, seconds, work):
         return self.scheduler.spawn(self._nature, work, seconds)
 
-    def wake_archiver(self, at_once=False):
+    def wake_archiver(self, at_once=False, after=None):
         """The archiver polls only after something has happened, and may be late."""
 
         def wake():
             self.archiver_is_due, self._archiver_timer = True, None
 
-        seconds = 0.25 if at_once else self._archiver_lag
+        seconds = 0.25 if at_once else after or self._archiver_lag
         timer = self._archiver_timer = self._archiver_timer or self.later(seconds, wake)
         timer.wakes_at = min(timer.wakes_at, self.now + seconds)
 
@@ -87,6 +92,8 @@ class World:
         self.scheduler.wait(0)
         if (task := self.scheduler.task) and task.delivery and self.ambushes:
             self.ambush(task.delivery)
+        if task and isinstance(task.process, Archiver):
+            self._count_down(task.process, place)
         if not task or not self._faults_left:
             return False
         if self.random.random() >= self._fault_rate * self._exposure(task, place):
@@ -157,6 +164,16 @@ class World:
         seconds = self.random.choice([1, 5])
         self.observer.note_absence(process.name, seconds)
         self.later(seconds, lambda: self._start(type(process), process.name))
+
+    def _count_down(self, archiver, place):
+        self.archiver_dies_in -= 1
+        if self.archiver_dies_in < 0:
+            self.archiver_dies_in = math.inf
+            self.faults["death after a receipt"] += 1
+            self.note(f"FAULT: death {place}")
+            self.note_trouble("death")
+            self.end(archiver)
+            self.scheduler.wait(0)
 
     def _inject(self, fault, process):
         if fault == "death":

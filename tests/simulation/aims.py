@@ -40,7 +40,15 @@ class Aim(NamedTuple):
 
 ANYTHING = Aim("anything")
 CONSENT = Aim("consent", purposes=0.9, whatsapp=1, limited_retries=0, keys=0, faults=(0, 0, 3))
-LOST_SENDS = Aim("lost sends", purposes=0, limited_retries=0, keys=0, faults=(0, 0, 2))
+LOST_SENDS = Aim(
+    "lost sends",
+    purposes=0,
+    limited_retries=0,
+    keys=0,
+    second_tries=1,
+    prompt_archiver=0.7,
+    faults=(0, 0, 2),
+)
 RECEIPTS = Aim(
     "receipts", purposes=0.1, whatsapp=0.4, second_tries=0.9, prompt_archiver=0.8, faults=(0, 3, 8)
 )

@@ -6,8 +6,10 @@ had the message, or every provider that may send it. Times are pairs of a beginn
 
 from functools import reduce
 
+from notify.ledger.worker_notes import RENEW_EVERY
 from tests.simulation.observer import LEASE
 from tests.simulation.routes import providers_for
+from tests.simulation.servers import AWAITED_FOR
 
 PATIENCE = 8
 """So many seconds may pass without a reason, such as a short delay queue and a worker's checks."""
@@ -34,6 +36,8 @@ def unexplained_wait(notification, began, ended, world, generation=1):
     if observer.first_loss_at < ended:  # Only the archiver ends the hold after a loss.
         reasons += [e for e in observer.absences["archiver"] if e[1] > observer.first_loss_at]
     for delivery in observer.deliveries[notification.id]:
+        if delivery.is_cut_off:
+            reasons += awaiting_workers(observer)
         pins = _possible_pins(delivery, unusable, world)
         reasons += _interruptions(delivery) + _retry(delivery, unusable, bool(pins), observer)
         reasons += _common([(delivery.began_at, ended)], [e for n in pins for e in unusable[n]])
@@ -41,6 +45,11 @@ def unexplained_wait(notification, began, ended, world, generation=1):
     for start, end in [*sorted(each for each in reasons if each[0] < ended), (ended, ended)]:
         longest, explained_until = max(longest, start - explained_until), max(explained_until, end)
     return longest
+
+
+def awaiting_workers(observer):
+    """When a redelivered message may wait to learn whether a restart has lost its claim."""
+    return [(at, at + AWAITED_FOR + 2 * RENEW_EVERY) for _, at in observer.restarts]
 
 
 def _common(first, second):

@@ -9,10 +9,12 @@ from itertools import combinations
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.labels import UNTIL_LABEL
 from notify.core.receipts import ReceiptState
+from notify.ledger.worker_notes import RENEW_EVERY
 from tests.simulation.delays import PATIENCE, unexplained_wait
 from tests.simulation.model import IN_QUIET_HOURS, NO_EXCUSES
 from tests.simulation.routes import PERSONAL_CHANNELS
 from tests.simulation.second_tries import deadline, stopping_receipts
+from tests.simulation.servers import ABANDONED_AFTER, AWAITED_FOR
 from tests.simulation.setups import GIVE_UP_AFTER, MOST_RETRIES, RETRY_CAP
 
 
@@ -58,7 +60,22 @@ class Excuses:
         return retries == "counted" and attempts > MOST_RETRIES
 
     def has_met_a_loss(self, id):
-        return any(each.last_call_at > self.observer.first_loss_at for each in self.deliveries[id])
+        """Whether a worker has had it after a loss in Redis, or after a restart that may count."""
+        restarts = (each[0] for each in self.observer.restarts if self._may_count(*each))
+        since = min([self.observer.first_loss_at, *restarts])
+        return any(each.last_call_at > since for each in self.deliveries[id])
+
+    def _may_count(self, ended_at, ready_at):
+        """Whether faults may have kept a worker from a new Redis process. One lost call cannot."""
+        start, end = (
+            ended_at - ABANDONED_AFTER - 2 * RENEW_EVERY,
+            ready_at + AWAITED_FOR + RENEW_EVERY,
+        )
+        for worker in (each for each in self.world.processes if each.name.startswith("worker")):
+            faults = [fault for at, fault in worker.troubles if start <= at <= end]
+            if faults.count("loss") > 1 or {*faults} & {"death", "freeze"}:
+                return True
+        return any(ready_at < at <= end for at, _ in self.observer.absences["Redis"])
 
     def may_lack_its_version(self, target):
         """Whether its workflow was edited, and Redis has lost a write of the workflow's files."""
@@ -92,12 +109,11 @@ class Excuses:
     def _is_lost_to(self, first, second):
         """Whether a loss in Redis has left nothing that could have prevented the second send.
 
-        A claim without an outcome is enough to stop an SMS. So is the mark of a redelivery, once a
-        worker has noticed the loss.
+        A claim without an outcome is enough to stop an SMS. So is the mark of a redelivery.
         """
         if self.world.setup.resends(first.notification.channel):
             return first.is_forgotten
-        return first.has_lost_its_claim and (first.is_loss_unnoticed or not second.follows(first))
+        return first.has_lost_its_claim and not second.follows(first)
 
     def _of_message(self, id, envelope):
         model, notification = self.model, envelope.notification

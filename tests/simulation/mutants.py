@@ -53,6 +53,23 @@ MUTANTS = {
         "notify.archiver.mover", "removed = self.remove(saved)", "    removed = self.remove(saved)"
     ),
 }
+RESTART_MUTANTS = {
+    "a-dead-worker-leaves-no-doubt": Mutant(
+        "notify.ledger.scripts", "if is_overdue then set(", "if false then set("
+    ),
+    "no-message-waits-for-the-workers": Mutant(
+        "notify.ledger.scripts", "or open and known_at < open and 'open' or nil", "or nil"
+    ),
+    "a-lost-retry-is-sent-again": Mutant(
+        "notify.ledger.scripts", "if not doubt then return grant(", "if true then return grant("
+    ),
+    "a-lost-second-try-is-sent-again": Mutant(
+        "notify.ledger.scripts", "doubt_about(sent[5], intact_since)", "nil"
+    ),
+    "every-restart-counts": Mutant(
+        "notify.ledger.scripts", "local is_overdue = false", "local is_overdue = is_new"
+    ),
+}
 # These bugs may show without any fault in a process or a server.
 RULE_MUTANTS = {
     "every-letter-is-superseded": Mutant(
@@ -112,6 +129,132 @@ RULE_MUTANTS = {
         "notify.core.callbacks", "{callback_host(name)}", "{callback_host('shop')}"
     ),
 }
+CONSENT_MUTANTS = {
+    "any-start-lifts-a-stop": Mutant(
+        "notify.directory.stop_replies",
+        "if not cause.purpose or cause.source == start.provider:",
+        "if True:",
+    ),
+    "a-start-lifts-only-its-providers-stop": Mutant(
+        "notify.directory.stop_replies", "purposes.get(start.provider) == purpose if", "False if"
+    ),
+    "a-narrow-stop-spares-its-own-provider": Mutant(
+        "notify.directory.stop_replies", "return bool(stops) and any(", "return False and any("
+    ),
+    "every-stop-stops-everything": Mutant(
+        "notify.directory.stop_replies", "scope=provider.stop_scope", 'scope="all"'
+    ),
+    "a-late-start-lifts-a-newer-stop": Mutant(
+        "notify.directory.stop_replies", " or cause.opted_out_at >= start.at:", ":"
+    ),
+}
+RECEIPT_MUTANTS = {
+    "any-provider-can-deny-a-message": Mutant(
+        "notify.core.settlement", "counts &= record.provider in (None, receipt.provider)", "pass"
+    ),
+    "a-failure-overturns-a-delivery": Mutant(
+        "notify.core.settlement", 'overturns = record.channel == "email" or', "overturns = True or"
+    ),
+    "a-late-delivery-counts-for-nothing": Mutant(
+        "notify.core.settlement", "and delivery_prevails(record.channel)", "and False"
+    ),
+}
+SECOND_TRY_MUTANTS = {
+    "a-second-try-may-use-the-same-provider": Mutant(
+        "notify.delivery.claiming", "excluded=self.second_tries.excluded(envelope)", "excluded=()"
+    ),
+    "a-second-try-fails-over-to-the-first-provider": Mutant(
+        "notify.delivery.pipeline",
+        "{*tried, *self.second_tries.excluded(envelope)},",
+        "tried,",
+    ),
+    "a-run-falls-back-and-tries-again": Mutant(
+        "notify.core.second_tries", "return not labels or", "return True or"
+    ),
+    "every-priority-gets-a-second-try": Mutant(
+        "notify.delivery.second_tries",
+        "envelope.notification.priority in self._priorities",
+        "bool(self._priorities)",
+    ),
+    "a-cancellation-leaves-the-copy": Mutant(
+        "notify.operations.cancelling.by_id", "ledger.second_tries.drop(id)", "pass"
+    ),
+    "a-label-spares-a-second-try": Mutant(
+        "notify.delivery.verdict",
+        "    if facts.cancelled:",
+        "    if facts.cancelled and not facts.envelope.undelivered_by:",
+    ),
+    "a-block-is-an-ordinary-failure": Mutant(
+        "notify.core.receipts",
+        "if value or name not in _OMITTED_IF_UNSET}",
+        'if name != "unwanted" and (value or name not in _OMITTED_IF_UNSET)}',
+    ),
+    "a-delivery-stops-no-retry": Mutant(
+        "notify.archiver.second_tries",
+        "if entry and entry.generation == SECOND and",
+        "if False and",
+    ),
+    "a-receipt-is-finished-before-its-effects": Mutant(
+        "notify.archiver.settling",
+        "        has_suppressed = False\n",
+        "        has_suppressed = bool(due and self._records.finish_receipts(due))\n",
+    ),
+    "an-unsent-second-try-is-a-dead-letter": Mutant(
+        "notify.delivery.pipeline",
+        "if step and _ends_second_try_unsent(",
+        "if False and _ends_second_try_unsent(",
+    ),
+    "a-first-delivery-is-hidden": Mutant(
+        "notify.archive.records.writing", "if len(known[record.id]) > 1 and", "if False and"
+    ),
+    "a-run-is-missed-before-its-second-try": Mutant(
+        "notify.archive.records.run_facts",
+        "str(State.SENT)), else_",
+        "str(State.UNDELIVERED)), else_",
+    ),
+    "a-callback-announces-no-second-try": Mutant(
+        "notify.core.callbacks", "if awaits_second_try(record):", "if False:"
+    ),
+}
+FAILOVER_MUTANTS = {
+    "receipts-make-no-streak": Mutant(
+        "notify.archiver.streaks", "elif result and each.generation == 1:", "elif False:"
+    ),
+    "a-streak-withholds-a-login-code": Mutant(
+        "notify.delivery.order", "if urgent and not first_attempt:", "if False:"
+    ),
+    "a-last-attempt-waits-for-a-retry": Mutant(
+        "notify.delivery.pipeline", 'if message.priority == "urgent":', "if False:"
+    ),
+    "a-login-code-is-a-probe": Mutant(
+        "notify.delivery.probes", "if may_be_lost and urgent:", "if False:"
+    ),
+    "silence-loses-no-messages": Mutant(
+        "notify.limits.evidence",
+        "{FailureKind.SILENCE, FailureKind.UNEXPLAINED}",
+        "{FailureKind.UNEXPLAINED}",
+    ),
+    "a-slow-retry-ignores-the-deadline": Mutant(
+        "notify.core.outcomes", " and (expires_at is None or later < expires_at):", ":"
+    ),
+    "a-slow-retry-ignores-the-policy": Mutant(
+        "notify.core.outcomes", "if is_in_time and (", "if ("
+    ),
+    "a-login-code-retries-slowly": Mutant(
+        "notify.core.outcomes", "is_refusal and not urgent and", "is_refusal and"
+    ),
+    "a-streak-outranks-a-pin": Mutant(
+        "notify.delivery.order",
+        "if each.name == pinned and",
+        "if not ranks and each.name == pinned and",
+    ),
+    "a-pinned-message-fails-over": Mutant(
+        "notify.delivery.pipeline",
+        "if fails_over and envelope.provider not in tried and",
+        "if fails_over and",
+    ),
+}
+RULE_MUTANTS |= CONSENT_MUTANTS | RECEIPT_MUTANTS | SECOND_TRY_MUTANTS | FAILOVER_MUTANTS
 SCHEDULE_MUTANTS = {
     "an-edit-keeps-nothing": Mutant(
         "notify.schedules.editing", "if anew or new.paused:", "if True:"
@@ -128,7 +271,7 @@ SCHEDULE_MUTANTS = {
     ),
     "nobody-is-late": Mutant("notify.workflows.local_times", "if not run.late or", "if True or"),
 }
-MUTANTS |= RULE_MUTANTS | SCHEDULE_MUTANTS
+MUTANTS |= RESTART_MUTANTS | RULE_MUTANTS | SCHEDULE_MUTANTS
 
 
 def mutated_code(mutant, loader):

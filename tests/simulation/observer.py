@@ -69,8 +69,6 @@ class Delivery:
     is_forgotten: bool = False
     """Whether Redis has lost some of what it wrote."""
     has_lost_its_claim: bool = False
-    is_loss_unnoticed: bool = False
-    """Whether the first claim after that loss came from a worker that had seen none of it."""
 
     def __post_init__(self):
         self.envelope = self.queued.envelope
@@ -130,8 +128,10 @@ class Observer:
         self.idle_rounds = []
         """The beginning and the end of each round in which the archiver has found nothing to do."""
         self.gone, self.first_loss_at, self._losses = set(), math.inf, []
+        self.restarts = []
+        """When each process of Redis has ended, and when the next one was ready."""
         self.has_lost_files, self._files_stored_at = False, 0.0
-        self._under_way, self._by_owner, self._just_lost = [], {}, []
+        self._under_way, self._by_owner = [], {}
 
     @property
     def _delivery(self):
@@ -199,8 +199,6 @@ class Observer:
             if delivery.wrote_at and not all(each.read_only for each in commands):
                 delivery.wrote_at = now
         for command in commands:
-            if command.script is scripts.CLAIM._text and self._just_lost:
-                self._note_first_claim(delivery.worker)
             if command.script is scripts.CLAIM._text and command.reply[3] == "claimed":
                 self._by_owner[command.args[3]] = delivery
                 delivery.claimed_at, delivery.tick = now, self._model.tick()
@@ -221,9 +219,7 @@ class Observer:
         for deliveries in self.deliveries.values():
             for each in deliveries:
                 each.is_forgotten |= each.wrote_at >= since
-                if (each.claimed_at or 0) >= since:
-                    each.has_lost_its_claim = True
-                    self._just_lost.append(each)
+                each.has_lost_its_claim |= (each.claimed_at or 0) >= since
 
     def note_absence(self, name, seconds):
         self.absences[name].append((self._world.now, self._world.now + seconds))
@@ -269,13 +265,6 @@ class Observer:
         people = (each.person.id for each in self._model.targets.values() if each.person)
         owner = next((each for each in people if person_key(each) == new.person_key), None)
         self._note_arrival(delivery, owner, new.item.body)
-
-    def _note_first_claim(self, worker):
-        """Only a worker that has seen a later state of Redis can tell that writes were lost."""
-        is_witness = any(each.worker is worker and each.requests for each in self._just_lost)
-        for each in self._just_lost:
-            each.is_loss_unnoticed = not is_witness
-        self._just_lost.clear()
 
     def _note_arrival(self, delivery, recipient, text):
         self._model.note_arrival(delivery.notification, recipient, text, delivery.objections)

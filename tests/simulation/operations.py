@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from notify.core.channels import has_phone_numbers
 from notify.core.family import ancestor_ids, parent_id
 from notify.core.kinds import PARENT_KINDS, Kind
+from tests.simulation.delays import awaiting_workers
 
 # A message is given up as soon as its next retry would come after its deadline.
 _LONGEST_RETRY = 80
@@ -72,7 +73,12 @@ class Operations:
         return any(each.status == 200 for each in self.deliveries[id])
 
     def _is_claimed(self, id):
-        return any(e.claimed_at and e.settled_at > self.world.now for e in self.deliveries[id])
+        """Whether a worker has its claim, or a restart of Redis may have."""
+        now, deliveries = self.world.now, self.deliveries[id]
+        is_open = any(start <= now <= end for start, end in awaiting_workers(self.observer))
+        return any(
+            (e.claimed_at and e.settled_at > now) or (is_open and e.is_cut_off) for e in deliveries
+        )
 
     def _is_out_of_reach(self, id):
         """Whether a provider has the message, or a worker may be giving it to one."""

@@ -56,17 +56,32 @@ class Replies(Plot):
 
 
 class LostSends(Plot):
-    """Redis loses the claim of a message that a provider has accepted. See ``World.ambush``."""
+    """Redis restarts during a first attempt, a retry, a replay or a second try."""
 
-    population, plain_share = 1, 0.85
+    population, plain_share, callback_share = 1, 0.85, 0.1
 
     def _act(self):
-        world, dice = self.world, self.random
-        if dice.random() < 0.5:
+        world, dice, traps = self.world, self.random, self.world.traps
+        trap = traps.lose_claim if dice.random() < 0.8 else traps.restart_cleanly
+        send = dice.choice(["first attempt", "first attempt", "retry", "replay", "second try"])
+        if send == "first attempt":
+            if dice.random() < 0.5:
+                self._request_one()
+                world.scheduler.run(seconds=2)
+            traps.at_next_send = trap
+            self._request_one()
+        elif send == "second try":
+            self.send_plain(is_urgent=True)
+            if sent := self._run_until_it_arrives():
+                world.scheduler.run(seconds=2)
+                traps.at_next_send = trap
+                self.carriers.report(sent, UNDELIVERED)
+        else:
+            self._refuse_everybody([500, 500] if send == "retry" else [400])
             self._request_one()
             world.scheduler.run(seconds=2)
-        world.ambushes = True
-        self._request_one()
+            traps.at_next_send = trap
+            self._take("replay")
         world.scheduler.run(seconds=dice.choice([0.1, 2, 30]))
         if dice.random() < 0.3:
             self._take(dice.choice(["repeat", "receipt"]))
@@ -105,7 +120,7 @@ class Receipts(Plot):
             world.scheduler.run(steps=steps, seconds=seconds)
             self._interfere(event, first, self.carriers.last_send(first.id))
             if event == "failure" and dice.random() < 0.5:
-                world.archiver_dies_in = dice.randrange(_PLACES_OF_A_RECEIPT)
+                world.traps.archiver_dies_in = dice.randrange(_PLACES_OF_A_RECEIPT)
 
     def _interfere(self, event, first, last):
         dice, report = self.random, self.carriers.report

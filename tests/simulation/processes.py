@@ -18,6 +18,7 @@ from notify.archiver.withdrawals import Withdrawals
 from notify.broker.topology import DEAD, INBOX, RECEIPTS
 from notify.delivery.health import Consuming
 from notify.errors import PublishError, Unavailable
+from notify.ledger.worker_notes import RENEW_EVERY
 from notify.loop import Flag
 from notify.operations.recovery.steps import restore_redis
 from notify.worker.assembly import PipelineFactory
@@ -40,15 +41,20 @@ class Worker(Process):
         self.world, self.stopping, self.held, self.busy = world, Flag(), [], []
         self.factory = PipelineFactory(world.settings, self.stopping.wait)
         self.queues, self.paused, self.has_news = {}, set(), False
-        self._reported_at = world.now
+        self._reported_at, self._has_ended = world.now, False
 
     def run(self):
         world = self.world
+        notes = self.factory.ledger.worker_notes
+        notes.begin(world.settings.redis)
+        notes.renew()
         world.scheduler.spawn(self, self._report)
+        world.scheduler.spawn(self, self._renew_notes)
         while True:
             world.scheduler.wait(until=lambda: self.stopping.is_set() or self._available())
             if self.stopping.is_set():
                 world.scheduler.wait(until=lambda: not self.busy)
+                self._remove_notes()
                 world.end(self)
                 return
             if self._has_missed_news():
@@ -66,6 +72,24 @@ class Worker(Process):
 
     def close(self):
         self.factory._stores.close()
+
+    def _renew_notes(self):
+        world, pause = self.world, self.world.random.uniform(0, RENEW_EVERY)
+        while True:
+            world.scheduler.wait(until=lambda: world.now < world.notes_are_due_until)
+            world.scheduler.wait(pause)
+            if self._has_ended:
+                return
+            self.factory.ledger.worker_notes.renew()
+            world.scheduler.wait(RENEW_EVERY - pause)
+
+    def _remove_notes(self):
+        """If that fails, Redis cannot tell this stop from a death."""
+        troubles, self._has_ended = len(self.troubles), True
+        self.factory.ledger.worker_notes.end()
+        if len(self.troubles) > troubles:
+            self.world.note_trouble("death")
+            self.world.forget_worker()
 
     def _available(self):
         return [

@@ -6,6 +6,7 @@ from collections import defaultdict
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import count
 from types import SimpleNamespace
 
 import redis
@@ -24,6 +25,7 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.errors import StoreUnavailable, Unconfirmed
+from notify.ledger.worker_notes import RENEW_EVERY
 
 _READERS = {
     DEAD: lambda message: deadletter.decode(message.body),
@@ -43,6 +45,9 @@ _REFUSALS = {
 }
 # After Redis is back, workers need so many seconds to notice it, and to get through a hold.
 _RECOVERY = 10
+# A new Redis process awaits each worker for so many seconds, and forgets a dead one after so many.
+AWAITED_FOR, ABANDONED_AFTER = 15, 60
+INFO_KEY = "simulated-info"
 _COPY_KEYS = """
 redis.call('SELECT', 1) redis.call('FLUSHDB') redis.call('SELECT', 0)
 for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('COPY', key, key, 'DB', 1) end
@@ -170,6 +175,8 @@ class RedisServer:
         self._world, self._client = world, client
         self.is_up, self.is_failing, self._synced_at = True, False, None
         client.flushall()
+        self._run_ids = count()
+        self._start_process()
 
     def call(self, request):
         def if_up():
@@ -191,20 +198,28 @@ class RedisServer:
         self._synced_at = self._world.now
         self.sync()
 
-    def fail(self, down_seconds):
-        """A task that stops Redis for a while."""
+    def fail(self, down_seconds, *, restarts):
+        """A task that stops Redis for a while. Only a restart can lose writes."""
         world = self._world
         if self._synced_at:
+            assert restarts
             self._client.swapdb(0, 1)
             world.observer.note_loss(self._synced_at)
             world.note(f"FAULT: Redis loses the last {world.now - self._synced_at:.3f} s")
         self.is_up, self._synced_at = False, None
-        world.note(f"FAULT: Redis is down for {down_seconds} s")
+        world.note(f"FAULT: Redis {'restarts in' if restarts else 'is down for'} {down_seconds} s")
+        if restarts:
+            self._start_process()
+            world.observer.restarts.append((world.now, world.now + down_seconds))
         world.observer.note_absence("Redis", down_seconds + _RECOVERY)
         world.scheduler.wait(down_seconds)
         self.is_up, self.is_failing = True, False
         world.note("Redis is back")
         world.wake_archiver()
+        world.renew_notes(seconds=AWAITED_FOR + RENEW_EVERY)
+
+    def _start_process(self):
+        self._client.set(INFO_KEY, f"run_id:{next(self._run_ids)} connected_slaves:0")
 
 
 class SqlServer:

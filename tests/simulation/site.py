@@ -17,17 +17,21 @@ from notify import load_settings
 from notify.archive.database import Database
 from notify.config.providers import CallbackProvider
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.redis_client.connection import SharedRedis, _Client
+from notify.ledger import scripts
+from notify.redis_client.connection import Script, SharedRedis, _Client
 from notify.stores import Stores
 from notify.telemetry.metrics import ArchiverMetrics, WorkerMetrics
 from notify.templates import Template
 from notify.templates.folder import read_folder
 from tests.simulation.clock import START, Clock
+from tests.simulation.servers import INFO_KEY
 from tests.simulation.setups import COMMON_FILES, Setup
 from tests.simulation.world import World
 from tests.support.deployment import new_archive
 from tests.support.link_settings import links_environ
 from tests.support.workflows.endpoints_site import KEY
+
+_INFO = "redis.pcall('INFO', section)"
 
 
 class Site(ExitStack):
@@ -69,6 +73,8 @@ class Site(ExitStack):
         self._archive.backup(self._empty)
         for target, value in (self._calls() | self._threads() | self._shortcuts()).items():
             self.enter_context(patch(target, value))
+        for script in (scripts.CLAIM, scripts.NOTE_WORKER):
+            self._replace_info(script)
 
     def settings_for(self, setup):
         if setup not in self._settings:
@@ -97,6 +103,12 @@ class Site(ExitStack):
         for name, text in files.items():
             (path := self.config / name).parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text) if text else path.unlink(missing_ok=True)
+
+    def _replace_info(self, script):
+        """The real Redis never restarts, so the script reads a key in place of ``INFO``."""
+        assert script._text.count(_INFO) == 1, "the script has changed: adapt the simulation"
+        changed = Script(script._text.replace(_INFO, f"redis.call('GET', '{INFO_KEY}')"))
+        self.enter_context(patch.multiple(script, _text=changed._text, _sha=changed._sha))
 
     def _calls(self):
         """The seams at which a process calls a server."""

@@ -67,6 +67,7 @@ def test_that_holds_for_every_kind_under_every_fault():
         "broken provider",
         "provider that loses messages",
         "loss during a send",
+        "clean restart",
         "death after a receipt",
     }
     assert counted("traffic", output) == {

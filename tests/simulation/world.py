@@ -1,17 +1,17 @@
 """The processes and servers of one seed, and the faults that hit them."""
 
-import math
 import random
 from collections import Counter
 
-from notify.core.channels import has_phone_numbers
+from notify.ledger.worker_notes import RENEW_EVERY
 from tests.simulation.aims import aim_of
 from tests.simulation.clock import START
 from tests.simulation.model import Model
 from tests.simulation.observer import Observer
 from tests.simulation.processes import Archiver, Worker
 from tests.simulation.scheduler import Process, Scheduler
-from tests.simulation.servers import Broker, Gateways, RedisServer, SqlServer
+from tests.simulation.servers import ABANDONED_AFTER, Broker, Gateways, RedisServer, SqlServer
+from tests.simulation.traps import Traps
 
 FAULTS = {"death": 4, "loss": 5, "redelivery": 2, "freeze": 2, "stop": 0.5, "Redis outage": 1}
 # RabbitMQ closes the connection of a process that is frozen for so many seconds.
@@ -38,9 +38,7 @@ class World:
         self._archiver_lag = dice.choice([1, 30, 600, 600, 600])
         if dice.random() < aim.prompt_archiver:
             self._archiver_lag = 1
-        self.ambushes = False
-        self.archiver_dies_in = math.inf
-        """The archiver dies before or after a call, once it has passed so many such places."""
+        self.traps, self.notes_are_due_until = Traps(self), 0.0
 
     @property
     def now(self):
@@ -78,6 +76,14 @@ class World:
         timer = self._archiver_timer = self._archiver_timer or self.later(seconds, wake)
         timer.wakes_at = min(timer.wakes_at, self.now + seconds)
 
+    def renew_notes(self, seconds):
+        """Workers renew their notes only while that can change something, or to make a claim."""
+        self.notes_are_due_until = max(self.notes_are_due_until, self.now + seconds)
+
+    def forget_worker(self):
+        """Lets the other workers remove the note of one that has just died, in due time."""
+        self.later(ABANDONED_AFTER, lambda: self.renew_notes(seconds=RENEW_EVERY))
+
     def call(self, server, request, error):
         """Makes a request to a server. Raises the ``error`` if it or its reply is lost."""
         if self.is_lost(f"before {server}"):
@@ -90,10 +96,8 @@ class World:
     def is_lost(self, place):
         """Lets other tasks run, and may inject a fault. Returns whether the call must fail."""
         self.scheduler.wait(0)
-        if (task := self.scheduler.task) and task.delivery and self.ambushes:
-            self.ambush(task.delivery)
-        if task and isinstance(task.process, Archiver):
-            self._count_down(task.process, place)
+        if task := self.scheduler.task:
+            self.traps.spring(task, place)
         if not task or not self._faults_left:
             return False
         if self.random.random() >= self._fault_rate * self._exposure(task, place):
@@ -105,8 +109,7 @@ class World:
             return False
         self.faults[fault] += 1
         self.note(f"FAULT: {fault} {place}{f', with {task.delivery}' if task.delivery else ''}")
-        self.note_trouble(fault)
-        self._inject(fault, task.process)
+        self.inject(fault, task.process)
         self.scheduler.wait(0)
         return fault == "loss"
 
@@ -126,36 +129,10 @@ class World:
             if lost:
                 self.redis.stop_syncing()
                 self.scheduler.wait(lost)
-            self.redis.fail(down)
+            self.redis.fail(down, restarts=bool(lost) or self.random.random() < 0.7)
 
         self.later(0, fail)
         return True
-
-    def ambush(self, delivery):
-        """Lets Redis lose the claim of a message to a phone, soon after its provider has got it.
-
-        A power failure may end that worker too, or both.
-        """
-        is_due = has_phone_numbers(delivery.notification.channel) and not delivery.claimed_at
-        if not is_due or self.redis.is_failing:
-            return
-        self.ambushes, self.redis.is_failing, dice = False, True, self.random
-        self.faults["loss during a send"] += 1
-        self.redis.stop_syncing()
-
-        def fail():
-            self.scheduler.wait(1, until=lambda: delivery.requests)
-            self.scheduler.wait(dice.choice([0, 0.002, 0.005]))
-            workers = [e for e in self.processes if isinstance(e, Worker) and not e.is_dead]
-            own = [each for each in workers if each is delivery.worker]
-            fault = dice.choice(["death", "death", "redelivery"])
-            for each in dice.choice([[], own, own, workers, workers]):
-                self.note(f"FAULT: {fault} of {each.name}")
-                each.troubles.append((self.now, fault))
-                self._inject(fault, each)
-            self.redis.fail(dice.choice([0.5, 3, 30]))
-
-        self.later(0, fail)
 
     def end(self, process):
         """Ends a process, and starts another as systemd would."""
@@ -165,19 +142,12 @@ class World:
         self.observer.note_absence(process.name, seconds)
         self.later(seconds, lambda: self._start(type(process), process.name))
 
-    def _count_down(self, archiver, place):
-        self.archiver_dies_in -= 1
-        if self.archiver_dies_in < 0:
-            self.archiver_dies_in = math.inf
-            self.faults["death after a receipt"] += 1
-            self.note(f"FAULT: death {place}")
-            self.note_trouble("death")
-            self.end(archiver)
-            self.scheduler.wait(0)
-
-    def _inject(self, fault, process):
+    def inject(self, fault, process):
+        process.troubles.append((self.now, fault))
         if fault == "death":
             self.end(process)
+            if isinstance(process, Worker):
+                self.forget_worker()
         elif fault == "redelivery":
             process.disconnect()
         elif fault == "stop":

@@ -51,7 +51,7 @@ def run(stage: Stage) -> Findings:
         Contestant(name=name, run=partial(_measure, site, name, text), compared=False)
         for name, text in files.items()
     ]
-    aims = (Aim(of=f"{_WITH}: CPU", to=f"{_WITHOUT}: CPU", most=1.1),)
+    aims = (Aim(of=_WITH, to=_WITHOUT, most=1.1),)
     return Findings(runs=alternate(contestants, stage.sizes.rounds), aims=aims)
 
 

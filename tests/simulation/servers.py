@@ -199,7 +199,7 @@ class RedisServer:
         self.sync()
 
     def fail(self, down_seconds, *, restarts):
-        """A task that stops Redis for a while. Only a restart can lose writes."""
+        """Stops Redis for a while. Only a restart can lose writes."""
         world = self._world
         if self._synced_at:
             assert restarts
@@ -212,7 +212,10 @@ class RedisServer:
             self._start_process()
             world.observer.restarts.append((world.now, world.now + down_seconds))
         world.observer.note_absence("Redis", down_seconds + _RECOVERY)
-        world.scheduler.wait(down_seconds)
+        world.later(down_seconds, self._come_back)
+
+    def _come_back(self):
+        world = self._world
         self.is_up, self.is_failing = True, False
         world.note("Redis is back")
         world.wake_archiver()

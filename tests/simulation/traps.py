@@ -5,6 +5,9 @@ import math
 from notify.core.channels import has_phone_numbers
 from tests.simulation.processes import Archiver, Worker
 
+# A delivery passes so many places from its provider's response to its acknowledgement.
+_PLACES_OF_A_SEND = 4
+
 
 class Traps:
     def __init__(self, world):
@@ -13,11 +16,17 @@ class Traps:
         """The archiver dies once it has passed so many places before or after a call."""
         self.at_next_send = None
         """``lose_claim`` or ``restart_cleanly``, for the next message to a phone."""
+        self._doomed, self._power_fails_in = None, 0
 
     def spring(self, task, place):
         """A task has come to a place where a fault can hit it."""
         if isinstance(task.process, Archiver):
             self._count_down(task.process, place)
+        elif task.delivery and task.delivery is self._doomed:
+            self._power_fails_in -= bool(task.delivery.status)
+            if self._power_fails_in < 0:
+                self._cut_power(task.delivery)
+                self._world.scheduler.wait(0)
         elif (delivery := task.delivery) and (trap := self.at_next_send):
             is_due = has_phone_numbers(delivery.notification.channel) and not delivery.claimed_at
             if is_due and not self._world.redis.is_failing:
@@ -25,23 +34,12 @@ class Traps:
                 trap(delivery)
 
     def lose_claim(self, delivery):
-        """Redis loses the claim soon after the provider has got the message.
-
-        A power failure may end that worker too, or both.
-        """
-        world, dice = self._world, self._world.random
+        """Redis loses the claim, mostly before RabbitMQ has the acknowledgement of the send."""
+        world = self._world
         world.faults["loss during a send"] += 1
         world.redis.stop_syncing()
-
-        def fail():
-            world.scheduler.wait(1, until=lambda: delivery.requests)
-            world.scheduler.wait(dice.choice([0, 0, 0.002, 0.005]))
-            workers = self._workers()
-            own = [each for each in workers if each is delivery.worker]
-            self._hit(dice.choice([[], own, own, workers, workers]), ["death"] * 2 + ["redelivery"])
-            world.redis.fail(dice.choice([0.5, 3, 30]), restarts=True)
-
-        world.later(0, fail)
+        self._doomed, self._power_fails_in = delivery, world.random.randrange(_PLACES_OF_A_SEND + 1)
+        world.later(0.5, lambda: self._cut_power(delivery))
 
     def restart_cleanly(self, _):
         """Redis restarts without a loss, and RabbitMQ redelivers what the workers have."""
@@ -49,6 +47,15 @@ class Traps:
         world.faults["clean restart"] += 1
         self._hit(self._workers(), ["redelivery"])
         world.later(0, lambda: world.redis.fail(world.random.choice([0.5, 3]), restarts=True))
+
+    def _cut_power(self, delivery):
+        """The failure of Redis may hit the delivery's worker too, or both workers."""
+        world, dice = self._world, self._world.random
+        if self._doomed is delivery:
+            self._doomed, workers = None, self._workers()
+            own = [each for each in workers if each is delivery.worker]
+            self._hit(dice.choice([[], own, own, workers, workers]), ["death"] * 2 + ["redelivery"])
+            world.redis.fail(dice.choice([0.5, 3, 30]), restarts=True)
 
     def _workers(self):
         return [e for e in self._world.processes if isinstance(e, Worker) and not e.is_dead]

@@ -58,6 +58,7 @@ FAILING = Aim(
     0.15,
     limited_retries=0.5,
     keys=0.35,
+    second_tries=0.5,
     prompt_archiver=1,
     faults=(0, 0, 0, 3),
 )

@@ -272,6 +272,13 @@ SCHEDULE_MUTANTS = {
     "nobody-is-late": Mutant("notify.workflows.local_times", "if not run.late or", "if True or"),
 }
 MUTANTS |= RESTART_MUTANTS | RULE_MUTANTS | SCHEDULE_MUTANTS
+AIMS = {
+    **dict.fromkeys(RESTART_MUTANTS, "lost sends"),
+    **dict.fromkeys(CONSENT_MUTANTS, "consent"),
+    **dict.fromkeys(RECEIPT_MUTANTS | SECOND_TRY_MUTANTS, "receipts"),
+    **dict.fromkeys(FAILOVER_MUTANTS, "failing providers"),
+}
+"""The aim of the seeds that must find a mutant. The other seeds would only take time."""
 
 
 def mutated_code(mutant, loader):

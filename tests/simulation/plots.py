@@ -102,6 +102,20 @@ class Receipts(Plot):
                 self._trouble_the_second_try()
                 self._follow(sent)
             self.world.scheduler.run(seconds=dice.choice([3, 30]))
+        if self.world.setup.has_second_tries and dice.random() < 0.5:
+            self._rescue_slowly()
+
+    def _rescue_slowly(self):
+        """A second try needs a retry. After it has arrived, the first try is reported delivered."""
+        self.urgent_share = self.callback_share = 1
+        self._refuse_everybody([])
+        self._request_one()
+        if sent := self._run_until_it_arrives():
+            self.world.scheduler.run(seconds=10)  # Its run ends meanwhile.
+            self._refuse_everybody([500])
+            self.carriers.report(sent, UNDELIVERED)
+            self.world.scheduler.run(seconds=30)
+            self.carriers.report(sent, DELIVERED)
 
     def _trouble_the_second_try(self):
         dice = self.random
@@ -149,19 +163,29 @@ class FailingProviders(Plot):
         world, dice = self.world, self.random
         self._phones = ["whatsapp" if world.setup.has_whatsapp else "sms"]
         first, second = WHATSAPP if world.setup.has_whatsapp else SHARED_SMS
-        trouble = dice.choice(["receipts", "receipts", "silence", "errors", "errors"])
+        trouble = dice.choice(["receipts", "receipts", "silence", "errors"])
         if world.setup.resends(self._phones[0]) and dice.random() < 0.7:
             self._pin_a_message()
             trouble = "errors"
+        elif dice.random() < (0.4 if world.setup.retries == "timed" else 0.05):
+            self._refuse_at_both(first, second)
+            return
         if trouble == "receipts":
             self._lose_messages()
+            if not world.setup.has_second_tries and dice.random() < 0.7:
+                self._refuse_login_codes(second)
+                return
         else:
             status = SILENCE if trouble == "silence" else dice.choice(_ERRORS)
             self._break_provider(first, status, dice.choice([None, None, 15, 60]))
-            for person in self.people[: dice.choice([1, 3, 4])]:
+            for person in self.people[: dice.choice([1, 3, 3, 4])]:
                 self.send_plain(person)
                 world.scheduler.run(seconds=dice.choice([0, 0.2, 2]))
             world.scheduler.run(seconds=dice.choice([0, 4, 25]))
+            if trouble == "silence":
+                world.scheduler.run(seconds=dice.choice([12, 40]))  # Its breaker is half open then.
+                self.send_plain(is_urgent=True)
+                world.scheduler.run(seconds=2)
         if dice.random() < (0.2 if trouble == "silence" else 0.6):
             can_last = world.setup.retries != "endless"
             seconds = dice.choice([15, 60, 200, None if can_last else 200])
@@ -169,6 +193,22 @@ class FailingProviders(Plot):
         for _ in range(dice.randint(2, 3)):
             self._request_one()
             world.scheduler.run(seconds=dice.choice([0.2, 2, 12, 30]))
+
+    def _refuse_at_both(self, *providers):
+        """Both providers get streaks, so retries slow down as far as deadlines and policy allow."""
+        for name in providers:
+            self._break_provider(name, 403, 200)
+        self.deadlines, self.deadline_share = (120, 60), 0.4
+        for person in self.people[:4]:
+            self.send_plain(person, is_urgent=self.random.random() < 0.2)
+
+    def _refuse_login_codes(self, standby):
+        """Only the provider that loses messages is left. One code has no time for a retry."""
+        self._break_provider(standby, 403, 60)
+        for seconds in self.random.sample([4, 120], 2):
+            self.deadlines = (seconds,)
+            self.send_plain(is_urgent=True)
+            self.world.scheduler.run(seconds=30)
 
     def _pin_a_message(self):
         """The first provider accepts a message without a response, so that it must be resent."""

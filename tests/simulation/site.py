@@ -180,7 +180,10 @@ class Site(ExitStack):
         }
 
     def _shortcuts(self):
-        """Processes share metrics and compiled templates, and log errors to the history."""
+        """Processes share metrics and compiled templates, and log errors to the history.
+
+        A single message fills a page, and is enough traffic for a probe that may be lost.
+        """
         metrics = WorkerMetrics()
 
         @lru_cache(16)
@@ -197,6 +200,7 @@ class Site(ExitStack):
 
         return {
             "notify.workflows.fan_out.PAGE": 1,
+            "notify.delivery.probes._ONE_IN": 1,
             "notify.templates.directory.Template": template,
             "notify.worker.assembly.WorkerMetrics": lambda: metrics,
             "logging.Logger.handle": log,

@@ -9,7 +9,7 @@ from importlib.util import find_spec
 import pytest
 
 from notify.core.kinds import Kind
-from tests.simulation.mutants import MUTANTS, RULE_MUTANTS, SCHEDULE_MUTANTS, mutated_code
+from tests.simulation.mutants import AIMS, MUTANTS, RULE_MUTANTS, SCHEDULE_MUTANTS, mutated_code
 from tests.simulation.world import FAULTS
 from tests.support.deployment import ROOT
 
@@ -154,7 +154,8 @@ def test_hundreds_of_schedules(first):
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_same_seeds_find_a_deliberate_bug(name):
     seeds = ("0-399", "--schedules") if name in SCHEDULE_MUTANTS else ("0-999",)
-    output = simulate(*seeds, "--mutant", name, code=1)
+    aim = ("--aim", AIMS[name]) if name in AIMS else ()
+    output = simulate(*seeds, *aim, "--mutant", name, code=1)
     sign = "requesting" if name in RULE_MUTANTS else "FAULT"
     assert ("stores a schedule" if name in SCHEDULE_MUTANTS else sign) in output
     assert not re.search("Traceback|unexpected error", output), "the mutant itself is broken"

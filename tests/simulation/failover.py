@@ -59,7 +59,7 @@ def _check_loser_is_avoided(attempt, world):
     observer, at = world.observer, attempt.began_at - _UNTIL_WORKERS_KNOW
     providers = providers_for(attempt.notification, world, attempt.generation)
     losers = [each for each in providers if _is_known_to_lose(each, at, world)]
-    losers += [each for each in providers if _is_known_to_be_silent(each, at, observer)]
+    losers += [each for each in providers if _is_known_to_be_silent(each, attempt, observer)]
     is_clean = all(
         each not in observer.failing and not _receipts_of(each, observer)
         for each in {*providers} - {*losers}
@@ -71,9 +71,13 @@ def _check_loser_is_avoided(attempt, world):
         world.demand("an urgent message avoids a provider that loses them", is_avoided, attempt.id)
 
 
-def _is_known_to_be_silent(provider, at, observer):
-    """Whether it has left enough messages without a response, and has responded to none."""
-    asked = {each for when, each in observer.requests[provider] if when < at}
+def _is_known_to_be_silent(provider, attempt, observer):
+    """Whether it has left enough messages without a response, and has responded to none.
+
+    The worker that gets a response knows of the recovery at once.
+    """
+    at = attempt.began_at - _UNTIL_WORKERS_KNOW
+    asked = {each for when, each in observer.requests[provider] if when < attempt.sending_at}
     is_silent = all(each.is_unanswered and each.provider == provider for each in asked)
     ended = {each.id for each in asked if each.ended_at < at}
     return is_silent and len(ended) >= _ATTEMPTS_FOR_A_STREAK

@@ -278,6 +278,15 @@ class ClaimSteps(LedgerBase):
                 except ShardUnavailable as error:
                     self._suspensions.begin(partition, error)
 
+    def sign_off(self) -> None:
+        """Gives back a stopping worker's unanswered claims, and removes its notes.
+
+        No other worker knows that nothing was sent under them. It ignores unavailable servers.
+        """
+        with suppress(LedgerUnavailable):
+            self.release_unanswered()
+        self.worker_notes.end()
+
     def _release_unanswered(self, partition: Partition) -> None:
         for (id, owner), claim in self._unanswered.copy().items():
             if self.partitions.of(id) is partition:

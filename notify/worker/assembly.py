@@ -185,7 +185,7 @@ class PipelineFactory:
         self.flush_content()
         self._reports.stop()
         self.jobs.close()
-        self.ledger.worker_notes.end()
+        self.ledger.sign_off()
         for pipeline in self._pipelines:
             pipeline.providers.close()
         if self._worker:

@@ -54,7 +54,7 @@ class Worker(Process):
             world.scheduler.wait(until=lambda: self.stopping.is_set() or self._available())
             if self.stopping.is_set():
                 world.scheduler.wait(until=lambda: not self.busy)
-                self._remove_notes()
+                self._sign_off()
                 world.end(self)
                 return
             if self._has_missed_news():
@@ -83,10 +83,10 @@ class Worker(Process):
             self.factory.ledger.worker_notes.renew()
             world.scheduler.wait(RENEW_EVERY - pause)
 
-    def _remove_notes(self):
+    def _sign_off(self):
         """If that fails, Redis cannot tell this stop from a death."""
         troubles, self._has_ended = len(self.troubles), True
-        self.factory.ledger.worker_notes.end()
+        self.factory.ledger.sign_off()
         if len(self.troubles) > troubles:
             self.world.note_trouble("death")
             self.world.forget_worker()

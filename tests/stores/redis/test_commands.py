@@ -199,6 +199,13 @@ def test_a_claim_that_was_written_and_raised_is_given_back_later(driver: LedgerD
     assert driver.claimed(owner="next").attempt == 1
 
 
+def test_a_worker_that_stops_gives_it_back(driver: LedgerDriver) -> None:
+    with pytest.raises(LedgerUnavailable):
+        claim(driver, refused(driver.prefix, driver.raw))
+    driver.ledger.sign_off()
+    assert driver.claimed(owner="next").attempt == 1
+
+
 def test_it_is_not_given_back_once_its_owner_has_repeated_it(driver: LedgerDriver) -> None:
     with pytest.raises(LedgerUnavailable):
         claim(driver, refused(driver.prefix, driver.raw))

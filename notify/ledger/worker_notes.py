@@ -87,7 +87,9 @@ class WorkerNotes:
             # Without the setting, a replica that has dropped out would no longer be waited for.
             is_confirmed = bool(self._settings.replicas)
             self._durable.difference_update(self._write(own, policy, is_confirmed))
-            if not self._durable.issuperset(own):
+            # A server that never calls fsync could not confirm the notes, and must still be used.
+            can_confirm = policy != "no" or self._settings.durability != "disk"
+            if can_confirm and not self._durable.issuperset(own):
                 partitions.wait_until_durable(own[0], self._settings)
                 # A server that was replaced meanwhile has confirmed without having the notes.
                 if self._write(own, policy, is_confirmed):

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from uuid import uuid4
 
 import pytest
+import redis
 
 from notify.config import RedisSettings
 from notify.core.message import Envelope
@@ -294,6 +295,23 @@ def test_a_worker_claims_nothing_without_a_durable_note(site):
         ask(worker, home, "CONFIG", "SET", "appendonly", "yes")
         last_fsync(site.url)
     assert isinstance(claim(worker, envelope), Claimed)
+
+
+def test_a_server_that_never_calls_fsync_does_not_stop_the_workers(site, monkeypatch):
+    """Such a server never confirms WAITAOF. That is scripted, because it needs Redis 7.2."""
+    execute = redis.Redis.execute_command
+
+    def without_fsync(client, *command, **options):
+        return [0, 0] if command[0] == "WAITAOF" else execute(client, *command, **options)
+
+    with redis.Redis.from_url(site.url) as server:
+        policy = server.config_get("appendfsync")["appendfsync"]
+        server.config_set("appendfsync", "no")
+        monkeypatch.setattr(redis.Redis, "execute_command", without_fsync)
+        try:
+            assert isinstance(claim(site.worker(), queued()), Claimed)
+        finally:
+            server.config_set("appendfsync", policy)
 
 
 def test_an_ordinary_claim_costs_no_further_command(primary):

@@ -23,7 +23,7 @@ def no_sharing(receipt: DeliveryReceipt) -> Collection[str]:
 
 def generation_of(
     receipt: DeliveryReceipt,
-    generations: Iterable[NotificationRecord],
+    generations: Collection[NotificationRecord],
     sharing: Collection[str] = (),
 ) -> NotificationRecord | None:
     """Returns the generation that a receipt speaks of, or None if that has no result yet.
@@ -48,7 +48,21 @@ def generation_of(
         ),
         default=None,
     )
-    return None if best is None or best.state is State.WAITING else best
+    if best is None or best.state is State.WAITING:
+        return None
+    is_early = len(generations) == 1 and _may_deny_second_try(receipt, best, sharing)
+    return None if is_early else best
+
+
+def _may_deny_second_try(
+    receipt: DeliveryReceipt, first: NotificationRecord, sharing: Collection[str]
+) -> bool:
+    """Whether a further failure may be that of a second try, whose record has not come yet."""
+    if receipt.state is not ReceiptState.UNDELIVERED or receipt.unwanted or receipt.generation:
+        return False
+    names_first = bool(receipt.provider_id) and receipt.provider_id == first.provider_id
+    is_from_first = receipt.provider == first.provider and not sharing
+    return awaits_second_try(first) and not (names_first or is_from_first)
 
 
 def provider_meant(

@@ -118,6 +118,18 @@ def test_a_receipt_finds_its_generation(said: dict[str, Any], generation: int | 
     assert (found and found.generation) == generation
 
 
+def test_a_failure_at_a_shared_url_waits_for_the_record_of_the_second_try() -> None:
+    """Meta's receipts name only the id, and two numbers of one account post to the same URL."""
+    first = sent(state=State.UNDELIVERED, second_try_until=NOW)
+    second, failed, shared = sent(generation=2, provider="other"), receipt("undelivered"), ["other"]
+    assert generation_of(failed, [first], shared) is None
+    assert generation_of(failed, [first, second], shared) == second
+    assert generation_of(failed, [first]) == first
+    for said in ({"generation": 1}, {"provider_id": first.provider_id}, {"unwanted": True}):
+        assert generation_of(receipt("undelivered", **said), [first], shared) == first
+    assert generation_of(receipt("delivered"), [first], shared) == first
+
+
 def test_an_address_that_was_reached_is_not_dead_but_may_opt_out() -> None:
     dead_number = receipt("undelivered", suppress=True)
     assert suppresses(dead_number, State.UNDELIVERED)

@@ -44,7 +44,7 @@ def remark_on_tries(story: Story) -> str:
         if first.state is State.DELIVERED:
             return "; its first try arrived after all"
         return f"; this is its second try, after {first.provider} did not deliver it"
-    if story.state is not State.UNDELIVERED:
+    if story.state is not State.UNDELIVERED or story.generation > SECOND:
         return ""
     if has_second_try(story):
         return "; its second try was not sent"

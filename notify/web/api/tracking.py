@@ -12,6 +12,7 @@ from notify.core.labels import TENANT_LABEL, is_own_label
 from notify.core.notification import MAX_LABELS
 from notify.core.outcomes import Reason
 from notify.core.record import State
+from notify.core.second_tries import SECOND, awaits_second_try
 from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, LedgerUnavailable, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
@@ -23,6 +24,7 @@ from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.identities import identities_of
 from notify.operations.lookup.readings import check_label_names
+from notify.operations.lookup.second_tries import has_second_try
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.status_report import outcome_facts
 from notify.operations.lookup.story import Story
@@ -168,7 +170,10 @@ def _page(services: Services, key: ApiKey, **wanted: Any) -> NotificationPage:
         NotificationSummary(**record_facts(each.record), send_at=each.send_at)
         for each in page.scheduled
     ]
-    found += [NotificationSummary(**record_facts(record)) for record in page.records]
+    found += [
+        NotificationSummary(**record_facts(each), second_try=awaits_second_try(each))
+        for each in page.records
+    ]
     return NotificationPage(notifications=found, next=page.next)
 
 
@@ -310,7 +315,8 @@ def _status(story: Story) -> NotificationStatus:
     if sent_at := facts.get("sent_at"):
         sent = {"at": sent_at, "provider": facts["provider"], "outcome": "sent"}
         attempts.insert(_attempts_up_to(story, story.generation), sent)
-    if first := story.first_try:
+    if story.generation >= SECOND and has_second_try(story):
+        first = story.records[0]
         sent = {"at": first.sent_at, "provider": first.provider, "outcome": "sent"}
         attempts.insert(_attempts_up_to(story, first.generation), sent)
     own = (each for each in story.receipts if each.of_recipient)

@@ -82,7 +82,9 @@ class _Outcome(_Result):
     """The provider's error code."""
     labels: Mapping[str, str] = field(default_factory=dict)
     generation: int = 1
-    """Increases when an operator replays the notification."""
+    """Increases when an operator replays the notification, and with a second try."""
+    second_try: bool = False
+    """Whether it was undelivered, and another provider may still deliver it."""
     result: str | None = None
     """Of a run: "pending", "reached", "unknown", "not_wanted" or "missed"."""
     result_cause: str | None = None

@@ -1,1 +1,1 @@
-"""Second tries: an undelivered message goes once to another provider, and never when it must not."""
+"""Second tries: an undelivered message goes once to another provider, unless it must not."""

@@ -3,6 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from notify_client import CallbackEvent, Client
 
 from tests.delivery.second_tries.site import second_try_site
 from tests.delivery.second_tries.vendors import HANG_UP
@@ -206,6 +207,32 @@ def test_a_second_try_without_a_response_is_an_unknown_dead_letter(site):
     site.vendors.report(first, "undelivered", 30005)
     assert site.until(id, "unknown", 2)["may_have_arrived"]
     assert [each.letter.reason for each in site.stores.dead_letters.get(id)] == ["unknown_outcome"]
+
+
+def test_the_status_of_a_replayed_second_try_has_all_three_sends(site):
+    id, first = site.send()
+    site.vendors.refusals[first.number].append(HANG_UP)
+    site.vendors.report(first, "undelivered", 30005)
+    site.until(id, "unknown", 2)
+    eventually(lambda: site.stores.dead_letters.get(id), "the dead letter")
+    assert site.cli("dead", "replay", id, "--unknown", "--yes").returncode == 0
+    site.vendors.report(site.request(first.number, 3), "undelivered", 30005)
+    assert "not sent" not in site.until(id, "undelivered", 3)["headline"]
+    outcomes = [each["outcome"] for each in site.over_http(id)["attempts"]]
+    assert outcomes == ["sent", "unknown", "sent"]
+
+
+def test_lists_and_the_light_client_say_that_a_second_try_may_follow(site):
+    id, first = site.send()
+    site.vendors.refusals[first.number].extend([(500, 1)] * 3)
+    site.vendors.report(first, "undelivered", 30005)
+    site.people.until_state(id, "waiting")
+    with Client(site.deployment.api_url, site.key) as client:
+        assert client.status(id).second_try
+        assert [each.second_try for each in client.notifications() if each.id == id] == [True]
+        assert CallbackEvent.from_json(site.events(id, 1)[0]).second_try
+        assert site.cli("cancel", id, "--yes").returncode == 0
+        eventually(lambda: not client.status(id).second_try, "the end of the second try")
 
 
 def test_a_second_try_that_waits_can_be_cancelled(site):

@@ -10,6 +10,7 @@ from markup import escaped, table
 from notify.cli.provider_answers import option_for
 from notify.config.profiles import RECEIPT_URL, CodeRule, Profile, shipped, shipped_names
 from notify.config.providers_add.forms import Form, form_of, short_name
+from notify.core.channels import has_phone_numbers
 
 _CHANNELS: Final = {
     "email": "Email",
@@ -72,8 +73,10 @@ def _page(profile: Profile) -> Iterator[str]:
             " [fault](../../../config/providers/README.md#faults)\ncounts for the circuit breaker."
         )
         if profile.receipts:
+            second_try = " except for a [second try](../../guides/second-tries.md),"
             yield (
-                "Outcomes apply to responses. A receipt causes no retry, but can"
+                "Outcomes apply to responses. A receipt causes no retry,"
+                f"{second_try if has_phone_numbers(channel) else ''} but can"
                 " [move later messages](../../guides/providers.md#failing-providers)."
             )
         yield table(("Code", "Meaning", "Outcome", "Reason", "Fault"), map(_code_row, rules))

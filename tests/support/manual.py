@@ -20,7 +20,7 @@ WITHOUT_COMMANDS = [
     MANUAL,
     MANUAL.with_name("tutorial.md"),
     *map(MANUAL.with_name, ("choosing.md", "glossary.md", "inbox-element.md", "tracing.md")),
-    *map(MANUAL.with_name, ("concepts.md", "lost-stores.md", "outbox.md")),
+    *map(MANUAL.with_name, ("concepts.md", "lost-stores.md", "outbox.md", "second-tries.md")),
     *MANUAL.parent.glob("upgrading-from-0.[2-9].md"),
 ]
 PAGES = [*ALL, *GUIDES]

@@ -30,7 +30,7 @@ def main(arguments: Sequence[str]) -> int:
     given = _parser().parse_args(arguments)
     if given.list:
         for each in SCENARIOS:
-            put(f"{each.name:<12}{each.title}{'' if each.by_default else ' (not by default)'}")
+            put(f"{each.name:<14}{each.title}{'' if each.by_default else ' (not by default)'}")
         return DONE
     # Everything that was started is stopped on the way out.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(TERMINATED))

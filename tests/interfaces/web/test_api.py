@@ -22,6 +22,7 @@ import pytest
 import requests
 
 from notify.core.callbacks import callback_for
+from notify.core.record import State
 from notify.local.servers import Servers
 from notify.operations.api_keys import create_key
 from notify.stores import Stores
@@ -593,6 +594,8 @@ def test_the_documented_callback_is_the_sent_one(shop: Application, site: Deploy
     until_state(shop, "described", "delivered")
     with Stores(site.settings) as stores:
         (record,) = stores.records.get("shop:described")
+    # Only such a record's callback has every field.
+    record = replace(record, state=State.UNDELIVERED, second_try_until=record.changed_at)
     sent = callback_for(replace(record, callback="billing")).data
     described = CallbackBody.model_validate(sent).model_dump()
     assert (described.keys(), described["data"].keys()) == (sent.keys(), sent["data"].keys())

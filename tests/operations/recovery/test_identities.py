@@ -186,7 +186,7 @@ def test_a_counter_that_a_crash_takes_back_never_reaches_the_archive(site, monke
     advance_counters(site)
     on_disk, stored = site.snapshot(), read_meta(site.database)[COUNTER]
     site.records.add([record("second", "sms", NUMBER)])
-    crash = "notify.ledger.counters.wait_until_durable"
+    crash = "notify.ledger.partitions.wait_until_durable"
     monkeypatch.setattr(crash, lambda *_, **__: site.restore_redis(on_disk))
     advance_counters(site)
     assert read_meta(site.database)[COUNTER] == stored and not is_held_at_a_start(site)

@@ -73,7 +73,7 @@ def test_what_differs_is_named_by_its_key_and_never_by_its_value(
 def test_retries_throttles_limits_and_order_change_and_nothing_else(
     config: Callable[..., Settings],
 ) -> None:
-    old = config("sms", ("[providers.limits]\n", "[providers.limits]\n")).channel("sms")
+    old = config("sms").channel("sms")
     new = config(
         "sms",
         ("[retry]\n", '[send]\nmax_bytes = 9000\n[retry]\nfirst = "7s"\n'),

@@ -7,7 +7,7 @@ import pytest
 from notify.archive.meta import read_meta
 from notify.archiver.mover import move_waiting
 from notify.archiver.restores import advance_counters
-from notify.ledger import Duplicate, counters, moving
+from notify.ledger import Duplicate, moving, partitions
 from notify.ledger.moving import CLUSTER, HOME
 from notify.operations.ledger_move import prepare_move
 from notify.operations.recovery.steps import restore_redis
@@ -58,7 +58,7 @@ def test_an_emptied_partition_is_restored_and_the_others_stay_intact(site, monke
 
 
 def test_neither_an_outage_of_a_shard_nor_a_move_is_a_loss(site, monkeypatch):
-    for module in (counters, moving):  # That takes a second for each server.
+    for module in (partitions, moving):  # That takes a second for each server.
         monkeypatch.setattr(module, "wait_until_durable", lambda *_, **__: None)
     stores = site.stores()
     stores.ledger.mark()

@@ -3,6 +3,7 @@
 ``submit`` makes the checks that need no server. ``accept`` does the rest, and blocks.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -249,12 +250,18 @@ def accept(
 
 
 def accept_together(
-    submissions: Sequence[Submission], key: ApiKey, admissions: Admissions, publish: Publish
+    submissions: Sequence[Submission],
+    key: ApiKey,
+    admissions: Admissions,
+    publish: Publish,
+    *,
+    per_token: int,
 ) -> Allowance | None:
     """Like ``accept``, for the recipients of one finished email, who share one reply.
 
     If one of them is refused, nothing is published. The first id is reserved first, so two emails
-    that race for an id cannot each win some recipients.
+    that race for an id cannot each win some recipients. A token of the key's rate pays for
+    ``per_token`` new recipients.
     """
     if key.test:
         admissions = admissions.for_test_keys
@@ -268,8 +275,9 @@ def accept_together(
         more_new, more_repeats, _ = _reserve(others, admissions)
         new, repeats = new + more_new, repeats + more_repeats
     allowance, refusal = None, next((each.refusal for each in submissions if each.refusal), None)
-    if not refusal and (allowance := take_tokens(key, len(new), admissions, as_debt=True)):
-        refusal = rate_exceeded(key, allowance) if allowance.granted < len(new) else None
+    cost = math.ceil(len(new) / per_token)
+    if not refusal and (allowance := take_tokens(key, cost, admissions, as_debt=True)):
+        refusal = rate_exceeded(key, allowance) if allowance.granted < cost else None
     if refusal:
         for each in submissions:
             each.error = refusal

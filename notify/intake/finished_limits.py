@@ -13,8 +13,8 @@ MAX_EMAIL_BYTES: Final = 10 * 2**20
 MAX_RECIPIENTS: Final = 1000
 MAX_TOTAL_BYTES: Final = 50 * 2**20
 """For the size times the recipients, because each notification has a copy of the message."""
-# An email with ``cc`` and ``bcc`` can have so many addresses, whatever its key's rate is.
-_ALWAYS_ALLOWED: Final = 50
+RECIPIENTS_PER_TOKEN: Final = 50
+"""Over HTTP. An email with ``cc`` and ``bcc`` can have so many addresses, and costs one token."""
 _TEXTS: Final = ("text/plain", "text/html")
 
 
@@ -35,7 +35,7 @@ def check_envelope(size: int, recipients: Sequence[object]) -> None:
 
 def check_burst(count: int, key: ApiKey) -> None:
     """Refuses more recipients than a key's rate could ever admit at once."""
-    if key.rate and count > (most := max(_ALWAYS_ALLOWED, burst_of(key.rate))):
+    if key.rate and count > (most := max(RECIPIENTS_PER_TOKEN, burst_of(key.rate))):
         problem = f"must have at most {most} addresses, because the key's rate is {key.rate}"
         raise InvalidNotification("recipients", problem)
 

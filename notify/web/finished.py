@@ -12,7 +12,7 @@ from notify.core.labels import InternalLabels
 from notify.intake.accepting import Submission, accept_together
 from notify.intake.building import may_have_senders
 from notify.intake.finished import FinishedEmail, requests_of
-from notify.intake.finished_limits import check_burst
+from notify.intake.finished_limits import RECIPIENTS_PER_TOKEN, check_burst
 from notify.ledger.admissions import Allowance, IdUse
 from notify.operations.lookup.status import look_up
 from notify.web.api.accepting import submit_request
@@ -49,7 +49,8 @@ def _accept(
     if (built := submissions[0].notification) and not key.test:
         services.old_workers.check(built, services.settings)
     publishing = partial(publish, services, key.name)
-    allowance = accept_together(submissions, key, services.stores.admissions, publishing)
+    admissions, per_token = services.stores.admissions, RECIPIENTS_PER_TOKEN if email.id else 1
+    allowance = accept_together(submissions, key, admissions, publishing, per_token=per_token)
     first = submissions[0]
     may_be_repeat = first.use is IdUse.CONFLICT and email.id and not key.test
     if may_be_repeat and _was_sent_otherwise(services, first):

@@ -25,6 +25,7 @@ KEYS = {
     "login": {"priorities": ["urgent"]},
     "accounts": {"required_email": True, "priorities": ["normal", "bulk"]},
     "slow": {"rate": "6/h"},
+    "team": {"rate": "10/h"},
     "reader": {"scopes": ["read"]},
     "texts": {"channels": ["sms"]},
     "trial": {"test": True},

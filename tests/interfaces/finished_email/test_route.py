@@ -91,12 +91,22 @@ def test_a_rate_admits_all_recipients_or_none_and_repeats_are_free(site):
     id, everybody = uuid4().hex, [address() for _ in range(51)]
     refused = site.post(mail(), *everybody, name="slow")
     assert "at most 50 addresses, because the key's rate is 6/h" in refused.json()["detail"]
-    for status in (202, 200):
-        assert site.post(mail(), *everybody[:8], name="slow", id=id).status_code == status
+    assert site.post(mail(), *everybody[:8], name="slow", id=id).status_code == 202
+    # Over SMTP, each recipient costs a token.
+    assert site.submit(mail(), *everybody[:7], name="slow").startswith("250")
+    assert site.post(mail(), *everybody[:8], name="slow", id=id).status_code == 200
     owing = site.post(mail(), everybody[8], name="slow")
     assert problem(owing) == (429, "too-fast")
     assert 1200 < int(owing.headers["Retry-After"]) <= 1800
     assert site.submit(mail(), everybody[8], name="slow").startswith("451 4.7.1 The rate is 6/h")
+
+
+def test_an_email_costs_one_token_for_up_to_50_recipients(site):
+    everybody = [address() for _ in range(50)]
+    for count in (50, 20, *[1] * 8):
+        answer = site.post(mail(), *everybody[:count], name="team")
+        assert (answer.status_code, len(answer.json()["ids"])) == (202, count)
+    assert problem(site.post(mail(), address(), name="team")) == (429, "too-fast")
 
 
 @pytest.mark.parametrize(

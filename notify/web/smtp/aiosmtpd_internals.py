@@ -2,12 +2,13 @@
 
 aiosmtpd has one limit for the lines of commands and of messages, and programs write lines of
 megabytes. It also keeps each line as an object, and closes an idle connection without a reply.
-No hook changes that.
+It refuses commands that Postfix accepts, and on which programs rely. No hook changes that.
 """
 
 import asyncio
 import logging
 import re
+from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any, AnyStr, Final
@@ -22,6 +23,12 @@ logging.getLogger("mail.log").disabled = True
 _END: Final = b"\r\n.\r\n"
 _DOTTED: Final = r"[\w+-]++(?:\.[\w+-]++)*+"
 _PLAIN_PATH: Final = re.compile(rf"<({_DOTTED}@{_DOTTED})> *+(\w.*)?", re.ASCII)
+_NAMED_PATH: Final = re.compile(r'\A<(?:"[^"]*+"|[^<>"@,])*+(<[^<>]*+>) *+>')
+_FINAL_DOT: Final = re.compile(r"\A(<[^<>]+)\.>")
+# A server that offers AUTH must accept the first (RFC 4954). The others ask for delivery reports
+# (RFC 3461), and some clients send them although the server has not offered DSN.
+_IGNORED_PARAMETERS: Final = ("AUTH", "RET", "ENVID", "NOTIFY", "ORCPT")
+_MAX_COMMAND: Final = 4096
 # Seconds for which a client may read the last reply.
 _LINGER: Final = 2.0
 
@@ -30,12 +37,14 @@ class SubmissionProtocol(SMTP):
     """A subclass implements ``take_message`` and ``on_reply``."""
 
     line_length_limit = 16_384
+    command_size_limit = _MAX_COMMAND
     # Some clients, such as Alertmanager, know no other prompts.
     AuthLoginUsernameChallenge = "Username:"
     AuthLoginPasswordChallenge = "Password:"
 
     def __init__(self, handler: object, **options: Any) -> None:
         super().__init__(handler, **options)
+        self.command_size_limits = defaultdict(lambda: _MAX_COMMAND)
         self.closed: asyncio.Future[None] = self.loop.create_future()
         self._socket_transport: Any = None
         self._is_ending = False
@@ -106,14 +115,34 @@ class SubmissionProtocol(SMTP):
         return ""
 
     def _getaddr(self, arg: str) -> tuple[str | None, str | None]:
-        """aiosmtpd's parser takes a tenth of a message's CPU time, so plain addresses skip it."""
-        plain = _PLAIN_PATH.fullmatch(arg)
-        return (plain[1], plain[2] or "") if plain else super()._getaddr(arg)
+        """Returns the address of MAIL or RCPT, and the parameters that are not ignored.
 
-    @syntax("MAIL FROM: <address>")
-    async def smtp_MAIL(self, arg: str | None) -> None:
-        """RFC 4954, section 5: a server that offers AUTH must accept this parameter."""
-        await super().smtp_MAIL(arg and re.sub(r"(?i) AUTH=\S+", "", arg))
+        aiosmtpd's parser takes a tenth of a message's CPU time, so plain addresses skip it.
+        """
+        plain = _PLAIN_PATH.fullmatch(arg)
+        address, rest = (plain[1], plain[2]) if plain else self._unusual_address(arg)
+        given = (rest or "").split()
+        kept = (each for each in given if each.partition("=")[0].upper() not in _IGNORED_PARAMETERS)
+        return address, " ".join(kept)
+
+    def _unusual_address(self, arg: str) -> tuple[str | None, str | None]:
+        """Also reads ``<Ada <ada@example.com>>`` and ``<ada@example.com.>``."""
+        try:
+            return super()._getaddr(_FINAL_DOT.sub(r"\1>", _NAMED_PATH.sub(r"\1", arg)))
+        except (IndexError, AttributeError, RecursionError):  # from the standard library's parser
+            return None, None
+
+    async def check_helo_needed(self, helo: str = "HELO") -> bool:
+        """A login and parameters also work after HELO, and without a greeting after STARTTLS."""
+        assert self.session is not None
+        self.session.extended_smtp = True
+        return False
+
+    @syntax("AUTH <mechanism>")
+    async def smtp_AUTH(self, arg: str | None) -> None:
+        """Keywords ignore case (RFC 5321, section 2.4), and .NET sends ``AUTH login``."""
+        mechanism, *response = (arg or "").split() or [""]
+        await super().smtp_AUTH(" ".join([mechanism.upper(), *response]))
 
     @syntax("DATA")
     async def smtp_DATA(self, arg: str | None) -> None:

@@ -4,7 +4,8 @@ import asyncio
 import logging
 import ssl
 import time
-from collections.abc import AsyncIterator
+from collections import Counter
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime
 from socket import gethostname
@@ -12,6 +13,8 @@ from typing import Any, Final
 
 from notify import errors
 from notify.config.api_keys import ApiKey, find_key
+from notify.core.record import State
+from notify.intake.accepting import Submission
 from notify.intake.finished import FinishedEmail, MailLoop
 from notify.intake.finished_limits import MAX_EMAIL_BYTES, MAX_RECIPIENTS, too_large
 from notify.intake.permissions import checked_recipient
@@ -38,7 +41,15 @@ _OUTAGES: Final = {
     errors.QueueFull: "451 4.3.1 The queue is full",
     errors.NotifyError: "451 4.3.0 RabbitMQ has not confirmed the message",
 }
-_SUBJECTS: Final = {"mime": "The message", "notification": "The message", "sender": "From"}
+_SUBJECTS: Final = {
+    "mime": "The message",
+    "notification": "The message",
+    "recipients": "The envelope",
+    "sender": "From",
+}
+_NOT_ARRIVING: Final = frozenset(
+    (State.FAILED, State.UNDELIVERED, State.UNKNOWN, State.CANCELLED, State.SKIPPED)
+)
 
 
 class SmtpSession(SubmissionProtocol):
@@ -197,8 +208,9 @@ class SmtpSession(SubmissionProtocol):
         services.metrics.smtp_replies.labels(key.name, "250").inc()
         if key.test:
             return "250 2.0.0 OK: not sent, because this is a test key"
-        repeat = " (a repeat)" if all(each.was_stored for each in submissions) else ""
-        return f"250 2.0.0 OK: queued as {submissions[0].id}{repeat}"
+        if any(each.was_stored for each in submissions):
+            await self.loop.run_in_executor(None, services.repeats.look_up, submissions)
+        return f"250 2.0.0 OK: queued as {submissions[0].id}{_remark_on_repeats(submissions)}"
 
 
 class _Hooks:
@@ -218,6 +230,17 @@ class _Hooks:
         return "451 4.3.0 Internal error; try again"
 
 
+def _remark_on_repeats(submissions: Sequence[Submission]) -> str:
+    """Names the states of the earlier copies if one has not arrived, since no new one is sent."""
+    states = Counter(each.state() for each in submissions if each.was_stored)
+    is_whole = states.total() == len(submissions)
+    if _NOT_ARRIVING.isdisjoint(states):
+        return " (a repeat)" if is_whole else ""
+    share = "" if is_whole else f" for {states.total()} of {len(submissions)} recipients"
+    named = [f"{n} {state}" if submissions[1:] else state for state, n in sorted(states.items())]
+    return f" (a repeat{share}, not sent again; state: {', '.join(named)})"
+
+
 def _key_problem(key: ApiKey) -> str | None:
     if key.expired(datetime.now(UTC)):
         return "The API key has expired"
@@ -234,7 +257,8 @@ def _reply_to(error: errors.NotifyError) -> str:
             subject = _SUBJECTS.get(error.field, f"{error.field}:")
             text = f"{subject} {error.problem}. Nobody got it"
         case errors.IdReused():
-            code, text = "554 5.6.0", "This X-Notify-Id was used for another message. Nobody got it"
+            code = "554 5.6.0"
+            text = "This X-Notify-Id was used for another message, so this one was not sent"
         case errors.NotAllowed():
             code, text = "550 5.7.1", str(error)
         case errors.RateExceeded():

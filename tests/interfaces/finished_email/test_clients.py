@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import smtplib
 import subprocess
 import tempfile
@@ -21,6 +22,12 @@ MSMTP, POSTFIX, _ = (text for _, text in fenced(MANUAL.with_name("smtp.md"), "te
 NODEMAILER = """
 const [transport, message] = JSON.parse(process.argv[1]);
 require("nodemailer").createTransport(transport).sendMail(message).then(console.log);
+"""
+POWERSHELL = f"""
+$login = [pscredential]::new("notify", (ConvertTo-SecureString $env:SMTP_KEY -AsPlainText))
+Send-MailMessage -SmtpServer {HOST} -Port $env:SMTP_PORT -UseSsl -Credential $login `
+  -From a@shop.example -To $env:SMTP_TO -Subject Backup -Body Done `
+  -DeliveryNotificationOption OnFailure -ErrorAction Stop
 """
 ALERTMANAGER = """
 global:
@@ -81,6 +88,16 @@ def test_cron_reaches_an_alias_through_msmtp(site, tmp_path):
     arrived = site.arrived(ops)
     assert (arrived["From"], arrived["To"]) == ("notify@example.com", ops)
     assert arrived.get_content().splitlines() == [".", "Failed"]
+
+
+@pytest.mark.skipif(not shutil.which("pwsh"), reason="needs PowerShell, as from conda-forge")
+def test_powershell_logs_in_with_the_client_of_dotnet(site):
+    ada = address()
+    values = {"SMTP_KEY": site.keys["shop"], "SMTP_PORT": str(site.ports["smtp"]), "SMTP_TO": ada}
+    quiet = {"POWERSHELL_TELEMETRY_OPTOUT": "1", "POWERSHELL_UPDATECHECK": "Off"}
+    command = "pwsh", "-NoProfile", "-NonInteractive", "-Command", POWERSHELL
+    run(*command, **values, **quiet, SSL_CERT_FILE=str(site.certificate))
+    assert site.arrived(ada)["Subject"] == "Backup"
 
 
 def test_curl_sends_a_text_without_any_header(site):

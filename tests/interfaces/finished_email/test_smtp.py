@@ -5,6 +5,7 @@ import re
 import shutil
 import smtplib
 import socket
+from base64 import b64encode
 from uuid import uuid4
 
 import pytest
@@ -65,6 +66,35 @@ def test_a_key_as_the_user_name_is_named_as_the_mistake(site):
     assert site.keys["shop"] not in site.api.text()
 
 
+@pytest.mark.parametrize("greeting", ["ehlo a", "helo a", "noop"])
+def test_keywords_in_any_case_and_dsn_parameters_are_accepted(site, greeting):
+    def encoded(text):
+        return b64encode(text.encode()).decode()
+
+    everybody = ada, bob, eve, joe = [address() for _ in range(4)]
+    conversation = {
+        greeting: 250,
+        f"AUTH login {encoded('notify')}": 334,  # as .NET writes it
+        encoded(site.keys["shop"]): 235,
+        "mail from: <Shop <a@b>> ret=hdrs Envid=a+2Bb auth=<> body=8bitmime size=9 smtputf8": 250,
+        f"rcpt to:<{ada}> notify=SUCCESS,FAILURE ORCPT=rfc822;{'a' * 490}@example.org": 250,
+        f"Rcpt To: {bob} NOTIFY=NEVER": 250,
+        f'RCPT TO:<"Doe, Eve" <{eve}>>': 250,
+        f"RCPT TO:<{joe}.>": 250,
+        f"RCPT TO:<{address()}, <{address()}>>": 501,
+        f"RCPT TO:<{address()}> UNKNOWN=1": 555,
+        "RCPT TO:<": 553,
+        "data": 354,
+        "Subject: Hi\r\n\r\nHello\r\n.": 250,
+    }
+    with smtplib.SMTP(HOST, site.ports["smtp"], timeout=60) as client:
+        client.starttls(context=site.tls)
+        for line, code in conversation.items():
+            client.send(f"{line}\r\n")
+            assert client.getreply()[0] == code, line
+    assert all(site.arrived(each)["Subject"] == "Hi" for each in everybody)
+
+
 def test_a_revoked_key_stops_on_an_open_connection(site):
     key = site.deployment.api_key("brief")
     site.keys["brief"] = key
@@ -113,6 +143,19 @@ def test_a_repeat_adds_no_copy_but_equal_bytes_alone_prove_nothing(site):
     assert id_in(site.submit(nightly, cron)) != id_in(site.submit(nightly, cron))
     site.settle()
     assert [len(site.arrivals(each)) for each in (ada, bob, cron)] == [1, 2, 2]
+
+
+def test_a_repeat_of_a_failed_email_sends_nothing_and_names_its_state(site):
+    ada, bob, message = address(), address(), mail()
+    site.sandbox.script(ada, UNKNOWN)
+    id = id_in(site.submit(message, ada))
+    site.deployment.until_settled(id)
+    assert site.submit(message, ada).endswith(f"{id} (a repeat, not sent again; state: failed)")
+    partly = "(a repeat for 1 of 2 recipients, not sent again; state: 1 failed)"
+    assert site.submit(message, ada, bob).endswith(partly)
+    eventually(lambda: "state: 1 failed, 1 sent)" in site.submit(message, ada, bob), "both states")
+    site.settle()
+    assert [len(site.arrivals(each)) for each in (ada, bob)] == [0, 1]
 
 
 def test_an_id_of_the_program_outlasts_a_rebuild_and_refuses_other_content(site):
@@ -174,7 +217,7 @@ def test_a_message_that_is_not_sent_gets_the_cause_and_keeps_the_connection(
 def test_too_many_recipients_are_all_refused_at_the_end(site):
     everybody = [address() for _ in range(1002)]
     with site.connected() as client:
-        assert reply_to(client, mail(), *everybody).startswith("554 5.5.3 recipients: must have")
+        assert reply_to(client, mail(), *everybody).startswith("554 5.5.3 The envelope must have")
         large = reply_to(client, b"x\r\n" * 2**20, *everybody[:20])
         assert "can go to at most 16 recipients at once. Nobody got it" in large
         client.mail("<>", ["AUTH=<>"])

@@ -50,7 +50,7 @@ _DRAINED_AFTER: Final = 1.0
 _FRESH_CHANNEL: Final = 1.0
 
 REVISION_PROPERTY: Final = "notify_revision"
-REVISION: Final = 4
+REVISION: Final = 5
 """Each connection tells RabbitMQ this. Raise it with a command that earlier workers ignore."""
 
 

@@ -46,6 +46,13 @@ def is_numbered_after(id: str, first_id: str | None) -> bool:
     return start == first_id and number.isdecimal()
 
 
+def is_further_recipient(id: str, first_id: str | None) -> bool:
+    """Like ``is_numbered_after``, but also for the ids of one application's email by SMTP."""
+    application, is_smtp, _ = id.partition(":smtp-")
+    is_sibling = is_smtp and first_id and first_id.startswith(f"{application}:smtp-")
+    return bool(is_sibling and id != first_id) or is_numbered_after(id, first_id)
+
+
 def digest_in_family(id: str, labels: Mapping[str, str]) -> str | None:
     """Returns a digest's own id, the id of a message's digest, or None for other notifications."""
     internal = InternalLabels(labels)

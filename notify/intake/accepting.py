@@ -94,6 +94,8 @@ class Submission:
     notification: Notification | None = None
     schedule: Any = None
     zone: str | None = None
+    other_hash: str = ""
+    """Another request hash, under which a finished email may have been accepted."""
     use: IdUse = IdUse.NEW
     error: NotifyError | None = None
     current: State | None = None
@@ -303,6 +305,8 @@ def _reserve(
         use = found
         if use == IdUse.CONFLICT and each.zone:
             use = _with_first_instant(each, each.zone, admissions)
+        if use == IdUse.CONFLICT and each.other_hash:
+            use = _with_other_hash(each, admissions)
         each.use = use
         if use == IdUse.CONFLICT and each.notification is not None:
             each.error = IdReused(_REUSED)
@@ -355,6 +359,14 @@ def _with_first_instant(submission: Submission, zone: str, admissions: Admission
         submission.admission = replace(admission, send_at=note.send_at, offset=note.offset)
         return admissions.reserve([(submission.admission, False)])[0]
     return IdUse.CONFLICT
+
+
+def _with_other_hash(submission: Submission, admissions: Admissions) -> IdUse:
+    """Checks an id conflict again with ``other_hash``, which a worker must then see too."""
+    submission.admission = replace(submission.admission, request_hash=submission.other_hash)
+    if submission.notification:
+        submission.notification.for_request(submission.other_hash)
+    return admissions.reserve([(submission.admission, submission.error is None)])[0]
 
 
 def take_tokens(

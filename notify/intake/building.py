@@ -23,6 +23,7 @@ from notify.errors import InvalidNotification
 from notify.intake.attachments import check_attached
 from notify.intake.broadcasts import broadcast_fields
 from notify.intake.events import build_event, is_event_request
+from notify.intake.finished_limits import storable
 from notify.intake.push import check_device
 from notify.intake.request import FIELDS, RENDERED, SendRequest
 from notify.intake.runs import check_run, is_digested, run_content, run_fields
@@ -68,7 +69,8 @@ def build(
     if not request.needs_rendering:
         if request.variables and request.template is None:
             raise InvalidNotification("variables", "need a template")
-        return Notification(**values, mime=request.mime).for_request(request.mime_hash)
+        mime = request.mime and storable(request.mime)
+        return Notification(**values, mime=mime).for_request(request.mime_hash)
     values |= _render(request, templates, language)
     assert templates is not None
     if isinstance(labels := values.get("labels", {}), Mapping):

@@ -7,6 +7,8 @@ from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.limits import burst_of
 from notify.core import mime
+from notify.core.exact_json import readable_size
+from notify.core.notification import MAX_MESSAGE_BYTES
 from notify.errors import InvalidNotification
 
 MAX_EMAIL_BYTES: Final = 10 * 2**20
@@ -15,6 +17,10 @@ MAX_TOTAL_BYTES: Final = 50 * 2**20
 """For the size times the recipients, because each notification has a copy of the message."""
 RECIPIENTS_PER_TOKEN: Final = 50
 """Over HTTP. An email with ``cc`` and ``bcc`` can have so many addresses, and costs one token."""
+# Bytes of a stored notification that are left for its other fields.
+_OTHER_FIELDS: Final = 65_536
+# The stored size of a byte in base64, with its line breaks.
+_BASE64_GROWTH: Final = 1.41
 _TEXTS: Final = ("text/plain", "text/html")
 
 
@@ -61,6 +67,26 @@ def check_site_limits(message: str, settings: Settings) -> None:
         if sizes[of_texts] > limit:
             what = "text" if of_texts else "attachments"
             raise too_large(f"has {sizes[of_texts]} bytes of {what}, but {name} is {limit}")
+
+
+def storable(message: str) -> str:
+    """Encodes parts in base64 if the message would otherwise be too large for the queue.
+
+    The stored JSON takes two bytes for each byte outside ASCII, and six for a control character.
+    Raises ``InvalidNotification``.
+    """
+    room = MAX_MESSAGE_BYTES - _OTHER_FIELDS
+    if 6 * len(message) <= room or _stored_size(message) <= room:
+        return message
+    if len(message) <= room:
+        message = mime.reencoded(message, lambda of: _stored_size(of) > _BASE64_GROWTH * len(of))
+    if (size := _stored_size(message)) > MAX_MESSAGE_BYTES:
+        raise too_large(f"needs {size} bytes in the queue, which takes at most {MAX_MESSAGE_BYTES}")
+    return message
+
+
+def _stored_size(text: str) -> int:
+    return readable_size({"mime": text})
 
 
 def _decoded_size(part: mime.MimePart, message: str) -> int:

@@ -159,6 +159,11 @@ def incomplete_key(prefix: str, id: str) -> str:
     return f"{prefix}:incomplete:{id}"
 
 
+def recipients_key(prefix: str, id: str) -> str:
+    """Returns the key, on the main Redis, of the further ids of an email that came by SMTP."""
+    return f"{prefix}:further-recipients:{id}"
+
+
 def read_admission(id: str, note: str | None) -> Admission | None:
     """Reads a note; returns None unless its notification was accepted."""
     if note is None or not note.startswith(IdUse.ACCEPTED):
@@ -305,6 +310,11 @@ class Admissions:
             )
             commands.append(partition.own(settle))
         self._execute(commands)
+
+    def note_recipients(self, first_id: str, seconds: float, ids: Sequence[str]) -> None:
+        """Remembers the ids of an email's further recipients, where they are not numbered."""
+        key, kept = recipients_key(self._prefix, first_id), max(1, int(seconds))
+        self._execute([Command("SADD", key, *ids), Command("EXPIRE", key, kept)])
 
     def moved(self, sender: str) -> int:
         """How many of a sender's notifications may wait in the bulk queues; 0 without Redis."""

@@ -21,7 +21,7 @@ from itertools import cycle
 from typing import Any, Final, NamedTuple, Self
 
 from notify.core.conditions import without_conditions
-from notify.core.family import ancestor_ids, is_numbered_after
+from notify.core.family import ancestor_ids, is_further_recipient
 from notify.core.guard_retention import GUARDS, Guard, Retentions
 from notify.core.kinds import Kind, kind_from_labels
 from notify.core.labels import InternalLabels, is_own_label
@@ -318,7 +318,8 @@ def selectors(
     if labels:
         internal = InternalLabels(labels)
         found += (f"{ID} {each}" for each in ancestor_ids(id, labels))
-        found += [f"{ID} {internal.first_id}"] if is_numbered_after(id, internal.first_id) else []
+        if internal.first_id and is_further_recipient(id, internal.first_id):
+            found.append(f"{ID} {internal.first_id}")
         found += [f"{BATCH} {internal.in_batch}"] if internal.in_batch else []
         found += [f"{RECIPIENT} {internal.person}"] if internal.person else []
         if internal.origin == id:  # the recipient of a broadcast or an event is nobody

@@ -10,7 +10,7 @@ from notify.core.record import State
 from notify.core.status import Progress
 from notify.errors import ShardUnavailable
 from notify.ledger import scripts
-from notify.ledger.admissions import Admission, note_command
+from notify.ledger.admissions import Admission, note_command, recipients_key
 from notify.ledger.base import LedgerBase
 from notify.ledger.cancellations import APPLICATION, LABEL, tag
 from notify.ledger.records import (
@@ -125,6 +125,13 @@ class RecordReads(LedgerBase):
         if reads:
             self.partitions.execute(*reads.values())
         return {id: read.reply for id, read in reads.items() if read.reply}
+
+    def further_recipients(self, id: str) -> list[str]:
+        """Returns the other ids of the email that came by SMTP, and whose reply had this id."""
+        key = recipients_key(self._prefix, id)
+        read: Command[list[str]] = Command("SMEMBERS", key, parse=sorted, read_only=True)
+        self._redis.execute(read)
+        return read.reply
 
     def attempts(self, id: str) -> tuple[dict[str, Any], ...]:
         """Returns the failed attempts of a notification, oldest first."""

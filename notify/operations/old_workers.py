@@ -20,6 +20,7 @@ WIDE_CANCELLATIONS: Final = 1
 ENDPOINT_HEADERS: Final = 2
 CONDITIONS: Final = 3
 FINISHED_EMAIL: Final = 4
+SMTP_RECIPIENTS: Final = 5
 
 # Seconds for which RabbitMQ's answer is used, and for which requests wait for a new one.
 _ASK_AGAIN_AFTER: Final = 10.0
@@ -66,9 +67,9 @@ class OldWorkerGuard:
         return self._oldest
 
 
-def old_worker_notes(settings: Settings) -> list[str]:
+def old_worker_notes(settings: Settings, revision: int = WIDE_CANCELLATIONS) -> list[str]:
     """Returns a warning, if one is due, for a cancellation that such workers ignore."""
-    if (hosts := old_worker_hosts(settings, WIDE_CANCELLATIONS)) is None:
+    if (hosts := old_worker_hosts(settings, revision)) is None:
         return ["Workers of an earlier release ignore this, and RabbitMQ did not say if any runs."]
     warning = (
         f"WARNING: an earlier release runs on {', '.join(hosts)}. Its workers ignore this and go on"

@@ -2,19 +2,24 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.senders import ANY_SENDER
-from notify.core.labels import InternalLabels
+from notify.core.labels import FIRST_ID_LABEL, InternalLabels
 from notify.intake.accepting import Submission, accept_together
 from notify.intake.building import may_have_senders
+from notify.intake.content_ids import hash_without_content_ids, request_hash
 from notify.intake.finished import FinishedEmail, requests_of
 from notify.intake.finished_limits import RECIPIENTS_PER_TOKEN, check_burst
+from notify.intake.permissions import full_id
+from notify.intake.request import SendRequest
 from notify.ledger.admissions import Allowance, IdUse
 from notify.operations.lookup.status import look_up
+from notify.recipients import canonical
 from notify.web.api.accepting import submit_request
 from notify.web.api.publishing import publish
 from notify.web.services import Services
@@ -45,19 +50,42 @@ def _accept(
 ) -> tuple[list[Submission], Allowance | None]:
     requests = requests_of(email, services.settings, keeps_from=_keeps_from(key, services.settings))
     check_burst(len(requests), key)
-    submissions = [submit_request(services, key, each, trace) for each in requests]
+    if email.id is None:
+        first_id = {FIRST_ID_LABEL: full_id(key, requests[0].id)}
+        requests[1:] = (replace(each, labels={**each.labels, **first_id}) for each in requests[1:])
+    submissions = _submit(services, key, requests, trace)
     if (built := submissions[0].notification) and not key.test:
         services.old_workers.check(built, services.settings)
     publishing = partial(publish, services, key.name)
     admissions, per_token = services.stores.admissions, RECIPIENTS_PER_TOKEN if email.id else 1
     allowance = accept_together(submissions, key, admissions, publishing, per_token=per_token)
     first = submissions[0]
+    if email.id is None and submissions[1:] and not (key.test or first.refusal):
+        admissions.note_recipients(
+            first.id, first.admission.kept, [each.id for each in submissions[1:]]
+        )
     may_be_repeat = first.use is IdUse.CONFLICT and email.id and not key.test
     if may_be_repeat and _was_sent_otherwise(services, first):
         first.use, submissions = IdUse.CLAIMED, [first]
     for each in submissions:
         each.notification = None
     return submissions, allowance
+
+
+def _submit(
+    services: Services, key: ApiKey, requests: list[SendRequest], trace: str | None
+) -> list[Submission]:
+    """Prefers a hash that ignores Content-IDs. 0.8 and ``Client`` store the request's own."""
+    stable = hash_without_content_ids(requests[0].mime or "")
+    if stable is None:
+        return [submit_request(services, key, each, trace) for each in requests]
+    submissions = []
+    for each in requests:
+        preferred = request_hash(stable, canonical("email", each.recipient))
+        submission = submit_request(services, key, replace(each, mime_hash=preferred), trace)
+        submission.other_hash = each.mime_hash
+        submissions.append(submission)
+    return submissions
 
 
 def _keeps_from(key: ApiKey, settings: Settings) -> bool:

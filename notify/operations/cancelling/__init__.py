@@ -4,6 +4,7 @@
 - ``targets``, ``counting``: checks what an operator has named, and counts what that reaches
 - ``family``: cancels an id for the API and the console, and says whether that came in time
 - ``by_id``, ``digest_item``: the parts of that answer for Redis alone, and for a digest's item
+- ``recipients``: finds the further recipients of a finished email
 - ``withdraw``: deletes the inbox items of a cancelled notification
 - ``full_redis``: what is skipped while Redis is full
 

@@ -46,7 +46,7 @@ from notify.operations.cancelling.counting import (
 from notify.operations.cancelling.digest_item import leaves_its_digest, stop_item
 from notify.operations.cancelling.full_redis import unless_full
 from notify.operations.cancelling.targets import RECIPIENT_HASH
-from notify.operations.old_workers import old_worker_notes
+from notify.operations.old_workers import SMTP_RECIPIENTS, old_worker_notes
 from notify.operations.queues import read_queues
 from notify.schedules.applications import pause_all
 from notify.schedules.ending import (
@@ -185,6 +185,9 @@ def cancel(
     elif search or request.kind == ID:
         try:
             count_records(stores, report)
+            if request.kind == ID and ledger.further_recipients(request.value):
+                report.notes.append("That covers every recipient of this email.")
+                report.notes += old_worker_notes(stores.settings, SMTP_RECIPIENTS)
         except ShardUnavailable as error:
             doubt = "It may have been sent" if request.kind == ID else "The numbers may be higher"
             report.notes.append(f"{doubt}, because a shard could not be asked: {error}")

@@ -22,6 +22,7 @@ from notify.core.status import StatusEvidence, derive_state
 from notify.errors import ShardUnavailable
 from notify.ledger import Cancellation, LedgerEntry
 from notify.ledger.cancellations import ID, RECIPIENT
+from notify.operations.cancelling.recipients import unsent_recipients
 from notify.stores import Stores
 
 SCHEDULED: Final = "scheduled"
@@ -84,6 +85,7 @@ def _matching(stores: Stores, cancellation: Cancellation) -> Iterator[Iterable[L
     ledger, value = stores.ledger, cancellation.value
     if cancellation.kind == ID:
         yield [ledger.record(value)]
+        yield ledger.records(unsent_recipients(value, ledger)).values()
     elif cancellation.kind != RECIPIENT:
         yield from ledger.search(cancellation.selector)
     else:

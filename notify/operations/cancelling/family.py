@@ -13,10 +13,10 @@ from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
 from notify.core.record import State
 from notify.core.status import CLOSED_STATES, PENDING_STATES, dead_state
 from notify.errors import NotFound
-from notify.intake.finished_limits import MAX_RECIPIENTS
 from notify.operations.broadcasts import fans_out
 from notify.operations.cancelling.by_id import cancel_id, cancel_one, is_stopped
 from notify.operations.cancelling.digest_item import digest_of, stop_item
+from notify.operations.cancelling.recipients import unsent_recipients
 from notify.operations.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores
@@ -50,20 +50,10 @@ def cancel_family(
 def _stops_further_recipients(id: str, stores: Stores, by: str, dry_run: bool) -> bool:
     """Cancels a finished email whose first recipient may have got it already."""
     ledger = stores.ledger
-    if not (ledger.admission(f"{id}:2") or ledger.record(f"{id}:2")):
-        return False
-    ids = [f"{id}:{number}" for number in range(2, MAX_RECIPIENTS + 1)]
-    notes, records = ledger.admissions(ids), ledger.records(ids)
-    labels = {each: note.labels for each, note in notes.items()}
-    labels |= {
-        each: record.details.get("labels")
-        for each, record in records.items()
-        if record.state in (State.SENDING, State.WAITING) or record.is_lost
-    }
-    unsent = [each for each, own in labels.items() if InternalLabels(own).first_id == id]
+    unsent = unsent_recipients(id, ledger)
     if unsent and not dry_run:
         cancel_id(id, ledger, stores.settings, by=by)
-        records = ledger.records(unsent)  # A worker may have claimed them meanwhile.
+    records = ledger.records(unsent)  # A worker may have claimed them meanwhile.
     return any(is_stopped(records.get(each)) for each in unsent)
 
 

@@ -56,7 +56,7 @@ HOSTILE = {
     "headers in parts": ("554 5.6.0 .*10000 headers", lambda: multipart(b"A:\r\n" * 10**4, 250)),
     "one folded header": ("554 5.6.0 .*bytes of headers", lambda: b"A: b\r\n" + b" c\r\n" * 10**6),
     "comments in From": ("554 5.6.0 .*From header", lambda: b"From: " + b"(" * 2500 + b"\r\n"),
-    "control characters": ("552 5.3.4 .*at most", lambda: (b"\x01" * 98 + b"\r\n") * 10**5),
+    "control characters": ("250", lambda: (b"\x01" * 98 + b"\r\n") * 10**5),
     "only line feeds": ("552 5.3.4 .*at most", lambda: b"\n" * 10**7),
     "a line of 100 MB": ("552 5.3.4 .*more than", lambda: b"x" * 100 * MB),
     "a line of 7 MB": ("250", lambda: b"\r\n" + b"x" * 7 * MB),

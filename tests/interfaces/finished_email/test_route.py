@@ -63,6 +63,30 @@ def test_an_email_that_was_sent_with_copies_is_a_duplicate_for_all(site, priorit
     assert problem(site.post(mail(), bob, ada, id=id)) == (422, "id-reused")
 
 
+def with_image(content_id, image=b"PNG"):
+    message = mail()
+    message.add_alternative(f'<img src="cid:{content_id}">', "html")
+    message.get_payload()[1].add_related(image, "image", "png", cid=f"<{content_id}>")
+    return message
+
+
+def test_new_content_ids_make_no_new_email_but_a_new_image_does(site):
+    id, ada = uuid4().hex, address()
+    answers = [site.post(with_image(f"{uuid4()}@symfony"), ada, id=id) for _ in range(2)]
+    assert [each.status_code for each in answers] == [202, 200]
+    assert problem(site.post(with_image("a@b", b"GIF"), ada, id=id)) == (422, "id-reused")
+    site.settle()
+    assert len(site.arrivals(ada)) == 1
+
+
+def test_an_email_with_an_image_that_has_the_hash_of_0_8_is_still_a_repeat(site):
+    id, ada = f"shop:{uuid4().hex}", address()
+    with Client(site.deployment.settings) as client:
+        client.send_email(with_image("logo"), [ada], id=id)
+    site.deployment.until_sent(id)
+    assert site.post(with_image("logo"), ada, id=id).status_code == 200
+
+
 def test_cancelling_the_id_covers_every_recipient_and_no_other_id(site):
     id, shop, everybody = uuid4().hex, site.application(), [address() for _ in range(3)]
     assert site.post(mail(), *everybody, id=id, priority="urgent").status_code == 202
@@ -213,4 +237,4 @@ def test_a_worker_shows_its_release_on_the_connection_that_consumes(site):
     with patch("notify.broker.connection.REVISION", 3), Client(site.deployment.settings) as old:
         old.send_email(mail(), [address()])
         found = eventually(lambda: worker_revisions(site.deployment.settings), "the connections")
-    assert list(found.values()) == [4]
+    assert list(found.values()) == [5]

@@ -158,6 +158,26 @@ def test_a_repeat_of_a_failed_email_sends_nothing_and_names_its_state(site):
     assert [len(site.arrivals(each)) for each in (ada, bob)] == [0, 1]
 
 
+def test_cancelling_the_id_of_the_reply_covers_every_recipient(site):
+    name, login = uuid4().hex, site.application("login")
+    id = id_in(site.submit(mail(X_Notify_Id=name), *(address() for _ in range(3)), name="login"))
+    other = id_in(site.submit(mail("Other", X_Notify_Id=name), address(), name="login"))
+    assert "covers every recipient" in site.deployment.cli("cancel", id, "--yes").stdout
+    ids = [id, *site.deployment.ledger.further_recipients(id), other]
+    assert [login.state(each) for each in ids] == ["cancelled"] * 3 + ["queued"]
+
+
+def test_cancelling_stops_those_who_wait_after_the_first_got_it(site):
+    shop, ada, later = site.application(), address(), address()
+    site.sandbox.script(later, then=DEFERRED)
+    id = id_in(site.submit(mail(), ada, later))
+    site.deployment.until_sent(id)
+    eventually(lambda: shop.cancel(id).status_code == 204, "the cancellation")
+    [further] = site.deployment.ledger.further_recipients(id)
+    eventually(lambda: site.deployment.store.get(further), "the dead letter")
+    assert [shop.state(id), shop.state(further)] == ["sent", "cancelled"]
+
+
 def test_an_id_of_the_program_outlasts_a_rebuild_and_refuses_other_content(site):
     ada, bob, name = address(), address(), f"order {uuid4()}"
     assert len({id_in(site.submit(mail(X_Notify_Id=name), ada)) for _ in range(2)}) == 1
@@ -212,6 +232,12 @@ def test_a_message_that_is_not_sent_gets_the_cause_and_keeps_the_connection(
     with site.connected(name) as client:
         assert re.match(reply, reply_to(client, message, address()))
         assert client.mail("root")[0] == 250
+
+
+def test_unencoded_text_outside_ascii_may_be_as_large_as_any_other(site):
+    ada, text = address(), ("Привет" * 40 + "\r\n") * 21_000
+    id_in(site.submit(f"Content-Type: text/plain; charset=utf-8\r\n\r\n{text}".encode(), ada))
+    assert site.arrived(ada).get_content() == text
 
 
 def test_too_many_recipients_are_all_refused_at_the_end(site):

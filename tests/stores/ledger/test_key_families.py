@@ -133,6 +133,7 @@ def fill_every_family(stores, driver):
     stores.admissions.for_test_keys.settle([(admission(OWNER), True)])
     stores.admissions.take_tokens(OWNER, 1, rate=0.001, burst=1)
     stores.admissions.note_moved(OWNER, 1, waiting=1)
+    stores.admissions.note_recipients(ID, 600, ["shop:smtp-2"])
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
     for name in ("pages", "incident"):
         stores.admissions.append_once(f"{name}:0a", "first", 600, limit=1)

@@ -90,6 +90,11 @@ def api_key() -> None:
     is_flag=True,
     help="Send its emails to people who have unsubscribed too, except for newsletters.",
 )
+@click.option(
+    "--required-email-always",
+    is_flag=True,
+    help="Like --required-email, for a program that puts List-Id or List-Unsubscribe on all email.",
+)
 @click.option("--rate", help="Limit notifications to this rate, such as 600/m.")
 @click.option("--callback", metavar="NAME", help="Report its notifications to this callback.")
 @click.option("--expires", metavar="TIME", help="Let the key expire after this long, such as 90d.")

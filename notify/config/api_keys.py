@@ -91,6 +91,9 @@ class ApiKey(Strict):
     required_email: bool = False
     """Whether the key's emails without a category are required, so that an unsubscribe does not
     stop them. That never applies to bulk email, or to email with a list's headers."""
+    required_email_always: bool = False
+    """Like required_email, but also for email with List-Id or List-Unsubscribe. It does not apply
+    to email with List-Unsubscribe-Post, or with another sign of a mass mailing."""
     rate: Annotated[str, AfterValidator(_check_rate)] | None = None
     """The key's rate limit for notifications. "600/m" allows a burst of 600, then ten per
     second."""

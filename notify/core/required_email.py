@@ -6,6 +6,8 @@ from notify.core import mime
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 
+_ONE_CLICK: Final = ("list-unsubscribe-post",)
+# Some programs put these on all their email, including password resets.
 _LIST_HEADERS: Final = ("list-unsubscribe", "list-id")
 _MASS_PRECEDENCE: Final = ("bulk", "list", "junk")
 
@@ -21,6 +23,7 @@ def is_required_email(email: Notification) -> bool:
     if email.priority == "bulk" or email.unsubscribe is not None:
         return False
     headers = mime.read_headers(email.mime)[0] if email.mime else [*email.headers.items()]
-    if any(name.lower() in _LIST_HEADERS for name, _ in headers):
+    signs = _ONE_CLICK if labels.is_always_required else _LIST_HEADERS
+    if any(name.lower() in signs for name, _ in headers):
         return False
     return mime.first_value(headers, "precedence").lower() not in _MASS_PRECEDENCE

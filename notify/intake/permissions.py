@@ -13,7 +13,7 @@ from notify.config.senders import allows_sender
 from notify.core.broadcasts import MAX_BROADCAST_ID
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.email_fields import COPY_FIELDS, Mailbox, read_mailbox
-from notify.core.labels import REQUIRED_LABEL, LabelRule, labels_with
+from notify.core.labels import REQUIRED_ALWAYS_LABEL, REQUIRED_LABEL, LabelRule, labels_with
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, ID_REMEDY, MAX_ID, Notification, check_encodable
 from notify.core.placeholders import url_reserved_for
@@ -53,8 +53,9 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
     if key.templates is not None:
         request = _with_harmless_name(request)
-    if key.required_email and request.channel == "email":
-        request = replace(request, labels={REQUIRED_LABEL: "true", **request.labels})
+    if (key.required_email or key.required_email_always) and request.channel == "email":
+        always = {REQUIRED_ALWAYS_LABEL: "true"} if key.required_email_always else {}
+        request = replace(request, labels={REQUIRED_LABEL: "true", **always, **request.labels})
     recipient = request.recipient
     if not (request.tenant and is_event_request(request) and "endpoints" in key.scopes):
         recipient = checked_recipient(request.channel, recipient, settings)

@@ -24,6 +24,7 @@ KEYS = {
     "branded": {"senders": ["*@shop.example"]},
     "login": {"priorities": ["urgent"]},
     "accounts": {"required_email": True, "priorities": ["normal", "bulk"]},
+    "tracker": {"required_email_always": True, "senders": ["notify@example.com"]},
     "slow": {"rate": "6/h"},
     "team": {"rate": "10/h"},
     "reader": {"scopes": ["read"]},
@@ -66,7 +67,7 @@ class Site:
                 f'certificate = "{self.certificate.name}"\nprivate_key = "{private_key}"\n'
             )
         with (self.config / "channels/email.toml").open("a") as file:
-            file.write('[senders]\nallowed = ["*@shop.example"]\n')
+            file.write('[senders]\nallowed = ["*@shop.example", "notify@example.com"]\n')
         self.keys = {
             name: create_key(self.config, **{"name": name, "scopes": ["send", "read"]} | values)[1]
             for name, values in KEYS.items()

@@ -149,6 +149,7 @@ def test_an_email_costs_one_token_for_up_to_50_recipients(site):
         ({"send_at": "2040-01-01T00:00:00Z"}, 422, "send_at"),
         ({"priority": "bulk"}, 403, "priority: the key may use only"),
         ({"labels": {"batch": "b"}}, 422, "batch is set by Notify"),
+        ({"labels": {"notify.required_always": "true"}}, 422, "is set by Notify"),
         ({"mime": encodebytes(b"x" * (10 * 2**20 + 1)).decode()}, 413, "more than 10485760 bytes"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
@@ -173,6 +174,14 @@ def test_no_other_route_takes_the_field(site):
         ("accounts", {}, {}, True),
         ("accounts", {"List_Unsubscribe": "<mailto:stop@shop.example>"}, {}, False),
         ("accounts", {"X_Notify_Category": "news"}, {}, False),
+        (
+            "tracker",
+            {"List_Id": "<a.example>", "List_Unsubscribe": "<https://a.example>"},
+            {},
+            True,
+        ),
+        ("tracker", {"List_Unsubscribe_Post": "List-Unsubscribe=One-Click"}, {}, False),
+        ("tracker", {"List_Id": "<a.example>", "Precedence": "bulk"}, {}, False),
     ],
 )
 def test_an_unsubscribe_spares_only_required_email(site, name, headers, labels, arrives):
@@ -180,7 +189,7 @@ def test_an_unsubscribe_spares_only_required_email(site, name, headers, labels, 
     assert not site.deployment.cli(
         "suppression", "add", "email", ada, "--scope=optional"
     ).returncode
-    id = site.post(mail(**headers), ada, name=name, labels=labels).json()["id"]
+    id = site.post(mail(sender="root", **headers), ada, name=name, labels=labels).json()["id"]
     site.deployment.until_settled(id)
     assert len(site.arrivals(ada)) == arrives
 

@@ -196,6 +196,7 @@ def test_an_id_of_the_program_outlasts_a_rebuild_and_refuses_other_content(site)
         ("shop", "Jörg <j@other.example>", "notify@example.com", "Jörg <j@other.example>"),
         ("branded", "Jörg <j@shop.example>", "Jörg <j@shop.example>", None),
         ("branded", "notify@example.com", "notify@example.com", None),
+        ("tracker", "Alice <notify@example.com>", "Alice <notify@example.com>", None),
     ],
 )
 def test_the_key_decides_what_becomes_of_from(site, name, sender, shown, reply_address):

@@ -559,7 +559,8 @@ class ReceiptSpec(Strict):
     unwanted: tuple[EventValues | Scalar, ...] | None = None
     # Bounces with these values and without a failure status are automatic replies.
     auto_replies: tuple[EventValues, ...] = ()
-    # Bounces with these values were never sent, and suppress nobody.
+    # Events with these values are about an email that was never sent. They suppress only if they
+    # repeat an opt-out.
     not_tried: tuple[EventValues, ...] = ()
     # The codes that only classify a mail server's reply. If the event quotes it, the reply decides.
     bounce_classes: tuple[Scalar, ...] = ()

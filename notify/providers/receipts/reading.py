@@ -178,8 +178,8 @@ def read_receipt(
             state = ReceiptState.PENDING
             failure = DeliveryFailure(Reason.REFUSED, "an automatic reply, such as out of office")
         elif any(has_values(event, each) for each in spec.not_tried):
-            detail = "the provider did not try to send to this address"
-            failure = DeliveryFailure(Reason.RECIPIENT_REFUSED, detail, code=failure.code)
+            failure = _not_tried(state, failure.code, is_listed(event, word, spec.unsubscribes))
+            state = ReceiptState.UNDELIVERED if state is ReceiptState.OPTED_OUT else state
     undelivered = state is ReceiptState.UNDELIVERED
     suppress = state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress)
     unwanted = suppress or (undelivered and _is_unwanted(event, word, spec, failure))
@@ -202,6 +202,20 @@ def read_receipt(
         part=_text(event, spec.part, PROVIDER_ID),
         parts=read_parts(event, spec.parts),
     )
+
+
+def _not_tried(state: ReceiptState, code: str, is_unsubscribe: bool) -> DeliveryFailure:
+    """Explains an email that the provider has withheld. Only an earlier opt-out suppresses.
+
+    ``suppression_causes`` tells an opt-out from a dead address by these words.
+    """
+    if is_unsubscribe:
+        detail, suppress = "the recipient has opted out", True
+    elif state is ReceiptState.OPTED_OUT:
+        detail, suppress = "the recipient has complained before", True
+    else:
+        detail, suppress = "the provider did not try to send to this address", False
+    return DeliveryFailure(Reason.RECIPIENT_REFUSED, detail, code=code, suppress=suppress)
 
 
 def _is_unwanted(event: Any, word: Any, spec: ReceiptSpec, failure: DeliveryFailure) -> bool:

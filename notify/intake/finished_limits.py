@@ -39,9 +39,9 @@ def check_envelope(size: int, recipients: Sequence[object]) -> None:
         raise too_large(f"has {size} bytes, so it can go to at most {most} recipients at once")
 
 
-def check_burst(count: int, key: ApiKey) -> None:
+def check_burst(count: int, key: ApiKey, *, per_token: int) -> None:
     """Refuses more recipients than a key's rate could ever admit at once."""
-    if key.rate and count > (most := max(RECIPIENTS_PER_TOKEN, burst_of(key.rate))):
+    if key.rate and count > (most := max(RECIPIENTS_PER_TOKEN, burst_of(key.rate) * per_token)):
         problem = f"must have at most {most} addresses, because the key's rate is {key.rate}"
         raise InvalidNotification("recipients", problem)
 

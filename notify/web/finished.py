@@ -49,7 +49,8 @@ def _accept(
     services: Services, key: ApiKey, email: FinishedEmail, trace: str | None
 ) -> tuple[list[Submission], Allowance | None]:
     requests = requests_of(email, services.settings, keeps_from=_keeps_from(key, services.settings))
-    check_burst(len(requests), key)
+    per_token = 1 if email.id is None else RECIPIENTS_PER_TOKEN
+    check_burst(len(requests), key, per_token=per_token)
     if email.id is None:
         first_id = {FIRST_ID_LABEL: full_id(key, requests[0].id)}
         requests[1:] = (replace(each, labels={**each.labels, **first_id}) for each in requests[1:])
@@ -57,7 +58,7 @@ def _accept(
     if (built := submissions[0].notification) and not key.test:
         services.old_workers.check(built, services.settings)
     publishing = partial(publish, services, key.name)
-    admissions, per_token = services.stores.admissions, RECIPIENTS_PER_TOKEN if email.id else 1
+    admissions = services.stores.admissions
     allowance = accept_together(submissions, key, admissions, publishing, per_token=per_token)
     first = submissions[0]
     if email.id is None and submissions[1:] and not (key.test or first.refusal):
@@ -76,7 +77,10 @@ def _submit(
     services: Services, key: ApiKey, requests: list[SendRequest], trace: str | None
 ) -> list[Submission]:
     """Prefers a hash that ignores Content-IDs. 0.8 and ``Client`` store the request's own."""
-    stable = hash_without_content_ids(requests[0].mime or "")
+    first = requests[0]
+    # Such an id derives from the email's bytes, so no rebuilt email can have it.
+    is_of_bytes = (first.id or "").startswith(f"smtp-{first.mime_hash}")
+    stable = None if is_of_bytes else hash_without_content_ids(first.mime or "")
     if stable is None:
         return [submit_request(services, key, each, trace) for each in requests]
     submissions = []

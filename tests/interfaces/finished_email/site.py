@@ -50,6 +50,13 @@ def mail(text="Hello", *, sender="Shop <orders@shop.example>", dated=True, **hea
     return message
 
 
+def with_image(content_id, image=b"PNG"):
+    message = mail()
+    message.add_alternative(f'<img src="cid:{content_id}">', "html")
+    message.get_payload()[1].add_related(image, "image", "png", cid=f"<{content_id}>")
+    return message
+
+
 def as_bytes(message):
     return message if isinstance(message, bytes) else message.as_bytes(policy=policy.SMTP)
 

@@ -9,7 +9,7 @@ import pytest
 from notify import Client, Notification
 from notify.errors import InvalidNotification, OldWorkersRunning
 from notify.operations.old_workers import OldWorkerGuard, worker_revisions
-from tests.interfaces.finished_email.site import DEFERRED, address, as_bytes, mail
+from tests.interfaces.finished_email.site import DEFERRED, address, as_bytes, mail, with_image
 from tests.support.waiting import eventually
 from tests.support.web.api_client import problem
 
@@ -63,13 +63,6 @@ def test_an_email_that_was_sent_with_copies_is_a_duplicate_for_all(site, priorit
     assert problem(site.post(mail(), bob, ada, id=id)) == (422, "id-reused")
 
 
-def with_image(content_id, image=b"PNG"):
-    message = mail()
-    message.add_alternative(f'<img src="cid:{content_id}">', "html")
-    message.get_payload()[1].add_related(image, "image", "png", cid=f"<{content_id}>")
-    return message
-
-
 def test_new_content_ids_make_no_new_email_but_a_new_image_does(site):
     id, ada = uuid4().hex, address()
     answers = [site.post(with_image(f"{uuid4()}@symfony"), ada, id=id) for _ in range(2)]
@@ -112,9 +105,10 @@ def test_cancelling_stops_a_recipient_who_waits_after_the_first_got_it(site):
 
 
 def test_a_rate_admits_all_recipients_or_none_and_repeats_are_free(site):
-    id, everybody = uuid4().hex, [address() for _ in range(51)]
+    id, everybody = uuid4().hex, [address() for _ in range(301)]
     refused = site.post(mail(), *everybody, name="slow")
-    assert "at most 50 addresses, because the key's rate is 6/h" in refused.json()["detail"]
+    assert "at most 300 addresses, because the key's rate is 6/h" in refused.json()["detail"]
+    assert "at most 50 addresses" in site.submit(mail(), *everybody[:51], name="slow")
     assert site.post(mail(), *everybody[:8], name="slow", id=id).status_code == 202
     # Over SMTP, each recipient costs a token.
     assert site.submit(mail(), *everybody[:7], name="slow").startswith("250")
@@ -126,8 +120,8 @@ def test_a_rate_admits_all_recipients_or_none_and_repeats_are_free(site):
 
 
 def test_an_email_costs_one_token_for_up_to_50_recipients(site):
-    everybody = [address() for _ in range(50)]
-    for count in (50, 20, *[1] * 8):
+    everybody = [address() for _ in range(51)]
+    for count in (50, 51, 20, *[1] * 6):
         answer = site.post(mail(), *everybody[:count], name="team")
         assert (answer.status_code, len(answer.json()["ids"])) == (202, count)
     assert problem(site.post(mail(), address(), name="team")) == (429, "too-fast")

@@ -10,14 +10,17 @@ from uuid import uuid4
 
 import pytest
 
+from notify.intake.finished import FinishedEmail, requests_of
 from tests.interfaces.finished_email.site import (
     DEFERRED,
     HOST,
     UNKNOWN,
     address,
     as_bytes,
+    as_bytes,
     mail,
     reply_to,
+    with_image,
 )
 from tests.support.providers.peers import make_certificate
 from tests.support.waiting import eventually
@@ -178,6 +181,25 @@ def test_cancelling_stops_those_who_wait_after_the_first_got_it(site):
     assert [shop.state(id), shop.state(further)] == ["sent", "cancelled"]
 
 
+def test_an_id_of_the_program_outlasts_new_content_ids(site):
+    ada, name, replies = address(), uuid4().hex, []
+    for _ in range(2):
+        message = with_image(f"{uuid4()}@symfony")
+        message["X-Notify-Id"] = name
+        replies.append(site.submit(message, ada))
+    assert replies[1] == f"{replies[0]} (a repeat)"
+    site.settle()
+    assert len(site.arrivals(ada)) == 1
+
+
+def test_an_email_that_is_known_by_its_bytes_keeps_the_hash_that_0_8_compares(site):
+    ada, content = address(), as_bytes(with_image("logo"))
+    id = id_in(site.submit(content, ada, name="login"))
+    email = FinishedEmail(content=content, recipients=[ada])
+    [request] = requests_of(email, site.deployment.settings, keeps_from=False)
+    assert site.deployment.ledger.admission(id).request_hash == request.mime_hash
+
+
 def test_an_id_of_the_program_outlasts_a_rebuild_and_refuses_other_content(site):
     ada, bob, name = address(), address(), f"order {uuid4()}"
     assert len({id_in(site.submit(mail(X_Notify_Id=name), ada)) for _ in range(2)}) == 1
@@ -197,6 +219,8 @@ def test_an_id_of_the_program_outlasts_a_rebuild_and_refuses_other_content(site)
         ("branded", "Jörg <j@shop.example>", "Jörg <j@shop.example>", None),
         ("branded", "notify@example.com", "notify@example.com", None),
         ("tracker", "Alice <notify@example.com>", "Alice <notify@example.com>", None),
+        ("branded", "Alice <notify@example.com>", "notify@example.com", None),
+        ("shop", "Alice <notify@example.com>", "notify@example.com", None),
     ],
 )
 def test_the_key_decides_what_becomes_of_from(site, name, sender, shown, reply_address):

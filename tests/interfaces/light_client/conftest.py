@@ -21,6 +21,7 @@ KEYS = {
     "sender": {},
     "trial": {"test": True},
     "slow": {"rate": "2/s"},
+    "team": {"rate": "10/m"},
 }
 
 

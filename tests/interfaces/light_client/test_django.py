@@ -183,6 +183,15 @@ def addresses(count):
     return [f"{uuid4().hex}@example.com" for _ in range(count)]
 
 
+def test_an_email_to_a_team_leaves_the_rate_for_the_next_one(site, monkeypatch):
+    monkeypatch.setenv("NOTIFY_API_KEY", (site.directory / "team").read_text())
+    gone, *team, ada = addresses(21)
+    site.sandbox.script(gone, Answer(smtp_stage="rcpt", smtp_reply="550 5.1.1 No such user"))
+    assert mail.send_mail("Minutes", "Text", None, [gone, *team]) == 1
+    assert mail.send_mail("Reset", "Text", None, [ada]) == 1
+    assert [arrived(site, each)["Subject"] for each in (*team, ada)] == ["Minutes"] * 19 + ["Reset"]
+
+
 def test_no_address_stops_the_others(site, caplog):
     gone, unsubscribed, good, hidden = addresses(4)
     site.sandbox.script(gone, Answer(smtp_stage="rcpt", smtp_reply="550 5.1.1 No such user"))

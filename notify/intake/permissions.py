@@ -48,13 +48,14 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         raise NotAllowed("to: the key needs the scope people")
     if request.provider_template is not None and key.templates is not None:
         raise NotAllowed("provider_template: a key that is limited to templates may not name one")
+    # A schedule that this key has stored has the key's own label, and is authorized again.
+    always = {REQUIRED_ALWAYS_LABEL: "true"} if key.required_email_always else {}
     for name in _RESERVED_LABELS:
-        if name in request.labels:
+        if name in request.labels and name not in always:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
     if key.templates is not None:
         request = _with_harmless_name(request)
-    if (key.required_email or key.required_email_always) and request.channel == "email":
-        always = {REQUIRED_ALWAYS_LABEL: "true"} if key.required_email_always else {}
+    if (key.required_email or always) and request.channel == "email":
         request = replace(request, labels={REQUIRED_LABEL: "true", **always, **request.labels})
     recipient = request.recipient
     if not (request.tenant and is_event_request(request) and "endpoints" in key.scopes):

@@ -25,6 +25,7 @@ KEYS = {
     "login": {"priorities": ["urgent"]},
     "accounts": {"required_email": True, "priorities": ["normal", "bulk"]},
     "tracker": {"required_email_always": True, "senders": ["notify@example.com"]},
+    "planner": {"required_email_always": True, "scopes": ["send", "schedules"]},
     "slow": {"rate": "6/h"},
     "team": {"rate": "10/h"},
     "reader": {"scopes": ["read"]},

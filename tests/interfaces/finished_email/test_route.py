@@ -154,6 +154,15 @@ def test_a_bad_request_is_refused_with_its_cause(site, fields, status, cause):
     assert cause in answer.json()["detail"]
 
 
+def test_a_key_whose_email_is_always_required_can_resume_its_schedule(site):
+    planner = site.application("planner")
+    email = {"channel": "email", "recipient": address(), "subject": "Report", "body": "Text"}
+    assert planner.call("PUT", "schedules/report", email | {"cron": "0 8 * * *"}).ok
+    for action in ("pause", "resume"):
+        answer = planner.call("POST", f"schedules/report/{action}")
+        assert answer.ok, answer.text
+
+
 def test_no_other_route_takes_the_field(site):
     answer = site.application().send(channel="email", recipient=address(), mime="A: b\r\n\r\n")
     assert problem(answer) == (422, "invalid")

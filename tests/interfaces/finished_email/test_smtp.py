@@ -17,7 +17,6 @@ from tests.interfaces.finished_email.site import (
     UNKNOWN,
     address,
     as_bytes,
-    as_bytes,
     mail,
     reply_to,
     with_image,

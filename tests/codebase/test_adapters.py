@@ -55,7 +55,8 @@ from tests.support.waiting import eventually
 OVERRIDES = {
     SubmissionProtocol: "_getaddr"
     " _timeout_cb connection_lost connection_made handle_exception push"
-    " smtp_DATA smtp_MAIL line_length_limit AuthLoginUsernameChallenge AuthLoginPasswordChallenge",
+    " smtp_DATA smtp_AUTH check_helo_needed command_size_limit"
+    " line_length_limit AuthLoginUsernameChallenge AuthLoginPasswordChallenge",
     amqp_internals.TlsSocket: "_setup_transport _wrap_socket",
     celery_internals.RemoteControl: "Mailbox",
     celery_internals.Worker: "install_platform_tweaks",

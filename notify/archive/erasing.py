@@ -67,10 +67,10 @@ from notify.core.changes import ErasureNote
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.kinds import Kind
 from notify.core.labels import PERSON_LABEL, REPLY_FROM_LABEL, InternalLabels
-from notify.core.mime_content import content_of
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON
 from notify.core.times import instant, micros
+from notify.mail.content import content_of
 from notify.recipients import hash_recipient
 
 NameTest: TypeAlias = Callable[[str], bool]

@@ -5,6 +5,7 @@ from collections.abc import Set
 from typing import Final
 
 from notify.core.email_features import FEATURES
+from notify.core.media_types import media_type
 from notify.core.notification import Notification
 
 # These forms of a field have all its mailboxes; "address" and "name" are those of the first.
@@ -56,9 +57,12 @@ def least_request_bytes(notification: Notification, placeholders: Set[str]) -> i
     return int(size if placeholders.isdisjoint(_MIME_BASE64) else size * _BASE64)
 
 
-def has_mistyped_attachment(notification: Notification) -> bool:
-    """Whether an attachment's name suggests another type than the attachment has."""
-    return any(
-        mimetypes.guess_type(each.name)[0] not in (None, each.type.partition(";")[0])
-        for each in notification.attachments
-    )
+def differs_from_name(name: str, type: str) -> bool:
+    """Whether a file's name suggests another media type on this host."""
+    return mimetypes.guess_type(name)[0] not in (None, type.partition(";")[0])
+
+
+def is_mistyped(name: str, type: str) -> bool:
+    """Like ``differs_from_name``, but the type that Notify derives from the name always fits."""
+    defaults = media_type(name), media_type(name, inline=True)
+    return differs_from_name(name, type) and type.partition(";")[0] not in defaults

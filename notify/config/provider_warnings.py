@@ -47,16 +47,24 @@ def provider_warnings(settings: Settings, environ: Mapping[str, str] = os.enviro
             yield from _keys_of_other_channels(name, provider)
     yield from purpose_warnings(settings)
     yield from account_warnings(settings)
-    yield from _mime_warnings(settings)
+    yield from _smtp_warnings(settings)
 
 
-def _mime_warnings(settings: Settings) -> Iterator[str]:
+def _smtp_warnings(settings: Settings) -> Iterator[str]:
     channel = settings.channels.get("email")
-    if settings.smtp.is_on and channel and not any("mime" in e.carried for e in channel.providers):
+    if not (settings.smtp.is_on and channel):
+        return
+    if not any("mime" in each.carried for each in channel.providers):
         yield (
-            "channels/email.toml: [smtp] is on, but no provider takes MIME, so invitations,"
-            " forwarded messages and signed email become dead letters; add the vendor's SMTP"
-            " server as a provider"
+            "channels/email.toml: [smtp] is on, but no provider takes MIME, so invitations and"
+            " forwarded messages arrive as files, signatures break, and encrypted email becomes a"
+            " dead letter; add the vendor's SMTP server as a provider"
+        )
+    if "add_one_click" not in settings.smtp.model_fields_set:
+        yield (
+            "notify.toml: smtp.add_one_click is true by default, so Notify promises one-click"
+            " unsubscribing for other programs' links; set it to false, or to true if all those"
+            " links take a POST"
         )
 
 

@@ -26,7 +26,7 @@ from pydantic import (
 from notify.config.dkim import DkimSettings
 from notify.config.email_placeholders import (
     carried_by,
-    has_mistyped_attachment,
+    is_mistyped,
     least_request_bytes,
 )
 from notify.config.limits import BreakerSettings, LimitSettings
@@ -528,7 +528,9 @@ class ProfileProvider(AnyProvider):
             getattr(notification, name) for name in (*self._carried_texts, "mime")
         ):
             return f"cannot carry {'body' if notification.body else 'html'}"
-        if self.profile.attachment_types_match_names and has_mistyped_attachment(notification):
+        if self.profile.attachment_types_match_names and any(
+            is_mistyped(each.name, each.type) for each in notification.attachments
+        ):
             return "cannot carry an attachment whose type differs from its name's extension"
         if self.profile.refuses_empty_attachments and any(
             each.size == 0 for each in notification.attachments

@@ -5,8 +5,8 @@ A notification
     say what it is; ``message`` is its form in a queue, and ``deadletter`` after a failure
 Its fields
     ``recipient_syntax``, ``devices``, ``attachments``, ``media_types``, ``email_fields``,
-    ``email_features``, ``mime``, ``mime_content``, ``required_email``, ``thread_ids``,
-    ``provider_templates``, ``push``, ``segments``, ``fitting``
+    ``email_features``, ``mime``, ``required_email``, ``thread_ids``, ``provider_templates``,
+    ``push``, ``segments``, ``fitting``
 What becomes of it
     ``outcomes`` of an attempt, and the retry policy; ``record``, ``receipts``, ``settlement``,
     ``copies`` and ``status``; ``callbacks``; ``guard_retention`` ends what has waited too long;

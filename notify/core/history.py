@@ -53,6 +53,8 @@ class Cause(StrEnum):
     QUIET_HOURS = "quiet_hours"
     COLLECTING = "collecting"
     LOCAL_TIME = "local_time"
+    # A finished email has lost something at a provider that takes no MIME message.
+    CONVERTED = "converted"
     # A run takes no further step.
     CAPPED = "capped"
     EXPIRED = "expired"

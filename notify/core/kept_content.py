@@ -9,7 +9,6 @@ from typing import Any, Final, NamedTuple
 
 from notify.core.exact_json import compact_json, parse_json
 from notify.core.message import CONTENT_TYPE, Message
-from notify.core.mime_content import content_of
 from notify.core.notification import ID_PATTERN, Notification
 from notify.core.untrusted_json import read_json
 from notify.errors import MessageError
@@ -17,7 +16,6 @@ from notify.errors import MessageError
 VERSION: Final = 1
 MAX_CONTENT_BYTES: Final = 1_000_000
 """A larger message is kept without its attachments, and if necessary without its bodies."""
-_BODIES: Final = ("body", "html", "data")
 KEY_PATTERN: Final = re.compile(r"[0-9a-f]{32}")
 """The form of each hash in a copy. A message with any other is unreadable."""
 
@@ -57,26 +55,6 @@ def content_bytes(notification: Notification) -> int:
     texts = notification.mime, notification.body, notification.html, notification.subject
     size = sum(len(each) for each in texts if each) + notification.data_size
     return size + sum(each.encoded_size for each in notification.attachments)
-
-
-def fitted(notification: Notification) -> KeptContent:
-    """Returns as much of a notification as fits ``MAX_CONTENT_BYTES``."""
-    if content_bytes(notification) <= MAX_CONTENT_BYTES:
-        return KeptContent(notification.to_dict())
-    if notification.mime is None:
-        values = notification.evolve(attachments=()).to_dict()
-        files = [each.name for each in notification.attachments]
-    else:
-        values, parts = notification.to_dict(), content_of(notification.mime)._asdict()
-        files, parts["addressed_to"] = [*parts.pop("files")], parts.pop("to")
-        del values["mime"]
-        values |= {name: text for name, text in parts.items() if text}
-    size = sum(len(values.get(name, "")) for name in ("body", "html")) + notification.data_size
-    # Without files, only the encoding of a finished email's text can have been too large.
-    if size <= MAX_CONTENT_BYTES and files:
-        return KeptContent(values, ["attachments"], files)
-    values = {name: value for name, value in values.items() if name not in _BODIES}
-    return KeptContent(values, ["attachments", "bodies"] if files else ["bodies"], files)
 
 
 def pack(content: KeptContent) -> bytes:

@@ -9,9 +9,6 @@ import binascii
 import re
 from base64 import encodebytes
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
-from email.errors import MessageError
-from email.header import decode_header
 from typing import Final, NamedTuple
 
 from notify.core.email_fields import is_reserved_header
@@ -23,7 +20,6 @@ MAX_HEADER_COUNT: Final = 10_000
 """For all parts together."""
 MAX_HEADER_BYTES: Final = 262_144
 """For the headers of the message, or of one part."""
-MAX_LINE: Final = 998
 
 MimeHeader = tuple[str, str]
 """A name, and everything after its colon, still folded and encoded."""
@@ -37,8 +33,6 @@ _REMOVED: Final = re.compile(
 _BOUNDARY: Final = re.compile(r';\s*boundary\s*=\s*(?:"([^"]{1,200})"|([^\s;"]{1,200}))', re.I)
 _AFTER_BOUNDARY: Final = re.compile(r"(--)?[ \t]{0,200}(?:\r\n|\Z)")
 _TOKEN: Final = re.compile(r"\s*([^\s;(]*)")
-_FOLDING_POINT: Final = re.compile(r"([^\r\n]{60,900}?)(?:(?<=,) ?| )(?=\S)|[^\r\n]{1,900}")
-_LONG_LINE: Final = re.compile(rf"\n[^\r]{{{MAX_LINE + 1}}}")
 _UNENCODED: Final = ("", "7bit", "8bit", "binary")
 _MESSAGES: Final = ("message/rfc822", "message/global")
 # Lines that begin like a boundary, but are none. Each costs a step of the interpreter.
@@ -129,24 +123,6 @@ def is_passed_on(name: str) -> bool:
     return not (_REMOVED.fullmatch(name) or is_reserved_header(name))
 
 
-def readable(value: str) -> str:
-    """Returns a header's value as one line of text, however it was encoded. Never raises."""
-    value = _text(value.replace("\r\n", "").encode("latin-1"), "utf-8")
-    with suppress(ValueError, MessageError):
-        # decode_header would turn other characters into escapes.
-        words = decode_header(value.encode().decode("latin-1"))
-        if isinstance(words[0][0], bytes):
-            value = "".join(_text(bytes(text), charset) for text, charset in words)
-    return "".join(each if each.isprintable() else " " for each in value).strip()
-
-
-def _text(content: bytes, charset: str | None) -> str:
-    try:
-        return content.decode((charset or "utf-8").partition("*")[0])
-    except (LookupError, ValueError):
-        return content.decode("latin-1")
-
-
 def _token(value: str) -> str:
     found = _TOKEN.match(value)
     return found[1].lower() if found else ""
@@ -224,34 +200,6 @@ def check_mime(message: object) -> None:
     for name, _ in top.headers:
         if not is_passed_on(name):
             raise InvalidNotification("mime", f"must not have the header {name[:80]}")
-
-
-def with_short_lines(message: str) -> str:
-    """Folds the headers, and encodes the parts, that a mail server would damage or refuse.
-
-    Raises ``InvalidNotification`` for a header that cannot be folded.
-    """
-    if not _is_unsafe(message):
-        return message
-    headers, body = split(message)
-    return reencoded(join([_folded(*each) for each in headers], body), _is_unsafe)
-
-
-def _is_unsafe(text: str) -> bool:
-    first_line = "\n" + text[: MAX_LINE + 1]
-    return "\0" in text or any(map(_LONG_LINE.search, (first_line, text)))
-
-
-def _folded(name: str, value: str) -> MimeHeader:
-    if not _is_unsafe(f"{name}:{value}"):
-        return name, value
-    value = _FOLDING_POINT.sub(
-        lambda found: f"{found[1]}\r\n " if found[1] else found[0], value.replace("\0", " ")
-    )
-    if _is_unsafe(f"{name}:{value}"):
-        problem = f"the header {name[:80]} has a word of more than {MAX_LINE} bytes"
-        raise InvalidNotification("mime", problem)
-    return name, value
 
 
 def reencoded(message: str, needs_it: Callable[[str], bool]) -> str:

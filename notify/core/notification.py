@@ -16,7 +16,7 @@ from itertools import compress
 from operator import attrgetter
 from typing import Any, Final, Self
 
-from notify.core.attachments import Attachment, check_attachments, read_attachments
+from notify.core.attachments import MAX_ATTACHMENTS, Attachment, check_attachments, read_attachments
 from notify.core.broadcasts import MAX_BROADCAST_ID, BroadcastOrigin, read_audience
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, PERSON_ID, PREFERENCE_CHANNELS
 from notify.core.clock import site_now
@@ -431,6 +431,15 @@ class Notification:
             changed.with_template_files(self._template_files)
         if self._request_hash and DELIVERY_FIELDS.issuperset(changes):
             return changed.for_request(self._request_hash)
+        return changed
+
+    def with_converted_files(self, files: tuple[Attachment, ...]) -> Self:
+        """Returns a copy with the files of a finished email, which a provider is about to send.
+
+        They may be more than a new notification can have.
+        """
+        changed = self.evolve(attachments=files[:MAX_ATTACHMENTS])
+        changed._set_extras({"attachments": files})
         return changed
 
     def backdated(self, at: datetime) -> Self:

@@ -127,7 +127,8 @@ class Accepted:
     """A provider took responsibility for the message.
 
     ``parts`` is the number of parts of an SMS, if the provider reports on each of them.
-    ``left_out`` has the copies of an email that the provider did not accept.
+    ``left_out`` has the copies of an email that the provider did not accept. ``losses`` says what a
+    finished email has lost in its conversion.
     """
 
     provider: str
@@ -135,6 +136,7 @@ class Accepted:
     code: str = ""
     parts: int | None = None
     left_out: tuple[LeftOut, ...] = ()
+    losses: tuple[str, ...] = ()
 
 
 Receipt = Accepted

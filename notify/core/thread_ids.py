@@ -49,3 +49,8 @@ def newest_ids(ids: Sequence[str], limit: int) -> str:
     while length > limit and start < len(ids) - 1:
         length, start = length - len(ids[start]) - 1, start + 1
     return " ".join([*ids[:1], *ids[start:]])
+
+
+def message_id_prefix(id: str) -> str:
+    """Returns the Message-ID that Notify writes for a notification, up to its domain."""
+    return f"<{id.replace(':', '=3A')}@"

@@ -14,13 +14,22 @@ from notify.broker.topology import CONTENT
 from notify.config.content import ContentSettings
 from notify.core.channels import PERSON_ID, recipient_kind
 from notify.core.clock import site_now
-from notify.core.kept_content import KEY_PATTERN, KeptCopy, content_bytes, encode_kept, fitted, pack
+from notify.core.kept_content import (
+    KEY_PATTERN,
+    MAX_CONTENT_BYTES,
+    KeptContent,
+    KeptCopy,
+    content_bytes,
+    encode_kept,
+    pack,
+)
 from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.person import person_key
 from notify.core.times import micros
 from notify.errors import NotifyError, QueueFull, Unconfirmed
+from notify.mail.content import content_of
 from notify.recipients import hash_recipient
 from notify.recipients.addressees import addressee_keys
 from notify.recipients.copies import copy_records
@@ -33,6 +42,7 @@ BUFFER_BYTES: Final = 32 * 2**20
 _BATCH_BYTES: Final = 2**20
 # What a notification occupies in memory besides its content.
 _OVERHEAD: Final = 2048
+_BODIES: Final = ("body", "html", "data")
 _LINGER: Final = 1.0
 _CLOSE_TIMEOUT: Final = 2.0
 
@@ -119,7 +129,7 @@ class ContentKeeper:
 
     def _copy_of(self, waiting: _Waiting) -> KeptCopy:
         envelope, message = waiting.envelope, waiting.envelope.notification
-        content = fitted(message)
+        content = _fitted(message)
         if content.dropped:
             self._dropped.labels("too_large").inc()
         recipient = hash_recipient(message.channel, message.recipient)
@@ -151,3 +161,23 @@ def _person_of(message: Notification) -> str | None:
         return person_key(message.recipient)
     label = InternalLabels(message.labels).person  # any publisher can write it
     return label if label and KEY_PATTERN.fullmatch(label) else None
+
+
+def _fitted(notification: Notification) -> KeptContent:
+    """Returns as much of a notification as fits ``MAX_CONTENT_BYTES``."""
+    if content_bytes(notification) <= MAX_CONTENT_BYTES:
+        return KeptContent(notification.to_dict())
+    if notification.mime is None:
+        values = notification.evolve(attachments=()).to_dict()
+        files = [each.name for each in notification.attachments]
+    else:
+        values, parts = notification.to_dict(), content_of(notification.mime)._asdict()
+        files, parts["addressed_to"] = [*parts.pop("files")], parts.pop("to")
+        del values["mime"]
+        values |= {name: text for name, text in parts.items() if text}
+    size = sum(len(values.get(name, "")) for name in ("body", "html")) + notification.data_size
+    # Without files, only the encoding of a finished email's text can have been too large.
+    if size <= MAX_CONTENT_BYTES and files:
+        return KeptContent(values, ["attachments"], files)
+    values = {name: value for name, value in values.items() if name not in _BODIES}
+    return KeptContent(values, ["attachments", "bodies"] if files else ["bodies"], files)

@@ -6,21 +6,25 @@ identify repeated emails, so they, and the cleaning that precedes them, are a st
 
 import hashlib
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final
 
+from notify.compat.core import header_for_hashes
 from notify.config import Settings
 from notify.core import mime
 from notify.core.email_fields import MAX_NAME, Mailbox, name_problem, read_mailbox
-from notify.core.labels import CATEGORY_LABEL, FIRST_ID_LABEL, SUBMISSION_LABEL
+from notify.core.labels import CATEGORY_LABEL, FIRST_ID_LABEL, ONE_CLICK_LABEL, SUBMISSION_LABEL
 from notify.core.notification import MAX_ID, MAX_LABEL_VALUE, MAX_LABELS, PRIORITIES, new_id
+from notify.core.thread_ids import message_id_prefix
 from notify.errors import InvalidNotification
 from notify.intake.finished_limits import check_envelope, check_site_limits
 from notify.intake.permissions import checked_recipient, is_providers_own
 from notify.intake.request import SendRequest
+from notify.mail.headers import readable
+from notify.mail.short_lines import with_short_lines
 from notify.recipients import canonical
 from notify.recipients.addressees import mailboxes_in
 
@@ -29,6 +33,8 @@ _KNOWN_OPTIONS: Final = frozenset(each.lower() for each in _OPTIONS)
 # A byte order mark, and the first line of an mbox file.
 _BEFORE_HEADERS: Final = re.compile(r"(?:\xef\xbb\xbf)?(?:From [^\s:][^\r]*\r\n)?")
 _SIGNATURE: Final = re.compile(r"application/(x-)?(pkcs7|pgp)-signature")
+_SMTP_ID: Final = re.compile(r"(?:^|:)smtp-[0-9a-f]{32}$")
+_RECEIPT_HEADERS: Final = ("x-notification-token", "x-notification-generation")
 _MAX_SUBJECT: Final = 200
 # Reading a header takes time.
 _MAX_READ: Final = 2000
@@ -66,16 +72,18 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
     addresses = _distinct(email.recipients, settings)
     headers, message = _cleaned(email.content)
     check_site_limits(message, settings)
-    own_id, priority, category = (_value(headers, name) for name in _OPTIONS)
+    priority, category = _value(headers, "X-Notify-Priority"), _value(headers, "X-Notify-Category")
     if priority and priority.lower() not in PRIORITIES:
         raise InvalidNotification("X-Notify-Priority", f"must be one of {', '.join(PRIORITIES)}")
-    author, subject = _author(mime.first_value(headers, "from")), _value(headers, "Subject")
+    author, subject = _author(headers), _value(headers, "Subject")
     is_reply_to = author and not (keeps_from or is_providers_own(author, settings))
 
+    own_id = _value(headers, "X-Notify-Id", header_for_hashes)
     if email.id is not None or own_id:
-        submission, same = _hash(own_id), _rebuilt_hash(subject, message)
+        submission = _hash(own_id)
+        same = _rebuilt_hash(_value(headers, "Subject", header_for_hashes), message)
     elif mime.first_value(headers, "message-id") and mime.first_value(headers, "date"):
-        submission = same = _hash(author or "", message)
+        submission = same = _hash(_author(headers, header_for_hashes) or "", message)
     else:  # Equal bytes prove nothing: a script reports "backup failed" in them every night.
         submission = same = new_id()
     labels = {CATEGORY_LABEL: category, **email.labels} if category else {**email.labels}
@@ -87,6 +95,8 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
             problem = f"is too long to number its recipients; an id has at most {MAX_ID} characters"
             raise InvalidNotification("id", problem)
         labels[FIRST_ID_LABEL] = email.id
+    elif not settings.smtp.add_one_click and mime.first_value(headers, "list-unsubscribe"):
+        labels[ONE_CLICK_LABEL] = "false"
 
     def id_of(number: int, identity: str) -> str:
         if email.id is None:
@@ -134,15 +144,26 @@ def _cleaned(content: bytes) -> tuple[list[mime.MimeHeader], str]:
         raise InvalidNotification("mime", "has a part in the encoding binary; use base64")
     start = _BEFORE_HEADERS.match(text)
     headers, body_start = mime.read_headers(text, start.end() if start else 0)
+    if _is_from_notify(headers):
+        problem = "was sent by Notify itself, which is a mail loop; a provider must not relay"
+        raise MailLoop("mime", f"{problem} to Notify")
     for name, _ in headers:
-        if name.lower() == "x-notification-id":
-            problem = "was sent by Notify itself, which is a mail loop; a provider must not relay"
-            raise MailLoop("mime", f"{problem} to Notify")
         if name.lower().startswith("x-notify-") and name.lower() not in _KNOWN_OPTIONS:
             problem = f"has the header {name[:80]}, but the options are {', '.join(_OPTIONS)}"
             raise InvalidNotification("mime", problem)
     passed_on = [each for each in headers if mime.is_passed_on(each[0])]
-    return headers, mime.with_short_lines(mime.join(passed_on, text[body_start:]))
+    return headers, with_short_lines(mime.join(passed_on, text[body_start:]))
+
+
+def _is_from_notify(headers: Sequence[mime.MimeHeader]) -> bool:
+    """Whether X-Notification-Id has a value that Notify has written. Programs use the name too.
+
+    If an email that came over HTTP has its own Message-ID, only its second round shows that.
+    """
+    id = mime.first_value(headers, "x-notification-id")
+    is_in_message_id = mime.first_value(headers, "message-id").startswith(message_id_prefix(id))
+    has_token = any(mime.first_value(headers, name) for name in _RECEIPT_HEADERS)
+    return bool(id and (is_in_message_id or has_token or _SMTP_ID.search(id)))
 
 
 def _is_binary(part: mime.MimePart) -> bool:
@@ -151,15 +172,19 @@ def _is_binary(part: mime.MimePart) -> bool:
     return part.encoding == "binary" and not is_text
 
 
-def _value(headers: Sequence[mime.MimeHeader], name: str) -> str:
-    return mime.readable(mime.first_value(headers, name.lower())[:_MAX_READ])
+def _value(
+    headers: Sequence[mime.MimeHeader], name: str, read: Callable[[str], str] = readable
+) -> str:
+    return read(mime.first_value(headers, name.lower())[:_MAX_READ])
 
 
-def _author(value: str) -> str | None:
+def _author(
+    headers: Sequence[mime.MimeHeader], read: Callable[[str], str] = readable
+) -> str | None:
     """Returns the first mailbox in From, or None if it has only one like root@web1."""
-    if len(value) > _MAX_READ:
+    if len(value := mime.first_value(headers, "from")) > _MAX_READ:
         raise InvalidNotification("mime", "has a From header that is too long")
-    for address, given in mailboxes_in([("from", value)], ("from",)):
+    for address, given in mailboxes_in([("from", value)], ("from",), read):
         name = given[:MAX_NAME].strip()
         mailbox = Mailbox(address, "" if name_problem(name) else name)
         with suppress(InvalidNotification):

@@ -88,9 +88,18 @@ def for_own_class(finished: Notification, settings: AnyProvider) -> Notification
         return finished
     if "mime" in settings.carried:
         return for_recipient_only(finished)
-    from notify.providers.email.conversion import as_fields
+    from notify.providers.email.conversion import Conversion
 
-    return as_fields(finished, settings)
+    return Conversion(finished, settings).as_fields()
+
+
+def conversion_losses(finished: Notification, settings: AnyProvider) -> tuple[str, ...]:
+    """Returns what a finished email loses at this provider. Raises ``CannotSend``."""
+    if "mime" in settings.carried:
+        return ()
+    from notify.providers.email.conversion import Conversion
+
+    return Conversion(finished, settings).losses
 
 
 def _from_class(settings: PythonProvider) -> Provider:

@@ -405,9 +405,9 @@ class RequestComposer:
         emails, message = self.emails, notification.mime
         if message is None or "mime" in self._settings.carried:
             return notification, emails.prepare(notification, receipts_to) if emails else None
-        from notify.providers.email.conversion import as_fields
+        from notify.providers.email.conversion import Conversion
 
-        converted = as_fields(notification, self._settings)
+        converted = Conversion(notification, self._settings).as_fields()
         email = emails.prepare_converted(converted, message, receipts_to) if emails else None
         return converted, email
 

@@ -19,8 +19,9 @@ from notify.core import mime
 from notify.core.devices import Device
 from notify.core.email_fields import Mailbox
 from notify.core.labels import InternalLabels
-from notify.core.mime_content import content_of
 from notify.core.notification import Notification
+from notify.mail.content import content_of
+from notify.mail.headers import readable
 from notify.recipients import canonical
 from notify.recipients.addressees import ADDRESSEE_HEADERS, mailboxes_in
 
@@ -96,7 +97,7 @@ def private_to(notification: Notification, secrets: Iterable[str] = ()) -> Priva
         for each in named:
             addresses += (each.address, canonical("email", each.address))
         texts += (*(each.name for each in named), *content.files, content.body, content.html)
-        texts += (*(mime.readable(v) for n, v in headers if _PRIVATE_HEADER.match(n)),)
+        texts += (*(readable(v) for n, v in headers if _PRIVATE_HEADER.match(n)),)
         # A server may quote the text as it was encoded.
         texts += (notification.mime[start : start + _MAX_SEARCHED],)
     leaves = list(_leaves(notification.data))

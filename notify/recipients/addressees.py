@@ -1,12 +1,13 @@
 """The people whom a finished email's headers name. Only its envelope says who gets it."""
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from notify.core import mime
 from notify.core.email_fields import Mailbox, name_problem
 from notify.core.notification import Notification
+from notify.mail.headers import readable
 from notify.recipients.identity import hash_recipient
 
 ADDRESSEE_HEADERS: Final = ("to", "cc")
@@ -23,12 +24,19 @@ _ADDRESS: Final = re.compile(rf"(?<!{_SIGN}){_SIGN}++@{_SIGN}++")
 _COMMA_AFTER: Final = re.compile(r",(?=[ \t\r\n]*+(?:;|\Z))")
 
 
-def mailboxes_in(headers: Sequence[mime.MimeHeader], names: Collection[str]) -> Iterator[Mailbox]:
-    """Yields the mailboxes in the headers of these lower-case names. They are not validated."""
+def mailboxes_in(
+    headers: Sequence[mime.MimeHeader],
+    names: Collection[str],
+    read: Callable[[str], str] = readable,
+) -> Iterator[Mailbox]:
+    """Yields the mailboxes in the headers of these lower-case names. They are not validated.
+
+    ``read`` decodes their display names.
+    """
     for name, value in headers:
         if name.lower() in names:
             for entry in _entries(value):
-                yield from _mailboxes(entry[0])
+                yield from _mailboxes(entry[0], read)
 
 
 def _entries(value: str) -> Iterable[re.Match[str]]:
@@ -36,13 +44,13 @@ def _entries(value: str) -> Iterable[re.Match[str]]:
     return [whole] if whole else _ENTRY.finditer(value)
 
 
-def _mailboxes(entry: str) -> list[Mailbox]:
+def _mailboxes(entry: str, read: Callable[[str], str] = readable) -> list[Mailbox]:
     name, addresses, parts = "", entry, [*_PART.finditer(entry)]
     if bracketed := [each for each in parts if each["address"] is not None]:
-        name = mime.readable(entry[: bracketed[0].start()])
+        name = read(entry[: bracketed[0].start()])
         addresses = " ".join(each["address"] for each in bracketed)
     elif comments := [each["comment"] for each in parts if each["comment"]]:
-        name = mime.readable(comments[0])
+        name = read(comments[0])
         addresses = " ".join([_PART.sub(" ", entry), *(each[0] for each in parts)])
     if name.startswith('"') and name.endswith('"'):
         name = re.sub(r"\\(.)", r"\1", name[1:-1])

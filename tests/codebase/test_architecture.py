@@ -57,6 +57,7 @@ OWNERS = {
     "tenacity": {"archive", "broker", "delivery", "loop"},
     "tzdata": {"config"},
     "uvicorn": {"web"},
+    "webencodings": {"mail"},
     "xlrd": {"tables"},
 }
 # Values and decisions: the standard library, and each other.

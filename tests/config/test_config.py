@@ -32,10 +32,9 @@ def test_the_shipped_configuration_loads_without_any_environment() -> None:
 
 def test_the_shipped_files_say_what_holds_without_them_in_few_lines() -> None:
     shipped = load_settings(SHIPPED, {})
-    assert (
-        shipped.model_copy(update={"channels": {}, "categories": {}}).model_dump()
-        == Settings().model_dump()
-    )
+    common = Settings().model_dump()
+    common["smtp"]["add_one_click"] = False
+    assert shipped.model_copy(update={"channels": {}, "categories": {}}).model_dump() == common
     for channel in shipped.channels.values():
         left = type(channel)(providers=channel.providers)
         expected = left.model_dump()

@@ -1,5 +1,6 @@
 """Locating, limiting and repairing a finished email. Python's own parser is the control."""
 
+from base64 import b64encode
 from email import message_from_bytes, policy
 from email.message import EmailMessage
 
@@ -10,6 +11,7 @@ from hypothesis import strategies as st
 from notify import Notification
 from notify.core import mime
 from notify.errors import InvalidNotification
+from notify.mail.short_lines import with_short_lines
 
 pytestmark = pytest.mark.unit
 
@@ -91,28 +93,10 @@ def test_the_first_line_that_is_no_header_begins_the_body():
     )
 
 
-@pytest.mark.parametrize(
-    ("value", "text"),
-    [
-        (" =?utf-8?q?Gr=C3=BC=C3=9Fe?=\r\n =?iso-8859-1?b?5A==?= x", "Grüßeä x"),
-        (" Gr\xc3\xbc\xc3\x9fe", "Grüße"),
-        (" Gr\xfc\xdfe", "Grüße"),
-        (" \xe2\x82\xac =?utf-8?q?=E2=82=AC?=", "€ €"),
-        (" =?unknown?q?abc?=", "abc"),
-        (" =?utf-8?b?a?=", "=?utf-8?b?a?="),
-        (" =?utf-8?q?a=0D=0Ab=00?=", "a  b"),
-        (" =?utf-16?b?ANg=?=", "Ø"),
-        ("", ""),
-    ],
-)
-def test_any_header_becomes_one_readable_line(value, text):
-    assert mime.readable(value) == text
-
-
 def test_only_the_parts_that_a_server_would_damage_are_encoded():
     short = "Content-Type: text/plain\r\n\r\n" + "y" * 998
     text = multipart(short, f"Content-Type: text/html\r\n\r\n{LONG}", "\r\na\0b")
-    repaired = mime.with_short_lines(text)
+    repaired = with_short_lines(text)
     assert short in repaired
     assert LONG not in repaired
     assert "\0" not in repaired
@@ -121,19 +105,40 @@ def test_only_the_parts_that_a_server_would_damage_are_encoded():
 
 def test_a_signed_part_is_never_changed():
     signed = multipart(f"\r\n{LONG}", "\r\nsignature", kind="signed", boundary="s")
-    repaired = mime.with_short_lines(multipart(signed, f"\r\n{LONG}y"))
+    repaired = with_short_lines(multipart(signed, f"\r\n{LONG}y"))
     assert signed in repaired
     assert f"{LONG}y" not in repaired
 
 
-def test_a_long_header_is_folded_or_refused_by_name():
+def test_a_long_header_is_folded_between_its_words():
     addresses = [f"u{n}@example.org" for n in range(200)]
-    repaired = mime.with_short_lines(f"To: {','.join(addresses)}\r\n\r\nHi\r\n")
+    repaired = with_short_lines(f"To: {','.join(addresses)}\r\n\r\nHi\r\n")
     assert max(map(len, repaired.split("\r\n"))) < 100
     parsed = message_from_bytes(repaired.encode(), policy=policy.default)
     assert [each.addr_spec for each in parsed["To"].addresses] == addresses
-    with pytest.raises(InvalidNotification, match="the header X-Token has a word"):
-        mime.with_short_lines(f"X-Token: {LONG}\r\n\r\nHi\r\n")
+
+
+CHINESE = "見積書" * 87
+IDS = [f"<{number:020}@example.org>" for number in range(100)]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "shown", "ignored"),
+    [
+        ("Subject", f"=?utf-8?b?{b64encode(CHINESE.encode()).decode()}?=", CHINESE, ""),
+        ("Subject", CHINESE.encode().decode("latin-1") * 2, CHINESE * 2, ""),
+        ("References", "".join(IDS), " ".join(IDS), ""),
+        ("X-Info", "QUJD" * 600, "QUJD" * 600, " "),
+        ("List-Unsubscribe", f"<https://e/{LONG}>", f"<https://e/{LONG}>", " "),
+    ],
+    ids=["encoded subject", "raw subject", "ids", "token", "url"],
+)
+def test_a_long_word_costs_no_email(name, value, shown, ignored):
+    repaired = with_short_lines(f"{name}: {value}\r\n{'N' * 999}: a\r\n\r\nHi\r\n")
+    assert max(map(len, repaired.split("\r\n"))) <= 998
+    parsed = message_from_bytes(repaired.encode("latin-1"), policy=policy.default)
+    assert str(parsed[name]).strip().replace(ignored, "") == shown
+    assert parsed.get_content() == "Hi\r\n"
 
 
 def leaf(content):
@@ -173,6 +178,6 @@ TREES = st.recursive(
 def test_parts_are_found_as_python_finds_them_and_repairs_keep_their_content(tree):
     text = tree.as_bytes(policy=policy.SMTP).decode("latin-1")
     assert leaves(text) == pythons_leaves(text)
-    for repaired in (mime.with_short_lines(text), mime.reencoded(text, lambda t: not t.isascii())):
+    for repaired in (with_short_lines(text), mime.reencoded(text, lambda t: not t.isascii())):
         assert pythons_leaves(repaired) == pythons_leaves(text)
-    assert LONG not in mime.with_short_lines(text)
+    assert LONG not in with_short_lines(text)

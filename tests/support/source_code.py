@@ -12,6 +12,7 @@ PACKAGE = ROOT / "notify"
 ROOMS = (
     "errors",
     "core",
+    "mail",
     "recipients",
     "tables",
     "config",

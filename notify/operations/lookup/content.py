@@ -16,11 +16,11 @@ from notify.core.clock import site_now
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.exact_json import readable_json
 from notify.core.kept_content import KeptContent, unpack
-from notify.core.mime_content import content_of
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.push import PUSH_FIELDS
 from notify.core.record import NotificationRecord
 from notify.core.status import SENT_STATES
+from notify.mail.content import content_of
 from notify.operations.lookup.dead_letters import readable_content
 from notify.operations.lookup.story import Story
 from notify.stores import Stores

@@ -29,7 +29,6 @@ from notify.core.exact_json import parse_json, readable_json
 from notify.core.family import parent_id
 from notify.core.history import Cause, failure_cause
 from notify.core.kinds import Kind
-from notify.core.mime_content import content_of
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.core.placeholders import read_address
@@ -41,6 +40,7 @@ from notify.core.times import utc
 from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.ledger import LedgerEntry
+from notify.mail.content import content_of
 from notify.operations.lookup.advice import advise_letter, explain_letter
 from notify.operations.lookup.causes import explain_for
 from notify.operations.lookup.naming import in_prose

@@ -10,6 +10,8 @@ from itertools import starmap
 from typing import Any, Final
 
 from notify.config import AttachmentSettings
+from notify.config.email_placeholders import differs_from_name
+from notify.config.profiles import Profile
 from notify.config.providers import ProfileProvider
 from notify.config.receipts import ReceiptAddress
 from notify.core.attachments import Attachment
@@ -21,7 +23,8 @@ from notify.core.outcomes import Accepted, Outcome, PermanentFailure, Reason
 from notify.core.recipient_syntax import address_problem
 from notify.errors import ConfigError
 from notify.providers.email.conversion import list_headers
-from notify.providers.email.message import Email, MailComposer, encode_mailbox
+from notify.providers.email.header_values import encode_mailbox
+from notify.providers.email.message import Email, MailComposer
 
 _ADDRESS_VALUES: Final = ("sender", "reply_to", "unsubscribe_mailto")
 
@@ -57,7 +60,7 @@ class EmailRequests:
         self._used = settings.profile.placeholders()
         self._mailbox = settings.given.get("value.mailbox")
         self._ascii_copies = settings.profile.ascii_copies
-        self._parameters = settings.profile.attachment_parameters
+        self._profile = settings.profile
         self._left_out = settings.all_answers.left_out
 
     def prepare(self, notification: Notification, receipts_to: ReceiptAddress | None) -> Email:
@@ -97,7 +100,7 @@ class EmailRequests:
             "email.headers": dict(email.headers),
         }
         if "email.attachments" in self._used:
-            items = [_attachment(*each, self._parameters) for each in email.files]
+            items = [_attachment(*each, self._profile) for each in email.files]
             values["email.attachments"] = items or None
         if "email.mime" in self._used:
             values["email.mime"] = self._mime(email, now)
@@ -136,11 +139,9 @@ def _mailbox_values(field: str, mailboxes: Sequence[Mailbox]) -> dict[str, Any]:
     return {f"{field}.{form}": value for form, value in forms.items()}
 
 
-def _attachment(
-    attachment: Attachment, content: bytes, accepted: Sequence[str] | None
-) -> dict[str, str]:
+def _attachment(attachment: Attachment, content: bytes, profile: Profile) -> dict[str, str]:
     essence, parameters = outgoing_type(attachment.type, attachment.name, content)
-    if accepted is not None:
+    if (accepted := profile.attachment_parameters) is not None:
         parameters = {name: value for name, value in parameters.items() if name in accepted}
     item = {
         "name": attachment.name,
@@ -148,6 +149,8 @@ def _attachment(
         "base64": b64encode(content).decode(),
         "disposition": "inline" if attachment.inline else "attachment",
     }
+    if profile.attachment_types_match_names and differs_from_name(attachment.name, essence):
+        del item["type"]  # The vendor derives it from the name.
     if attachment.inline:
         item |= {"cid": attachment.file, "cid_url": f"cid:{attachment.file}"}
     return item

@@ -1,20 +1,18 @@
 """Converts a finished email to fields, for a provider that takes no MIME message.
 
-Text, HTML, inline images and files are converted. Any other content would be lost, so the provider
-cannot send such an email.
+What a mail client shows is joined into the text and the HTML, and everything else is a file. Only
+encrypted email cannot be converted.
 """
 
-import mimetypes
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from html import escape
 from itertools import islice
-from typing import Final, NamedTuple
-from urllib.parse import unquote
+from typing import Final
 
 from notify.config.providers import AnyProvider
 from notify.core import mime
-from notify.core.attachments import MAX_ATTACHMENTS, Attachment
 from notify.core.email_fields import (
     MAX_HEADERS,
     Mailbox,
@@ -23,166 +21,91 @@ from notify.core.email_fields import (
     read_header,
     read_mailbox,
 )
-from notify.core.media_types import MEDIA_TYPE, UNKNOWN_TYPE, media_type
-from notify.core.mime_content import TEXT_FIELDS, decoded, file_name, parameter
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend, Reason
 from notify.core.recipient_syntax import unsubscribe_problem
 from notify.errors import InvalidNotification
-from notify.providers.email.finished import ONE_CLICK, unsubscribe_link
+from notify.mail.charsets import declaring_utf8
+from notify.mail.headers import readable
+from notify.mail.layout import Layout, Loss, ShownText
+from notify.providers.email.converted_files import ConvertedFiles
+from notify.providers.email.finished import ONE_CLICK, one_click_link
 from notify.recipients.addressees import mailboxes_in, name_of_recipient
+from notify.templates.html_text import html_to_text
 
-_ALTERNATIVE: Final = "multipart/alternative"
-_CONTAINERS: Final = (_ALTERNATIVE, "multipart/mixed", "multipart/related")
-_PROTECTED: Final = re.compile(r"multipart/(signed|encrypted)|application/(x-)?pkcs7-mime")
-_CID_LINK: Final = re.compile(r"""cid:([^\s"'<>)]+)""", re.IGNORECASE)
-_NOT_IN_NAMES: Final = re.compile(r"[/\\]")
-_PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 # The field ``headers`` does not allow these, because Notify writes them for other email.
 _LIST_HEADERS: Final = ("Auto-Submitted", "List-Unsubscribe", *ONE_CLICK)
+_BRACKETED: Final = re.compile(r"<[^<>]*>")
+_END_OF_DOCUMENT: Final = re.compile(r"</(?:body|html)\s{0,20}>", re.IGNORECASE)
 
 
-class _Leaf(NamedTuple):
-    """A part without parts. ``choice`` is the position of the nearest alternative around it."""
+class Conversion:
+    """One finished email at one provider. Raises ``CannotSend`` if the email is encrypted."""
 
-    part: mime.MimePart
-    parent_type: str
-    choice: int | None
+    def __init__(self, finished: Notification, provider: AnyProvider) -> None:
+        self._finished, self._provider = finished, provider
+        layout = self._layout = Layout(finished.mime or "")
+        if layout.is_encrypted:
+            remedy = "add a provider that takes MIME, such as the vendor's SMTP server"
+            raise CannotSend(Reason.UNSUPPORTED, f"cannot carry an encrypted email; {remedy}")
+        self._html = _joined_html(layout.rich)
+        self._files = ConvertedFiles(finished.mime or "", layout.files, self._html, provider)
 
+    @property
+    def losses(self) -> tuple[Loss, ...]:
+        found = self._layout.losses | self._files.losses
+        return tuple(each for each in Loss if each in found)
 
-def as_fields(notification: Notification, provider: AnyProvider) -> Notification:
-    """Returns the email as the provider can send it. Raises ``CannotSend``."""
-    message = notification.mime or ""
-    parts = mime.parts(message)
-    headers = parts[0].headers
-    texts, others = _texts(message, list(_leaves(parts)))
-    if len(others) > MAX_ATTACHMENTS:
-        raise _needs_mime(f"more than {MAX_ATTACHMENTS} files")
-    files, texts["html"] = _files(message, others, texts.get("html", ""))
-    carried, link = provider.carried, unsubscribe_link(headers)
-    fallback = notification.reply_to if "reply_to" in carried else None
-    converted = notification.evolve(
-        mime=None,
-        subject=mime.readable(mime.first_value(headers, "subject")) or "(no subject)",
-        body=texts.get("body") or (None if texts["html"] else " "),
-        html=texts["html"] or None,
-        attachments=files,
-        recipient_name=name_of_recipient(notification) if "recipient_name" in carried else None,
-        reply_to=_reply_to(headers) or fallback,
-        unsubscribe=link if link and not unsubscribe_problem(link) else None,
-        headers=dict(islice(_custom_headers(headers), MAX_HEADERS * ("headers" in carried))),
-    )
-    if cause := provider.cannot_send(converted):
-        raise CannotSend(Reason.UNSUPPORTED, cause)
-    return converted
+    def as_fields(self) -> Notification:
+        """Returns the email as the provider can send it. Raises ``CannotSend``."""
+        finished, carried = self._finished, self._provider.carried
+        headers, link = self._layout.top.headers, one_click_link(finished)
+        fallback = finished.reply_to if "reply_to" in carried else None
+        converted = finished.evolve(
+            mime=None,
+            subject=readable(mime.first_value(headers, "subject")) or "(no subject)",
+            body=_joined_text(self._layout.plain) or (None if self._html else " "),
+            html=self._files.with_names(self._html) or None,
+            recipient_name=name_of_recipient(finished) if "recipient_name" in carried else None,
+            reply_to=_reply_to(headers) or fallback,
+            unsubscribe=link if link and not unsubscribe_problem(link) else None,
+            headers=dict(islice(_custom_headers(headers), MAX_HEADERS * ("headers" in carried))),
+        ).with_converted_files(self._files.attachments())
+        if cause := self._provider.cannot_send(converted):
+            raise CannotSend(Reason.UNSUPPORTED, cause)
+        return converted
 
 
 def list_headers(message: str) -> dict[str, str]:
     """Returns the message's own headers for unsubscribing and against automatic replies."""
     headers = mime.read_headers(message)[0]
-    values = {
-        name: mime.readable(mime.first_value(headers, name.lower())) for name in _LIST_HEADERS
+    values = {name: readable(mime.first_value(headers, name.lower())) for name in _LIST_HEADERS}
+    return {
+        name: _BRACKETED.sub(lambda url: url[0].replace(" ", ""), value)  # It may have been folded.
+        for name, value in values.items()
+        if value and value.isascii()
     }
-    return {name: value for name, value in values.items() if value and value.isascii()}
 
 
-def _needs_mime(content: str) -> CannotSend:
-    remedy = "add a provider that takes MIME, such as the vendor's SMTP server"
-    return CannotSend(Reason.UNSUPPORTED, f"cannot carry {content}; {remedy}")
+def _joined_text(texts: Sequence[ShownText]) -> str:
+    """Returns "" if all texts are HTML."""
+    if all(each.is_html for each in texts):
+        return ""
+    return "\r\n".join(html_to_text(each.text) if each.is_html else each.text for each in texts)
 
 
-def _leaves(parts: Sequence[mime.MimePart]) -> Iterator[_Leaf]:
-    above: list[mime.MimePart] = []
-    for part in parts:
-        del above[part.depth :]
-        kind = part.media_type
-        if _PROTECTED.fullmatch(kind):
-            raise _needs_mime("a signed or encrypted email")
-        if kind.startswith("message/"):
-            raise _needs_mime("an enclosed message")
-        if kind.startswith("multipart/"):
-            if kind not in _CONTAINERS or not part.has_parts:
-                raise _needs_mime("this structure of parts")
-            above.append(part)
-            continue
-        choices = [each.start for each in above if each.media_type == _ALTERNATIVE]
-        parent_type = above[-1].media_type if above else ""
-        yield _Leaf(part, parent_type, choices[-1] if choices else None)
-
-
-def _texts(message: str, leaves: Sequence[_Leaf]) -> tuple[dict[str, str], list[_Leaf]]:
-    """Returns the first text with its alternative, and the other parts, which become files."""
-    texts: dict[str, str] = {}
-    others, choice = [], None
-    for leaf in leaves:
-        field = TEXT_FIELDS.get(leaf.part.media_type)
-        is_choice = leaf.parent_type == _ALTERNATIVE
-        is_file = leaf.part.disposition == "attachment" or (_file_name(leaf) and not is_choice)
-        is_shown = not texts or (choice is not None and leaf.choice == choice)
-        if field and field not in texts and is_shown and not is_file:
-            texts[field], choice = _decoded(message, leaf), leaf.choice
-        elif is_choice:
-            is_invitation = leaf.part.media_type == "text/calendar"
-            raise _needs_mime("an invitation" if is_invitation else "a further form of the text")
-        else:
-            others.append(leaf)
-    return texts, others
-
-
-def _content(message: str, leaf: _Leaf) -> bytes:
-    try:
-        return leaf.part.content(message)
-    except ValueError:
-        raise _needs_mime("a part whose transfer encoding cannot be read") from None
-
-
-def _decoded(message: str, leaf: _Leaf) -> str:
-    if (text := decoded(_content(message, leaf), leaf.part)) is None:
-        raise _needs_mime("a text that is not in its declared charset")
-    return text
-
-
-def _files(message: str, leaves: Sequence[_Leaf], html: str) -> tuple[tuple[Attachment, ...], str]:
-    """Returns the attachments, and the HTML with their names in place of their Content-IDs."""
-    linked = {unquote(each) for each in _CID_LINK.findall(html)}
-    files, inline = [], dict[str, str]()
-    for number, leaf in enumerate(leaves, 1):
-        name, headers = _file_name(leaf), leaf.part.headers
-        kind = _type_of(leaf, name)
-        numbered = f"part{number}{mimetypes.guess_extension(kind.partition(';')[0]) or ''}"
-        id = mime.first_value(headers, "content-id").strip("<> ")
-        if is_inline := id in linked and id not in inline:
-            if not kind.startswith("image/"):
-                raise _needs_mime("an inline part that is not an image")
-            if not _PLAIN_NAME.fullmatch(name) or name in inline.values() or name[:4] == "part":
-                name = numbered
-            inline[id] = name
-        elif leaf.parent_type == "multipart/related" and mime.first_value(
-            headers, "content-location"
-        ):
-            raise _needs_mime("a part that the HTML refers to by its location")
-        content = _content(message, leaf)
-        files.append(Attachment.from_bytes(name or numbered, content, type=kind, inline=is_inline))
-
-    def renamed(link: re.Match[str]) -> str:
-        return f"cid:{inline[id]}" if (id := unquote(link[1])) in inline else link[0]
-
-    return tuple(files), _CID_LINK.sub(renamed, html) if inline else html
-
-
-def _file_name(leaf: _Leaf) -> str:
-    """Returns a name that an ``Attachment`` can have, or "" if the part has none."""
-    return _NOT_IN_NAMES.sub("_", file_name(leaf.part))[-200:].lstrip(". ")
-
-
-def _type_of(leaf: _Leaf, name: str) -> str:
-    kind = leaf.part.media_type
-    if kind == UNKNOWN_TYPE or not MEDIA_TYPE.fullmatch(kind):
-        kind = media_type(name)
-    for each in ("charset", "method"):
-        if MEDIA_TYPE.fullmatch(longer := f"{kind}; {each}={parameter(leaf.part, each)}"):
-            kind = longer
-    return kind
+def _joined_html(texts: Sequence[ShownText]) -> str:
+    """Returns "" if no text is HTML."""
+    if not any(each.is_html for each in texts):
+        return ""
+    pieces = [
+        declaring_utf8(each.text)
+        if each.is_html
+        else f'<pre style="white-space: pre-wrap">{escape(each.text, quote=False)}</pre>'
+        for each in texts
+    ]
+    # Some clients show nothing after the end of the first document.
+    return "\r\n".join([*(_END_OF_DOCUMENT.sub("", each) for each in pieces[:-1]), pieces[-1]])
 
 
 def _reply_to(headers: Sequence[mime.MimeHeader]) -> str | None:
@@ -200,6 +123,6 @@ def _custom_headers(headers: Sequence[mime.MimeHeader]) -> Iterator[tuple[str, s
     for name, value in sorted(headers, key=lambda each: each[0][:2].lower() == "x-"):
         with suppress(InvalidNotification):
             check_header_name(name)
-            if name.lower() not in seen and (text := read_header(name, mime.readable(value))):
+            if name.lower() not in seen and (text := read_header(name, readable(value))):
                 seen.add(name.lower())
                 yield name, text

@@ -1,20 +1,25 @@
 """Completes a finished email's headers for one provider. The body keeps its bytes."""
 
 import re
-from collections.abc import Mapping, Sequence
-from email.header import Header
+from collections.abc import Mapping
 from typing import Final
 
 from notify.core import mime
+from notify.core.labels import InternalLabels
+from notify.core.notification import Notification
 from notify.recipients.addressees import ADDRESSEE_HEADERS
 
 ONE_CLICK: Final = {"List-Unsubscribe-Post": "List-Unsubscribe=One-Click"}
 _HTTPS_LINK: Final = re.compile(r"<\s*(https://[^<>]+)>", re.IGNORECASE)
-_WITH_MAILBOXES: Final = (*ADDRESSEE_HEADERS, "reply-to")
+WITH_MAILBOXES: Final = (*ADDRESSEE_HEADERS, "reply-to")
 
 
-def unsubscribe_link(headers: Sequence[mime.MimeHeader]) -> str | None:
-    """Returns the first https URL in List-Unsubscribe."""
+def one_click_link(finished: Notification) -> str | None:
+    """Returns the first https URL in List-Unsubscribe, unless it may not take a POST."""
+    headers = mime.read_headers(finished.mime or "")[0]
+    is_promised = mime.first_value(headers, "list-unsubscribe-post")
+    if not (is_promised or InternalLabels(finished.labels).adds_one_click):
+        return None
     found = _HTTPS_LINK.search(mime.first_value(headers, "list-unsubscribe"))
     return found and "".join(found[1].split())
 
@@ -28,9 +33,7 @@ def completed(
     """
     given, body_start = mime.read_headers(message)
     replaced = {*map(str.lower, own), *(() if keeps_addressees else ADDRESSEE_HEADERS)}
-    if unsubscribe_link(given):
-        defaults = {**defaults, **ONE_CLICK}
-    expected = {*map(str.lower, defaults), *_WITH_MAILBOXES}
+    expected = {*map(str.lower, defaults), *WITH_MAILBOXES}
     kept = [
         (name, value)
         for name, value in given
@@ -46,19 +49,4 @@ def completed(
 
 def _is_filled_in(name: str, value: str) -> bool:
     # Cron's "To: root" is neither an address nor a group, and some servers refuse it.
-    return bool(re.search("[@:]", value) if name in _WITH_MAILBOXES else value.strip())
-
-
-def in_seven_bits(message: str) -> str:
-    """Encodes the subject and the unsigned parts for a server that lacks 8BITMIME."""
-    if message.isascii():
-        return message
-    headers, body = mime.split(mime.reencoded(message, lambda text: not text.isascii()))
-    return mime.join([_with_ascii_subject(*each) for each in headers], body)
-
-
-def _with_ascii_subject(name: str, value: str) -> mime.MimeHeader:
-    if name.lower() != "subject" or value.isascii():
-        return name, value
-    encoded = Header(mime.readable(value), "utf-8", header_name=name).encode(linesep="\r\n")
-    return name, f" {encoded}"
+    return bool(re.search("[@:]", value) if name in WITH_MAILBOXES else value.strip())

@@ -5,47 +5,42 @@ fields reads them from that ``Email``; one that takes a MIME message passes it t
 """
 
 import hashlib
-import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from email.contentmanager import raw_data_manager
-from email.header import Header
 from email.message import MIMEPart
 from email.policy import Compat32
 from email.utils import format_datetime
-from email.utils import quote as quote_string
 from typing import Final, Protocol, Self
 from urllib.parse import quote
-
-import idna
 
 from notify.config import AttachmentSettings
 from notify.config.dkim import DkimSettings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
 from notify.core.attachments import Attachment
 from notify.core.copies import LeftOut
-from notify.core.email_fields import COPY_FIELDS, MAX_NAME, THREAD_HEADERS, Mailbox
+from notify.core.email_fields import COPY_FIELDS, THREAD_HEADERS, Mailbox
 from notify.core.media_types import outgoing_type
 from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
-from notify.core.thread_ids import newest_ids
+from notify.core.thread_ids import message_id_prefix, newest_ids
 from notify.errors import ConfigError
-from notify.providers.email.finished import ONE_CLICK, completed, in_seven_bits
+from notify.providers.email.finished import ONE_CLICK, completed, one_click_link
+from notify.providers.email.header_values import (
+    ascii_address,
+    encode_header,
+    filename_parameter,
+    mailbox_header,
+    with_ascii_domain,
+)
 from notify.providers.email.mime_bytes import as_bytes, set_text
+from notify.providers.email.seven_bits import in_seven_bits
 from notify.recipients.addressees import name_of_recipient
 from notify.recipients.copies import copies_of
 
-# The limits for a header's text and a piece of a file name leave room for the rest of the line.
-_MAX_PLAIN_HEADER: Final = 60
-_MAX_NAME_PIECE: Final = 48
 # Some relays refuse a long header, even if it is folded. This also fits one line, for APIs.
 _MAX_THREAD_IDS: Final = 900
-_PLAIN: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
-_PLAIN_NAME: Final = re.compile(r"(?:[ !#-~](?<![\\%]))+")
-_NOT_IN_ADDRESSES: Final = re.compile(r'[<>,;:"()\\]|=\?')
-_ATOMS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~ -]+")
 
 
 class SenderSettings(Protocol):
@@ -103,7 +98,7 @@ class Email:
     @property
     def bcc_header(self) -> bytes:
         """The Bcc line, if any. It is only for an API that takes no envelope, and removes it."""
-        return f"Bcc: {_mailbox_header('Bcc', self.bcc)}\r\n".encode() if self.bcc else b""
+        return f"Bcc: {mailbox_header('Bcc', self.bcc)}\r\n".encode() if self.bcc else b""
 
     def with_ascii_copies(self) -> Self:
         """Leaves out the copies that need SMTPUTF8, for a provider that lacks it."""
@@ -200,7 +195,7 @@ class MailComposer:
             bcc=tuple(copies["bcc"]),
             reply_to=_own_mailbox("reply_to", notification.reply_to) or self._reply_to,
             # The same for each attempt, so that a receiver can recognise a duplicate.
-            message_id=f"<{notification.id.replace(':', '=3A')}@{self.domain}>",
+            message_id=f"{message_id_prefix(notification.id)}{self.domain}>",
             headers=self._other_headers(notification, extra_headers or {}),
             files=_read_files(notification.attachments, self._attachments),
             left_out=tuple(left_out),
@@ -250,12 +245,13 @@ class MailComposer:
 
     def _finished(self, email: Email, now: datetime, *, eight_bit: bool) -> bytes:
         message = email.notification.mime or ""
-        own = {"From": _mailbox_header("From", [email.sender]), **email.headers}
+        own = {"From": mailbox_header("From", [email.sender]), **email.headers}
         defaults = {
-            "To": _mailbox_header("To", [email.to]),
-            "Reply-To": _mailbox_header("Reply-To", [email.reply_to] if email.reply_to else []),
+            "To": mailbox_header("To", [email.to]),
+            "Reply-To": mailbox_header("Reply-To", [email.reply_to] if email.reply_to else []),
             "Date": format_datetime(now),
             "Message-ID": email.message_id,
+            **(ONE_CLICK if one_click_link(email.notification) else {}),
         }
         message = message if eight_bit else in_seven_bits(message)
         return completed(message, own, defaults, keeps_addressees=self._obeys_envelope)
@@ -263,11 +259,11 @@ class MailComposer:
     def _built(self, email: Email, now: datetime, *, eight_bit: bool) -> bytes:
         message = MIMEPart(policy=_POLICY)
         headers = {
-            "From": _mailbox_header("From", [email.sender]),
-            "To": _mailbox_header("To", [email.to]),
-            "Cc": _mailbox_header("Cc", email.cc),
-            "Reply-To": _mailbox_header("Reply-To", [email.reply_to] if email.reply_to else []),
-            "Subject": _encode_header("Subject", email.notification.subject or ""),
+            "From": mailbox_header("From", [email.sender]),
+            "To": mailbox_header("To", [email.to]),
+            "Cc": mailbox_header("Cc", email.cc),
+            "Reply-To": mailbox_header("Reply-To", [email.reply_to] if email.reply_to else []),
+            "Subject": encode_header("Subject", email.notification.subject or ""),
             "Date": format_datetime(now),
             "Message-ID": email.message_id,
             "MIME-Version": "1.0",
@@ -372,34 +368,10 @@ def _file_part(attachment: Attachment, content: bytes) -> MIMEPart:
         content,
         *essence.split("/"),
         params=parameters,
-        disposition=f"{disposition};\r\n {_filename(attachment.name)}",
+        disposition=f"{disposition};\r\n {filename_parameter(attachment.name)}",
         cid=f"<{attachment.file}>" if attachment.inline else None,
     )
     return part
-
-
-def _filename(name: str) -> str:
-    """Returns the ``filename`` parameter, folded: ``email`` would write any name on one line."""
-    if len(name) <= _MAX_NAME_PIECE and _PLAIN_NAME.fullmatch(name) and "=?" not in name:
-        return f'filename="{name}"'
-    pieces = [""]
-    for character in name:
-        quoted = quote(character, safe="")
-        if len(pieces[-1]) + len(quoted) > _MAX_NAME_PIECE:
-            pieces.append("")
-        pieces[-1] += quoted
-    if len(pieces) == 1:
-        return f"filename*=utf-8''{pieces[0]}"
-    # RFC 2231, section 4.1: the charset stands in the first piece.
-    pieces[0] = f"utf-8''{pieces[0]}"
-    return ";\r\n ".join(f"filename*{number}*={piece}" for number, piece in enumerate(pieces))
-
-
-def _encode_header(name: str, text: str) -> str:
-    """Encodes a header's text as RFC 2047 words, unless it is short and unambiguous ASCII."""
-    if len(text) <= _MAX_PLAIN_HEADER and _PLAIN.fullmatch(text) and "=?" not in text:
-        return text
-    return Header(text, "utf-8", header_name=name).encode(linesep="\r\n")
 
 
 def _other_header(name: str, value: str) -> str:
@@ -408,24 +380,7 @@ def _other_header(name: str, value: str) -> str:
         return value.replace(", ", ",\r\n ")
     if name.lower() in THREAD_HEADERS:
         return value.replace(" ", "\r\n ")
-    return value if value.isascii() else _encode_header(name, value)
-
-
-def _mailbox_header(name: str, mailboxes: Sequence[Mailbox]) -> str:
-    return ",\r\n ".join(encode_mailbox(each, name, folding="\r\n ") for each in mailboxes)
-
-
-def encode_mailbox(mailbox: Mailbox, header: str = "", *, folding: str = " ") -> str:
-    """Returns a mailbox with its name quoted or encoded (RFC 2047), by default on one line."""
-    address, name = mailbox
-    if not name:
-        return address
-    if len(name) > MAX_NAME or not _PLAIN.fullmatch(name) or "=?" in name:
-        words = Header(name, "utf-8", header_name=header).encode().split()
-        return folding.join([*words, f"<{address}>"])
-    if not _ATOMS.fullmatch(name):
-        name = f'"{quote_string(name)}"'
-    return f"{name} <{address}>"
+    return value if value.isascii() else encode_header(name, value)
 
 
 def _own_mailbox(field: str, text: str | None) -> Mailbox | None:
@@ -433,24 +388,9 @@ def _own_mailbox(field: str, text: str | None) -> Mailbox | None:
     if text is None:
         return None
     address, name = Mailbox.parse(text)
-    if encoded := _ascii_address(address):
+    if encoded := ascii_address(address):
         return Mailbox(encoded, name)
     raise PermanentFailure(Reason.INVALID, f"{field}: the address cannot be written in ASCII")
-
-
-def _ascii_address(address: str) -> str | None:
-    """Returns the address in ASCII, or None if a header cannot carry it so."""
-    with suppress(ValueError):
-        address = _with_ascii_domain(address)
-        if address.isascii() and address.isprintable() and not _NOT_IN_ADDRESSES.search(address):
-            return address
-    return None
-
-
-def _with_ascii_domain(address: str) -> str:
-    """The address with its domain in ASCII (IDNA 2008). Raises ``ValueError``."""
-    local, _, domain = address.rpartition("@")
-    return address if domain.isascii() else f"{local}@{idna.encode(domain, uts46=True).decode()}"
 
 
 def _encode_recipient(address: str) -> str:
@@ -458,7 +398,7 @@ def _encode_recipient(address: str) -> str:
     if "=?" in address:
         raise PermanentFailure(Reason.REFUSED, "a header cannot be encoded safely")
     try:
-        return _with_ascii_domain(address)
+        return with_ascii_domain(address)
     except ValueError:
         raise PermanentFailure(
             Reason.RECIPIENT_REFUSED, "the domain is not a valid internationalised name"
@@ -470,6 +410,6 @@ def _configured_address(settings: SenderSettings, key: str) -> str:
     configured: str | None = getattr(settings, key)
     if configured is None:
         return ""
-    if address := _ascii_address(configured):
+    if address := ascii_address(configured):
         return address
     raise ConfigError([f"provider {settings.name}: {key} cannot be used as an address"])

@@ -8,6 +8,7 @@ import requests
 
 from notify.config import load_settings
 from notify.testing.sandbox import Answer
+from tests.providers.email.finished import finished, invitation, letter
 from tests.support.deployment import PROVIDERS, Deployment
 from tests.support.providers.receipt_signing import SendGrid
 from tests.support.providers.values import mail
@@ -30,7 +31,7 @@ def site(deploy: Callable[..., Deployment], vendor: Vendor, tmp_path) -> Callabl
     (tmp_path / "key").write_text("k" * 44)
     (tmp_path / "public").write_text(f"{SIGNER.key}\n")
 
-    def make(profile: str, *, api_first: bool = True) -> Deployment:
+    def make(profile: str, *, api_first: bool = True, alone: bool = False) -> Deployment:
         api = (
             f'[[providers]]\nname = "api"\ntype = "profile"\nprofile = "{profile}"\n'
             f'values = {{ api = "{vendor.url}", sender = "notify@example.com" }}\n'
@@ -39,7 +40,7 @@ def site(deploy: Callable[..., Deployment], vendor: Vendor, tmp_path) -> Callabl
         if profile == "sendgrid-api":
             api += f'secrets.public_key_file = "{tmp_path}/public"\n'
         both = api + PROVIDERS["email"] if api_first else PROVIDERS["email"] + api
-        deployment = deploy(providers={"email": both}, unknown="resend")
+        deployment = deploy(providers={"email": api if alone else both}, unknown="resend")
         deployment.environ["NOTIFY_RECEIPTS_URL"] = f"{deployment.api_url}/receipts"
         deployment.environ["NOTIFY_RECEIPTS_SECRET_FILE"] = f"{tmp_path}/key"
         deployment.settings = load_settings(environ=deployment.environ)
@@ -106,3 +107,28 @@ def test_a_resend_moves_neither_from_nor_to_an_api(site, vendor: Vendor, api_fir
         each.headers["Idempotency-Key"] for each in vendor.seen if email.id.encode() in each.body
     ]
     assert set(keys) == ({f"{email.id}/1"} if api_first else set())
+
+
+def test_an_invitation_waits_for_a_mail_server_that_is_down(site, vendor: Vendor) -> None:
+    deployment = site("sendgrid-api")
+    whole, plain = finished(invitation(), id="invitation"), finished(letter(), id="letter")
+    vendor.answers(202, "")
+    deployment.sandbox.script(whole.recipient, Answer(smtp_reply="451 4.3.0 Later"), then=Answer())
+    deployment.worker("email")
+    deployment.send(whole, plain)
+    assert [deployment.until_sent(each.id).provider for each in (whole, plain)] == ["mails", "api"]
+    assert len(vendor.seen) == 1
+
+
+def test_without_a_mail_server_an_invitation_arrives_as_a_file(site, vendor: Vendor) -> None:
+    deployment, email = site("sendgrid-api", alone=True), finished(invitation())
+    vendor.answers(202, "")
+    deployment.worker("email")
+    deployment.archiver()
+    deployment.send(email)
+    deployment.until_sent(email.id)
+    assert [each["filename"] for each in vendor.seen[0].json["attachments"]] == ["part1.ics"]
+    note = "converted for api: an invitation becomes a file"
+    eventually(lambda: note in deployment.cli("status", email.id).stdout, "the record")
+    status = json.loads(deployment.cli("status", email.id, "--json").stdout)
+    assert (status["state"], status["attempts"]) == ("sent", [])

@@ -1,18 +1,23 @@
 """From a submitted message to its requests: cleaning, ids, limits, and any input."""
 
 import shutil
+from datetime import UTC, datetime
 
 import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from notify import Notification, load_settings
-from notify.core import mime
+from notify.config.web import SmtpSettings
 from notify.core.required_email import is_required_email
 from notify.errors import InvalidNotification
 from notify.intake import build
 from notify.intake.finished import FinishedEmail, requests_of
+from notify.mail.short_lines import with_short_lines
+from notify.providers.email.finished import one_click_link
+from notify.providers.email.message import MailComposer
 from tests.support.deployment import ROOT
+from tests.support.providers.values import mail_settings
 
 pytestmark = pytest.mark.unit
 
@@ -42,6 +47,56 @@ def test_ids_and_hashes_are_a_stored_format(site):
         ("smtp-bbb69b3511019203d7b32f52ff4e466e", "bbb69b3511019203", CONTENT_HASH),
         ("smtp-0f3d64288b68ddd12b0cf705b3994dc3", "749e0d9f015e626b", CONTENT_HASH),
     ]
+
+
+@pytest.mark.parametrize(
+    ("head", "id", "request_hash"),
+    [
+        (
+            b"From: =?gb2312?B?0oq3ZYJT?= <a@example.org>\n",
+            "smtp-f761d4995b4cee136c2405505104ac7c",
+            "f761d4995b4cee13",
+        ),
+        (
+            b"X-Notify-Id: 7\nSubject: =?gb2312?B?0oq3ZZX4?=\n",
+            "smtp-0f3d64288b68ddd12b0cf705b3994dc3",
+            "a3938a311aeaa852",
+        ),
+        (
+            b"X-Notify-Id: =?iso-8859-1?q?=80?=\n",
+            "smtp-bbb69b3511019203d7b32f52ff4e466e",
+            "bbb69b3511019203",
+        ),
+        (
+            b"X-Notify-Id: 7\nSubject: a\xe2\x80\x8cb\n",
+            "smtp-0f3d64288b68ddd12b0cf705b3994dc3",
+            "aad3aa297dd09f1c",
+        ),
+    ],
+)
+def test_a_retry_across_the_upgrade_from_0_8_is_recognized(site, head, id, request_hash):
+    """0.8.0 wrote these values, and misread each of these headers."""
+    email = built(site, head + DATED)
+    assert (email.id, email.request_hash) == (id, request_hash)
+
+
+def test_only_email_by_smtp_is_kept_from_gaining_one_click(site):
+    message = b"List-Unsubscribe: <https://example.org/issues/7>\n" + DATED
+    default = site.model_copy(update={"smtp": SmtpSettings()})
+    by_smtp, as_before = built(site, message), built(default, message)
+    assert one_click_link(by_smtp) is None
+    assert one_click_link(as_before) and one_click_link(built(site, message, id="by-http"))
+    assert (by_smtp.id, by_smtp.request_hash) == (as_before.id, as_before.request_hash)
+
+
+@pytest.mark.parametrize("id", [None, "shop:7"])
+def test_a_loop_is_known_by_what_only_notify_writes(site, id):
+    own_header = b"X-Notification-ID: 42\n"
+    email = built(site, own_header + (b"\nHello\n" if id else DATED), id=id)
+    composer = MailComposer(mail_settings(25), site.attachments)
+    sent = composer.compose(email, datetime.now(UTC)).content
+    with pytest.raises(InvalidNotification, match="mail loop"):
+        built(site, sent)
 
 
 def test_what_would_be_untrue_or_private_is_removed(site):
@@ -186,4 +241,4 @@ def test_any_bytes_are_refused_with_a_cause_or_can_be_stored(site, content):
         assert error.field == "mime"
         return
     assert Notification.from_dict(email.to_dict()) == email
-    assert mime.with_short_lines(email.mime) == email.mime
+    assert with_short_lines(email.mime) == email.mime

@@ -242,7 +242,7 @@ def test_the_key_or_a_header_sets_the_priority(site):
         ("shop", mail(X_Notify_Priority="bulk"), "550 5.7.1 priority"),
         ("shop", mail(X_Notify_Priority="high"), "554 5.6.0 X-Notify-Priority: must be one of"),
         ("shop", mail(X_Notify_Template="a"), "554 5.6.0 The message has the header X-Notify-T"),
-        ("shop", mail(X_Notification_Id="a"), "554 5.4.6 .*mail loop"),
+        ("shop", mail(X_Notification_Id=f"shop:smtp-{0:032}"), "554 5.4.6 .*mail loop"),
         ("shop", b"Content-Type: message/rfc822\r\n\r\n" * 5000, "554 5.6.0 .*32 levels"),
         ("shop", b"x" * (10 * 2**20 + 1), "552 5.3.4 The message has more than 10485760 bytes"),
         ("shop", b"x" * 15 * 2**20, "552 5.3.4 The message has more than 10485760 bytes"),

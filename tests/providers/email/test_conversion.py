@@ -1,18 +1,20 @@
 """A finished email at providers that take no MIME message."""
 
 import json
+import mimetypes
 import random
-from base64 import b64encode
-from contextlib import suppress
+from base64 import b64decode, b64encode
 
 import pytest
 
 from notify.config.providers import PythonProvider
 from notify.config.routing import capable
-from notify.core.mime_content import content_of
 from notify.core.outcomes import CannotSend
 from notify.errors import InvalidNotification
-from notify.providers import for_own_class
+from notify.mail.content import content_of
+from notify.mail.layout import Loss
+from notify.providers import conversion_losses, for_own_class
+from notify.providers.email.seven_bits import in_seven_bits
 from notify.providers.http_provider import RequestComposer
 from notify.providers.redaction import private_to
 from tests.providers.email.finished import (
@@ -42,6 +44,14 @@ def multipart(kind, *parts, boundary="b"):
     return f"Content-Type: multipart/{kind}; boundary={boundary}\n\n{inner}--{boundary}--\n"
 
 
+def html(text):
+    return f"Content-Type: text/html\n\n{text}"
+
+
+def losses(message, name="postmark-api"):
+    return conversion_losses(finished(message), settings_of(name, contract(name)))
+
+
 def own_class(name):
     path = f"tests.providers.email.pigeons:{name}"
     return PythonProvider(**{"name": "bird", "type": "python", "class": path})
@@ -49,6 +59,9 @@ def own_class(name):
 
 TEXT, HTML = "\nText", "Content-Type: text/html\n\n<img src=cid:a>"
 IMAGE = "Content-Type: image/png; name=logo.png\nContent-ID: <a>\n\nPNG"
+FILE = "Content-Type: application/pdf\nContent-Disposition: attachment; filename=a.pdf\n\n%PDF"
+UNTYPED = "Content-Type: application/octet-stream\nContent-Transfer-Encoding: base64\n\n"
+PRE = '<pre style="white-space: pre-wrap">'
 
 
 def test_texts_images_and_files_are_converted():
@@ -95,7 +108,46 @@ def test_headers_are_passed_on_where_the_api_allows_them():
         (b"Content-Type: text/plain; charset=latin1\n\n\x80\xfc\n", "€ü\r\n", None, []),
         ('Content-Type: text/plain; charset="GB2312"\n\n镕\n'.encode("gbk"), "镕\r\n", None, []),
         ("Content-Type: application/pdf\n\n%PDF\n", " ", None, ["part1.pdf"]),
-        (multipart("mixed", TEXT, HTML, TEXT), "Text", None, ["part1.html", "part2.txt"]),
+        (
+            multipart("mixed", TEXT, "Content-Type: text/html\n\n<a href=https://e>Reset</a>"),
+            *("Text\r\nReset (https://e)", f"{PRE}Text</pre>\r\n<a href=https://e>Reset</a>", []),
+        ),
+        (multipart("mixed", "\n", html("<b>A</b>")), None, "<b>A</b>", []),
+        (multipart("mixed", "\n<b>", html("A")), "<b>\r\nA", f"{PRE}&lt;b&gt;</pre>\r\nA", []),
+        (
+            multipart("mixed", html("<html><body>A</body></html>"), FILE, html("<html>B</html>")),
+            *(None, "<html><body>A\r\n<html>B</html>", ["a.pdf"]),
+        ),
+        (multipart("alternative", TEXT, html("A"), FILE), "Text", "A", ["a.pdf"]),
+        (multipart("alternative", html("A"), TEXT), "Text", "A", []),
+        (
+            multipart("alternative", TEXT, HTML, IMAGE),
+            "Text",
+            "<img src=cid:logo.png>",
+            ["logo.png"],
+        ),
+        (multipart("related", TEXT, html("A")), "Text\r\nA", f"{PRE}Text</pre>\r\nA", []),
+        (
+            multipart(
+                "related", html('<img src="a/b.png">'), f"Content-Location: a/b.png\n{IMAGE}"
+            ),
+            *(None, '<img src="cid:logo.png">', ["logo.png"]),
+        ),
+        (
+            multipart("related", HTML, f"Content-ID: <a>\n{UNTYPED}{b64encode(PNG).decode()}"),
+            *(None, "<img src=cid:part1.png>", ["part1.png"]),
+        ),
+        (multipart("mixed", TEXT, *[IMAGE] * 21), "Text", None, ["logo.png"] * 21),
+        ("Content-Type: multipart/mixed\n\nText\n", "Text\r\n", None, []),
+        ("Content-Type: text\n\nText\n", "Text\r\n", None, []),
+        ("Content-Transfer-Encoding: 8bits\n\nText\n", "Text\r\n", None, []),
+        ("Content-Transfer-Encoding: base64\n\nQQ==\nQg\n", "AB", None, []),
+        ("Content-Transfer-Encoding: x-uuencode\n\nbegin 644 a\n#0V%T\n`\nend\n", "Cat", None, []),
+        (
+            "Content-Type: text/plain; format=flowed; delsp=yes\n\nhttps://e/a \nb\n> c  \n> d\n-- \nE\n",
+            *("https://e/ab\r\n> c d\r\n-- \r\nE\r\n", None, []),
+        ),
+        ("Content-Type: text/plain; format=Flowed\n\na \nb\n From\n", "a b\r\nFrom\r\n", None, []),
         (multipart("mixed", TEXT, IMAGE), "Text", None, ["logo.png"]),
         (multipart("related", HTML, IMAGE), None, "<img src=cid:logo.png>", ["logo.png"]),
         (
@@ -112,29 +164,120 @@ def test_everyday_structures(message, text, html, files):
     sent = request(message)
     names = [each["Name"] for each in sent.get("Attachments", ())]
     assert (sent.get("TextBody"), sent.get("HtmlBody"), names) == (text, html, files)
+    assert losses(message) == ()
 
 
 @pytest.mark.parametrize(
-    ("message", "cause"),
+    ("message", "lost", "files"),
     [
-        (invitation(), "an invitation"),
-        (forwarded(), "an enclosed message"),
-        (multipart("signed", TEXT, TEXT), "signed or encrypted"),
-        ("Content-Type: application/pkcs7-mime\n\nAAAA\n", "signed or encrypted"),
-        (multipart("report", TEXT), "structure"),
-        ("Content-Type: multipart/mixed\n\nText\n", "structure"),
-        (multipart("alternative", TEXT, "Content-Type: text/x-amp-html\n\nA"), "further form"),
-        (multipart("related", HTML, "Content-Type: font/woff\nContent-ID: <a>\n\nA"), "no.* image"),
-        (multipart("related", HTML, "Content-Location: a.css\n\nA"), "location"),
-        (multipart("mixed", *[IMAGE] * 21), "more than 20 files"),
-        (b"\nGr\xfc\xdfe\n", "charset"),
-        ("Content-Type: text/plain; charset=punycode\n\nA\n", "charset"),
-        ("Content-Transfer-Encoding: x-uuencode\n\nA\n", "transfer encoding"),
+        (
+            invitation(),
+            [Loss.INVITATION],
+            ["part1.ics text/calendar; charset=utf-8; method=REQUEST"],
+        ),
+        (forwarded(), [Loss.ENCLOSED], ["part1.eml application/octet-stream"]),
+        (
+            multipart("signed", TEXT, "Content-Type: application/pgp-signature; name=s.asc\n\nA"),
+            *([Loss.SIGNATURE], ["s.asc application/pgp-signature"]),
+        ),
+        (
+            "Content-Type: application/pkcs7-mime; smime-type=signed-data; name=s.p7m\n\nA\n",
+            *([Loss.SIGNATURE], ["s.p7m application/pkcs7-mime"]),
+        ),
+        (
+            multipart("report", TEXT, "Content-Type: message/delivery-status\n\nStatus: 5.1.1"),
+            *([Loss.REPORT], ["part1.txt text/plain"]),
+        ),
+        (
+            multipart("alternative", TEXT, "Content-Type: text/x-amp-html\n\nA", html("B")),
+            *([Loss.ALTERNATIVE], []),
+        ),
+        (multipart("alternative", "\nOther", TEXT), [Loss.ALTERNATIVE], []),
+        (
+            multipart("related", HTML, "Content-Type: font/a; name=f\nContent-ID: <a>\n\nA"),
+            *([Loss.RESOURCE], ["f font/a"]),
+        ),
+        (b"Content-Type: text/plain; charset=utf-8\n\nGr\xf6\xdfe\n", [Loss.BAD_BYTES], []),
     ],
 )
-def test_content_that_would_be_lost_is_left_to_the_next_provider(message, cause):
-    with pytest.raises(CannotSend, match=f"{cause}.*add a provider that takes MIME"):
+def test_what_a_conversion_loses_is_named(message, lost, files):
+    sent = request(message).get("Attachments", ())
+    assert [f"{each['Name']} {each['ContentType']}" for each in sent] == files
+    assert losses(message) == tuple(lost)
+    assert losses(message, "ses-api") == ()
+
+
+def test_an_enclosed_message_keeps_its_bytes():
+    (file,) = request(forwarded())["Attachments"]
+    expected = b"From: a@example.net\r\nX-Notification-Id: 1\r\n\r\nHi  \r\n"
+    assert b64decode(file["Content"]) == expected
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        multipart("encrypted", "Content-Type: application/pgp-encrypted\n\nVersion: 1", FILE),
+        "Content-Type: application/pkcs7-mime; smime-type=enveloped-data\n\nAAAA\n",
+        "Content-Type: application/x-pkcs7-mime\n\nAAAA\n",
+    ],
+)
+def test_encrypted_email_needs_a_provider_that_takes_mime(message):
+    with pytest.raises(CannotSend, match=r"an encrypted email.*add a provider that takes MIME"):
         request(message)
+
+
+def files_at(name, *parts):
+    composer = RequestComposer(settings_of(name, contract(name)))
+    return json.loads(composer.compose(finished(multipart("mixed", *parts))).body)["attachments"]
+
+
+@pytest.mark.parametrize(
+    ("name", "given", "fitting"),
+    [
+        ("logs.tar.gz", "application/gzip", "application/gzip"),
+        ("a.csv", "text/plain", "text/csv"),
+        ("a.pdf", "application/x-pdf", "application/pdf"),
+        ("a.png", "image/jpeg", "image/png"),
+        ("a.eml", "message/rfc822", "message/rfc822"),
+        ("core", "application/x-core", "application/x-core"),
+    ],
+)
+def test_resend_gets_no_type_that_contradicts_the_name(name, given, fitting):
+    (file,) = files_at("resend-api", TEXT, f"Content-Type: {given}; name={name}\n\nA")
+    assert file["filename"] == name
+    assert file.get("content_type", fitting) == fitting
+    assert mimetypes.guess_type(name)[0] in (None, file.get("content_type")) or (
+        "content_type" not in file
+    )
+
+
+def test_sendgrid_gets_an_empty_file_with_a_line_break():
+    empty = "Content-Type: text/csv; name=a.csv\n\n"
+    assert [each["content"] for each in files_at("sendgrid-api", TEXT, empty)] == ["DQo="]
+    assert losses(multipart("mixed", TEXT, empty), "sendgrid-api") == (Loss.EMPTY_FILE,)
+    assert losses(multipart("mixed", TEXT, empty)) == ()
+
+
+@pytest.mark.parametrize(
+    ("labels", "own", "is_promised"),
+    [
+        ({}, "", True),
+        ({"notify.one_click": "false"}, "", False),
+        (
+            {"notify.one_click": "false"},
+            "List-Unsubscribe-Post: List-Unsubscribe=One-Click\n",
+            True,
+        ),
+    ],
+)
+def test_one_click_is_promised_only_if_allowed(labels, own, is_promised):
+    message = f"List-Unsubscribe: <https://a.org/\n off>\n{own}\nHi\n"
+    headers = {e["Name"]: e["Value"] for e in request(message, labels=labels)["Headers"]}
+    assert headers["List-Unsubscribe"] == "<https://a.org/off>"
+    assert ("List-Unsubscribe-Post" in headers) is is_promised
+    ses = RequestComposer(settings_of("ses-api", contract("ses-api")))
+    raw = json.loads(ses.compose(finished(message, labels=labels)).body)["Content"]["Raw"]["Data"]
+    assert b64decode(raw).count(b"One-Click") == is_promised
 
 
 def test_a_class_gets_fields_or_the_message_but_never_the_other_addressees():
@@ -148,7 +291,7 @@ def test_a_class_gets_fields_or_the_message_but_never_the_other_addressees():
         for_own_class(finished(everyday()), own_class("Pigeon"))
 
 
-def test_a_damaged_message_is_converted_or_refused_with_a_cause():
+def test_a_damaged_message_is_converted():
     draw = random.Random(1)
     message = everyday()
     message["Reply-To"], message["References"] = "Jö <jo@example.net>", "<1@a>"
@@ -165,6 +308,5 @@ def test_a_damaged_message_is_converted_or_refused_with_a_cause():
         except InvalidNotification:
             continue
         content_of(email.mime), private_to(email)
-        with suppress(CannotSend):
-            converted += bool(POSTMARK.compose(email).body)
-    assert converted > 200
+        converted += bool(POSTMARK.compose(email).body and in_seven_bits(email.mime))
+    assert converted > 500

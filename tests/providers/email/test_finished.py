@@ -93,6 +93,22 @@ def test_a_server_without_8bitmime_gets_the_same_content_in_seven_bits(signer):
     assert b"BODY=8BITMIME" in delivered(email)[0]
 
 
+def test_names_and_addresses_outside_ascii_are_encoded_or_left_out():
+    head = f"To: Åda <{ADA}>, jörg@example.de, jo@bücher.example\nCc: jörg@example.de\n"
+    head += "Reply-To: Jörg <j@example.de>\nX-Shop: Bücher\n"
+    file = f'Content-Type: text/csv; name="{"ä" * 190}.csv"; charset=utf-8\n\nä\n'
+    email = finished(f"{head}Content-Type: multipart/mixed; boundary=b\n\n--b\n{file}--b--\n")
+    content = b64decode(json.loads(request_to("ses-api", email))["Content"]["Raw"]["Data"])
+    assert content.isascii() and max(map(len, content.splitlines())) <= 998
+    message = parsed(content)
+    assert [message[name] for name in ("To", "Cc", "Reply-To", "X-Shop")] == [
+        f"Åda <{ADA}>, jo@xn--bcher-kva.example",
+        *(None, "Jörg <j@example.de>", "Bücher"),
+    ]
+    (part,) = message.iter_parts()
+    assert (part.get_filename(), part.get_content()) == (f"{'ä' * 190}.csv", "ä")
+
+
 @pytest.mark.parametrize(
     "head", ["", "To: root\nReply-To: root\nCc: root\n", "To:\nDate: \nMessage-ID:\n"]
 )
@@ -244,3 +260,11 @@ def test_config_check_warns_if_no_provider_takes_what_smtp_brings(listen, profil
     values = {"channels": {"email": email}, "smtp": SmtpSettings(listen=listen)}
     found = provider_warnings(Settings().model_copy(update=values), {})
     assert any("no provider takes MIME" in each for each in found) is warns
+
+
+@pytest.mark.parametrize("values", [{}, {"add_one_click": True}, {"add_one_click": False}])
+def test_config_check_warns_until_the_site_has_decided_on_one_click(values):
+    email = EmailSettings.model_construct(providers=[mail_settings(587)])
+    changes = {"channels": {"email": email}, "smtp": SmtpSettings(listen="[::1]:2587", **values)}
+    found = provider_warnings(Settings().model_copy(update=changes), {})
+    assert any("smtp.add_one_click" in each for each in found) is not bool(values)

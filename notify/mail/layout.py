@@ -14,7 +14,7 @@ _RELATED: Final = "multipart/related"
 _SMIME: Final = ("application/pkcs7-mime", "application/x-pkcs7-mime")
 
 
-class Loss(StrEnum):
+class ConversionLoss(StrEnum):
     """What is lost if an email becomes a text, HTML and files. The values are shown to people."""
 
     INVITATION = "an invitation becomes a file"
@@ -29,10 +29,10 @@ class Loss(StrEnum):
 
 
 _LOSSES_BY_TYPE: Final = {
-    "multipart/signed": Loss.SIGNATURE,
-    "multipart/report": Loss.REPORT,
-    "multipart/encrypted": Loss.ENCRYPTED_PART,
-    **dict.fromkeys(ENCLOSED_TYPES, Loss.ENCLOSED),
+    "multipart/signed": ConversionLoss.SIGNATURE,
+    "multipart/report": ConversionLoss.REPORT,
+    "multipart/encrypted": ConversionLoss.ENCRYPTED_PART,
+    **dict.fromkeys(ENCLOSED_TYPES, ConversionLoss.ENCLOSED),
 }
 
 
@@ -48,7 +48,7 @@ class _Views(NamedTuple):
     rich: Sequence[ShownText] = ()
 
 
-class Layout:
+class MailLayout:
     """Reads a message. Each text is shown, is a file, or is an alternative that is left out.
 
     A client that prefers plain text shows the texts ``plain``, and one that prefers HTML ``rich``.
@@ -58,7 +58,7 @@ class Layout:
     def __init__(self, message: str) -> None:
         self._message = message
         self.files: list[mime.MimePart] = []
-        self.losses: set[Loss] = set()
+        self.losses: set[ConversionLoss] = set()
         self._children: dict[int, list[mime.MimePart]] = {}
         parts, above = mime.parts(message), list[mime.MimePart]()
         for part in parts:
@@ -70,7 +70,7 @@ class Layout:
         self.is_encrypted = self.top.media_type == "multipart/encrypted"
         if self.top.media_type in _SMIME:
             self.is_encrypted = parameter(self.top, "smime-type").lower() != "signed-data"
-            self.losses.add(Loss.SIGNATURE)
+            self.losses.add(ConversionLoss.SIGNATURE)
         self.plain, self.rich = self._read(self.top, is_first=True)
 
     def _read(
@@ -104,7 +104,7 @@ class Layout:
         content = bytes_of(self._message, part)
         text = text_of(content, part)
         if has_bad_bytes(content, text):
-            self.losses.add(Loss.BAD_BYTES)
+            self.losses.add(ConversionLoss.BAD_BYTES)
         shown = [ShownText(text, not is_plain)] if text.strip() else []
         return _Views(shown, shown)
 
@@ -123,7 +123,7 @@ class Layout:
             else:
                 forms.append(self._read(each, is_first=is_first))
             if each.media_type == "text/calendar" and each.disposition != "attachment":
-                self.losses.add(Loss.INVITATION)
+                self.losses.add(ConversionLoss.INVITATION)
         if not (forms := [each for each in forms if each.plain]):
             self.files += optional
             return _Views()
@@ -133,7 +133,7 @@ class Layout:
         views = _Views(chosen[0].plain, chosen[1].rich)
         kept = {*views.plain, *views.rich}
         if optional or any(not kept.issuperset((*each.plain, *each.rich)) for each in forms):
-            self.losses.add(Loss.ALTERNATIVE)
+            self.losses.add(ConversionLoss.ALTERNATIVE)
         return views
 
 

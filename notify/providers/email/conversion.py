@@ -27,7 +27,7 @@ from notify.core.recipient_syntax import unsubscribe_problem
 from notify.errors import InvalidNotification
 from notify.mail.charsets import declaring_utf8
 from notify.mail.headers import readable
-from notify.mail.layout import Layout, Loss, ShownText
+from notify.mail.layout import ConversionLoss, MailLayout, ShownText
 from notify.providers.email.converted_files import ConvertedFiles
 from notify.providers.email.finished import ONE_CLICK, one_click_link
 from notify.recipients.addressees import mailboxes_in, name_of_recipient
@@ -44,7 +44,7 @@ class Conversion:
 
     def __init__(self, finished: Notification, provider: AnyProvider) -> None:
         self._finished, self._provider = finished, provider
-        layout = self._layout = Layout(finished.mime or "")
+        layout = self._layout = MailLayout(finished.mime or "")
         if layout.is_encrypted:
             remedy = "add a provider that takes MIME, such as the vendor's SMTP server"
             raise CannotSend(Reason.UNSUPPORTED, f"cannot carry an encrypted email; {remedy}")
@@ -52,9 +52,9 @@ class Conversion:
         self._files = ConvertedFiles(finished.mime or "", layout.files, self._html, provider)
 
     @property
-    def losses(self) -> tuple[Loss, ...]:
+    def losses(self) -> tuple[ConversionLoss, ...]:
         found = self._layout.losses | self._files.losses
-        return tuple(each for each in Loss if each in found)
+        return tuple(each for each in ConversionLoss if each in found)
 
     def as_fields(self) -> Notification:
         """Returns the email as the provider can send it. Raises ``CannotSend``."""

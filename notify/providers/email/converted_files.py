@@ -12,7 +12,7 @@ from notify.config.providers import AnyProvider, ProfileProvider
 from notify.core import mime
 from notify.core.attachments import Attachment
 from notify.core.media_types import MEDIA_TYPE, UNKNOWN_TYPE, media_type
-from notify.mail.layout import ENCLOSED_TYPES, Loss
+from notify.mail.layout import ENCLOSED_TYPES, ConversionLoss
 from notify.mail.parts import bytes_of, file_name, parameter
 
 # A cid: URL anywhere, or any other URL from which an element or a style loads something.
@@ -50,7 +50,7 @@ class ConvertedFiles:
         self._message = message
         self._unresolved = {*map(_target, _REFERENCE.finditer(html))} if parts else set()
         self._inline_names: dict[str, str] = {}
-        self.losses: set[Loss] = set()
+        self.losses: set[ConversionLoss] = set()
         self._files = [self._file(part, number) for number, part in enumerate(parts, 1)]
 
     def attachments(self) -> tuple[Attachment, ...]:
@@ -77,7 +77,7 @@ class ConvertedFiles:
         name = _NOT_IN_NAMES.sub("_", file_name(part))[-195:].lstrip(". ").strip()
         start = bytes_of(self._message, part._replace(end=min(part.end, part.body_start + _START)))
         if self._if_empty and not start and not bytes_of(self._message, part):
-            self.losses.add(Loss.EMPTY_FILE)
+            self.losses.add(ConversionLoss.EMPTY_FILE)
         references = self._unresolved.intersection(_references_to(part))
         self._unresolved -= references
         kind = _type_of(part, name)
@@ -86,7 +86,7 @@ class ConvertedFiles:
         if is_inline := bool(references) and kind.startswith("image/"):
             name = name if self._is_usable_inline(name) else ""
         elif references:
-            self.losses.add(Loss.RESOURCE)
+            self.losses.add(ConversionLoss.RESOURCE)
         if part.media_type in ENCLOSED_TYPES and not name.lower().endswith(".eml"):
             name = f"{name or f'part{number}'}.eml"
         name = name or f"part{number}{mimetypes.guess_extension(kind) or ''}"

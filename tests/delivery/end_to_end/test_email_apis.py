@@ -8,8 +8,8 @@ import requests
 
 from notify.config import load_settings
 from notify.testing.sandbox import Answer
-from tests.providers.email.finished import finished, invitation, letter
 from tests.support.deployment import PROVIDERS, Deployment
+from tests.support.providers.finished_emails import finished, invitation, letter
 from tests.support.providers.receipt_signing import SendGrid
 from tests.support.providers.values import mail
 from tests.support.providers.vendor_api import Vendor, running_vendor

@@ -12,8 +12,8 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.recipients import hash_recipient
 from notify.recipients.addressees import without_addressee
-from tests.providers.email.finished import finished
 from tests.support.archive.dead_letters import NOW
+from tests.support.providers.finished_emails import finished
 
 KEYS = [hash_recipient("email", "mary@bücher.example")]
 MARY = "mary@xn--bcher-kva.example"

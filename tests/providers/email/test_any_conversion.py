@@ -14,8 +14,8 @@ import pytest
 
 from notify.core import mime
 from notify.providers.http_provider import RequestComposer
-from tests.providers.email.finished import finished
 from tests.support.providers.contracts import contract, settings_of
+from tests.support.providers.finished_emails import finished
 
 WORDS = {
     **dict.fromkeys(("utf-8", "utf-16", "gb18030"), "Größe見積"),

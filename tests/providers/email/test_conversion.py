@@ -12,12 +12,13 @@ from notify.config.routing import capable
 from notify.core.outcomes import CannotSend
 from notify.errors import InvalidNotification
 from notify.mail.content import content_of
-from notify.mail.layout import Loss
+from notify.mail.layout import ConversionLoss
 from notify.providers import conversion_losses, for_own_class
 from notify.providers.email.seven_bits import in_seven_bits
 from notify.providers.http_provider import RequestComposer
 from notify.providers.redaction import private_to
-from tests.providers.email.finished import (
+from tests.support.providers.contracts import contract, settings_of
+from tests.support.providers.finished_emails import (
     ADA,
     CALENDAR,
     CHARLES,
@@ -29,7 +30,6 @@ from tests.providers.email.finished import (
     invitation,
     letter,
 )
-from tests.support.providers.contracts import contract, settings_of
 from tests.support.providers.vendor_api import PDF, PNG
 
 POSTMARK = RequestComposer(settings_of("postmark-api", contract("postmark-api")))
@@ -144,7 +144,8 @@ def test_headers_are_passed_on_where_the_api_allows_them():
         ("Content-Transfer-Encoding: base64\n\nQQ==\nQg\n", "AB", None, []),
         ("Content-Transfer-Encoding: x-uuencode\n\nbegin 644 a\n#0V%T\n`\nend\n", "Cat", None, []),
         (
-            "Content-Type: text/plain; format=flowed; delsp=yes\n\nhttps://e/a \nb\n> c  \n> d\n-- \nE\n",
+            "Content-Type: text/plain; format=flowed; delsp=yes\n\n"
+            "https://e/a \nb\n> c  \n> d\n-- \nE\n",
             *("https://e/ab\r\n> c d\r\n-- \r\nE\r\n", None, []),
         ),
         ("Content-Type: text/plain; format=Flowed\n\na \nb\n From\n", "a b\r\nFrom\r\n", None, []),
@@ -172,32 +173,36 @@ def test_everyday_structures(message, text, html, files):
     [
         (
             invitation(),
-            [Loss.INVITATION],
+            [ConversionLoss.INVITATION],
             ["part1.ics text/calendar; charset=utf-8; method=REQUEST"],
         ),
-        (forwarded(), [Loss.ENCLOSED], ["part1.eml application/octet-stream"]),
+        (forwarded(), [ConversionLoss.ENCLOSED], ["part1.eml application/octet-stream"]),
         (
             multipart("signed", TEXT, "Content-Type: application/pgp-signature; name=s.asc\n\nA"),
-            *([Loss.SIGNATURE], ["s.asc application/pgp-signature"]),
+            *([ConversionLoss.SIGNATURE], ["s.asc application/pgp-signature"]),
         ),
         (
             "Content-Type: application/pkcs7-mime; smime-type=signed-data; name=s.p7m\n\nA\n",
-            *([Loss.SIGNATURE], ["s.p7m application/pkcs7-mime"]),
+            *([ConversionLoss.SIGNATURE], ["s.p7m application/pkcs7-mime"]),
         ),
         (
             multipart("report", TEXT, "Content-Type: message/delivery-status\n\nStatus: 5.1.1"),
-            *([Loss.REPORT], ["part1.txt text/plain"]),
+            *([ConversionLoss.REPORT], ["part1.txt text/plain"]),
         ),
         (
             multipart("alternative", TEXT, "Content-Type: text/x-amp-html\n\nA", html("B")),
-            *([Loss.ALTERNATIVE], []),
+            *([ConversionLoss.ALTERNATIVE], []),
         ),
-        (multipart("alternative", "\nOther", TEXT), [Loss.ALTERNATIVE], []),
+        (multipart("alternative", "\nOther", TEXT), [ConversionLoss.ALTERNATIVE], []),
         (
             multipart("related", HTML, "Content-Type: font/a; name=f\nContent-ID: <a>\n\nA"),
-            *([Loss.RESOURCE], ["f font/a"]),
+            *([ConversionLoss.RESOURCE], ["f font/a"]),
         ),
-        (b"Content-Type: text/plain; charset=utf-8\n\nGr\xf6\xdfe\n", [Loss.BAD_BYTES], []),
+        (
+            b"Content-Type: text/plain; charset=utf-8\n\nGr\xf6\xdfe\n",
+            [ConversionLoss.BAD_BYTES],
+            [],
+        ),
     ],
 )
 def test_what_a_conversion_loses_is_named(message, lost, files):
@@ -254,7 +259,7 @@ def test_resend_gets_no_type_that_contradicts_the_name(name, given, fitting):
 def test_sendgrid_gets_an_empty_file_with_a_line_break():
     empty = "Content-Type: text/csv; name=a.csv\n\n"
     assert [each["content"] for each in files_at("sendgrid-api", TEXT, empty)] == ["DQo="]
-    assert losses(multipart("mixed", TEXT, empty), "sendgrid-api") == (Loss.EMPTY_FILE,)
+    assert losses(multipart("mixed", TEXT, empty), "sendgrid-api") == (ConversionLoss.EMPTY_FILE,)
     assert losses(multipart("mixed", TEXT, empty)) == ()
 
 

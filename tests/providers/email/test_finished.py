@@ -21,7 +21,8 @@ from notify.providers.receipts.smtp_reports import judge_report
 from notify.testing import FakeClient
 from notify.testing.sandbox import Answer
 from tests.providers.email.dkim_signing import signer, verified
-from tests.providers.email.finished import (
+from tests.support.providers.contracts import contract, settings_of
+from tests.support.providers.finished_emails import (
     ADA,
     CHARLES,
     HEAD,
@@ -33,7 +34,6 @@ from tests.providers.email.finished import (
     letter,
     parsed,
 )
-from tests.support.providers.contracts import contract, settings_of
 from tests.support.providers.mail_peers import mail_server
 from tests.support.providers.peers import Peer
 from tests.support.providers.receipt_examples import PUBLIC_KEY

@@ -23,9 +23,9 @@ from notify.errors import InvalidInput
 from notify.recipients import hash_recipient
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
-from tests.providers.email.finished import finished, invitation, letter
 from tests.support.deployment import PROVIDERS, ROOT, Deployment
 from tests.support.providers.bounces import complaint, fields, report
+from tests.support.providers.finished_emails import finished, invitation, letter
 from tests.support.providers.values import mail
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually

@@ -113,7 +113,8 @@ def test_an_invitation_waits_for_a_mail_server_that_is_down(site, vendor: Vendor
     deployment = site("sendgrid-api")
     whole, plain = finished(invitation(), id="invitation"), finished(letter(), id="letter")
     vendor.answers(202, "")
-    deployment.sandbox.script(whole.recipient, Answer(smtp_reply="451 4.3.0 Later"), then=Answer())
+    later = Answer(smtp_stage="rcpt", smtp_reply="451 4.3.0 Later")
+    deployment.sandbox.script(whole.recipient, later, then=Answer())
     deployment.worker("email")
     deployment.send(whole, plain)
     assert [deployment.until_sent(each.id).provider for each in (whole, plain)] == ["mails", "api"]

@@ -24,7 +24,7 @@ class ReceiptState(StrEnum):
     DELIVERED = "delivered"
     UNDELIVERED = "undelivered"
     OPTED_OUT = "opted_out"
-    """The recipient has complained or unsubscribed, which says nothing about the delivery."""
+    """The recipient has complained or unsubscribed. Only with a ``reason`` is it undelivered."""
     UNLISTED = "unlisted"
     """The provider's profile does not list this status, which is in the receipt's ``code``."""
 
@@ -61,6 +61,12 @@ class DeliveryReceipt:
     parts: int | None = None
     unsubscribe: bool = False
     unwanted: bool = False
+
+    @property
+    def denies_delivery(self) -> bool:
+        """An opt-out has a ``reason`` if it is an earlier one, for which a message was withheld."""
+        is_withheld = self.state is ReceiptState.OPTED_OUT and bool(self.reason)
+        return is_withheld or self.state is ReceiptState.UNDELIVERED
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

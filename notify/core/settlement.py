@@ -97,7 +97,7 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
             counts &= not receipt.part or len(arrived[receipt.provider]) >= (parts or 1)
             counts &= not (receipt.part and _was_partly_accepted(record, receipt.provider))
             reason, code = None, None
-        elif receipt.state is ReceiptState.UNDELIVERED:
+        elif receipt.denies_delivery:
             others = arrived[receipt.provider]
             another_part = bool(receipt.part and others) and receipt.part not in others
             overturns = record.channel == "email" or (another_part and not parts)
@@ -110,7 +110,7 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
         if counts:
             record = replace(
                 record,
-                state=State(receipt.state),
+                state=State.UNDELIVERED if receipt.denies_delivery else State.DELIVERED,
                 changed_at=max(record.changed_at, receipt.received_at),
                 provider=record.provider or receipt.provider,
                 provider_id=record.provider_id or receipt.provider_id,
@@ -124,7 +124,7 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
 def _second_try_until(record: NotificationRecord, receipt: DeliveryReceipt) -> datetime | None:
     """Returns the record's deadline, unless this is a failed receipt that causes no second try."""
     until = record.second_try_until
-    if until and receipt.state is ReceiptState.UNDELIVERED:
+    if until and receipt.denies_delivery:
         return None if receipt.unwanted or receipt.received_at >= until else until
     return until
 
@@ -200,8 +200,8 @@ def whom_to_suppress(
 
 
 def is_complaint(receipt: DeliveryReceipt) -> bool:
-    """Whether a receipt reports spam. An unsubscribe and a phone's STOP are no complaints."""
-    opted_out = receipt.state is ReceiptState.OPTED_OUT
+    """Whether a receipt reports spam anew. An unsubscribe and a phone's STOP are no complaints."""
+    opted_out = receipt.state is ReceiptState.OPTED_OUT and not receipt.denies_delivery
     return opted_out and not receipt.unsubscribe and not has_phone_numbers(receipt.channel)
 
 

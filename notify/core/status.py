@@ -147,7 +147,7 @@ def may_have_arrived(evidence: StatusEvidence) -> bool:
     denied = {
         (str(each.generation), each.receipt.provider)
         for each in evidence.receipts
-        if each.receipt.state is ReceiptState.UNDELIVERED and each.of_recipient
+        if each.receipt.denies_delivery and each.of_recipient
     }
     if unanswered:
         return not unanswered <= denied

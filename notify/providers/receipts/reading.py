@@ -166,7 +166,7 @@ def read_receipt(
         return IgnoredEvent.UNIDENTIFIED
 
     address = bare_address(_text(event, spec.recipient, _ADDRESS))
-    failure = DeliveryFailure(Reason.REFUSED)
+    failure, is_withheld = DeliveryFailure(Reason.REFUSED), False
     if state is ReceiptState.UNLISTED:
         failure.code = _text(event, spec.state, _CODE)
         failure.detail = "the provider's profile does not list this status"
@@ -178,8 +178,8 @@ def read_receipt(
             state = ReceiptState.PENDING
             failure = DeliveryFailure(Reason.REFUSED, "an automatic reply, such as out of office")
         elif any(has_values(event, each) for each in spec.not_tried):
-            failure = _not_tried(state, failure.code, is_listed(event, word, spec.unsubscribes))
-            state = ReceiptState.UNDELIVERED if state is ReceiptState.OPTED_OUT else state
+            failure = _not_tried(failure.code, is_listed(event, word, spec.unsubscribes))
+            is_withheld = state is ReceiptState.OPTED_OUT
     undelivered = state is ReceiptState.UNDELIVERED
     suppress = state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress)
     unwanted = suppress or (undelivered and _is_unwanted(event, word, spec, failure))
@@ -193,7 +193,7 @@ def read_receipt(
         generation=int(generation) if id and generation else None,
         provider_id=provider_id or None,
         code=failure.code,
-        reason=failure.reason.value if undelivered else "",
+        reason=failure.reason.value if undelivered or is_withheld else "",
         detail=failure.detail,
         suppress=suppress,
         unsubscribe=suppress and is_listed(event, word, spec.unsubscribes),
@@ -204,18 +204,14 @@ def read_receipt(
     )
 
 
-def _not_tried(state: ReceiptState, code: str, is_unsubscribe: bool) -> DeliveryFailure:
-    """Explains an email that the provider has withheld. Only an earlier opt-out suppresses.
+def _not_tried(code: str, is_unsubscribe: bool) -> DeliveryFailure:
+    """Explains an email that the provider has withheld.
 
     ``suppression_causes`` tells an opt-out from a dead address by these words.
     """
-    if is_unsubscribe:
-        detail, suppress = "the recipient has opted out", True
-    elif state is ReceiptState.OPTED_OUT:
-        detail, suppress = "the recipient has complained before", True
-    else:
-        detail, suppress = "the provider did not try to send to this address", False
-    return DeliveryFailure(Reason.RECIPIENT_REFUSED, detail, code=code, suppress=suppress)
+    detail = "the provider did not try to send to this address"
+    detail = "the recipient has opted out" if is_unsubscribe else detail
+    return DeliveryFailure(Reason.RECIPIENT_REFUSED, detail, code=code, suppress=is_unsubscribe)
 
 
 def _is_unwanted(event: Any, word: Any, spec: ReceiptSpec, failure: DeliveryFailure) -> bool:

@@ -15,6 +15,7 @@ from notify.archive.actions import list_actions
 from notify.broker.topology import RECEIPTS
 from notify.config import load_settings
 from notify.core.notification import Notification
+from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
 from notify.core.replies import Reply, encode_reply
 from notify.operations.api_keys import create_key
 from notify.stores import Stores
@@ -128,6 +129,23 @@ def postmark(site, id, address, kind):
     event = {"Type": kind, "Email": address, "Metadata": {"notify-id": id, "notify-generation": 1}}
     provider = site.settings.channel("email").providers[0].name
     assert requests.post(url_of(site, provider, "email"), json=event, timeout=30).status_code == 200
+
+
+def test_an_email_withheld_for_an_earlier_complaint_is_undelivered_and_reported(site):
+    id, now = archived(site, email("cy@example.com", callback="shop")), datetime.now(UTC)
+    receipt = DeliveryReceipt(
+        channel="email",
+        provider=site.settings.channel("email").providers[0].name,
+        state=ReceiptState.OPTED_OUT,
+        reason="recipient_refused",
+        at=now,
+        received_at=now,
+        id=id,
+    )
+    site.stores.publisher.publish(RECEIPTS, encode_receipt(receipt))
+    assert eventually(lambda: opt_outs(site, "shop", id), "the callback") == ["complaint"]
+    assert [each.state for each in site.stores.records.get(id)] == ["undelivered"]
+    assert site.stores.suppressions.get("email", "cy@example.com").protected
 
 
 @pytest.mark.promise

@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.core.receipts import decode_receipt, encode_receipt
+from notify.core.receipts import ReceiptState, decode_receipt, encode_receipt
 from notify.core.record import State
 from notify.core.settlement import is_complaint, settle, whom_to_suppress
 from notify.core.suppression_causes import new_cause
@@ -59,7 +59,9 @@ def effects(settings, name, body):
     if whom_to_suppress(receipt, record):
         cause = new_cause(
             "email",
-            reason=receipt.reason or receipt.state.value,
+            reason=receipt.state.value
+            if receipt.state is ReceiptState.OPTED_OUT
+            else receipt.reason,
             source=name,
             comment=receipt.detail,
             scope="optional" if receipt.unsubscribe else "all",
@@ -95,6 +97,13 @@ def effects(settings, name, body):
 )
 def test_it_is_undelivered_and_no_new_complaint_but_keeps_an_opt_out(settings, event, suppression):
     assert effects(settings, *event) == (State.UNDELIVERED, False, suppression)
+
+
+def test_a_withheld_complaint_stays_an_opt_out_for_callbacks(settings):
+    scope, provider = provider_named(settings, "ses")
+    event = ses_complaint("OnAccountSuppressionList")[1]
+    receipt = read_receipt(event, provider.receipt_spec, scope, NOW)
+    assert (receipt.state, receipt.reason) == (ReceiptState.OPTED_OUT, "recipient_refused")
 
 
 @pytest.mark.parametrize("subtype", [None, "SomethingNew"])

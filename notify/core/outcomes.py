@@ -278,6 +278,12 @@ class CannotSend(PermanentFailure):
     """
 
 
+class LeftToOthers(CannotSend):
+    """A conversion would lose something that the providers ``others`` could send whole."""
+
+    others: frozenset[str] = frozenset()
+
+
 class Skipped(PermanentFailure):
     """The notification must not be sent, and nobody needs to act. It leaves no dead letter."""
 

@@ -121,6 +121,28 @@ def test_an_invitation_waits_for_a_mail_server_that_is_down(site, vendor: Vendor
     assert len(vendor.seen) == 1
 
 
+@pytest.mark.parametrize("order", [("resend-api", "mailgun-api"), ("mailgun-api", "resend-api")])
+def test_an_invitation_is_converted_if_the_mime_provider_refuses_it(
+    deploy, vendor: Vendor, tmp_path, order
+) -> None:
+    (tmp_path / "key").write_text("k" * 44)
+    domains = {"mailgun-api": ', domain = "example.com"'}
+    providers = "".join(
+        f'[[providers]]\nname = "{each}"\ntype = "profile"\nprofile = "{each}"\n'
+        f'values = {{ api = "{vendor.url}", sender = "a@example.com"{domains.get(each, "")} }}\n'
+        f'secrets.api_key_file = "{tmp_path}/key"\n'
+        for each in order
+    )
+    deployment = deploy(providers={"email": providers}, unknown="resend")
+    # Resend's first response is lost, so the retry must be converted without asking Mailgun.
+    at_resend = iter([None, (200, {}, '{"id": "m-1"}')])
+    vendor.respond = lambda seen: next(at_resend) if seen.target == "/emails" else (400, {}, "{}")
+    deployment.worker("email")
+    deployment.send(email := finished(invitation()))
+    assert deployment.until_sent(email.id).provider == "resend-api"
+    assert [each.target == "/emails" for each in vendor.seen] == [False, True, True]
+
+
 def test_without_a_mail_server_an_invitation_arrives_as_a_file(site, vendor: Vendor) -> None:
     deployment, email = site("sendgrid-api", alone=True), finished(invitation())
     vendor.answers(202, "")

@@ -24,6 +24,7 @@ from notify.intake.finished_limits import check_envelope, check_site_limits
 from notify.intake.permissions import checked_recipient, is_providers_own
 from notify.intake.request import SendRequest
 from notify.mail.headers import readable
+from notify.mail.parts import header_reader
 from notify.mail.short_lines import with_short_lines
 from notify.recipients import canonical
 from notify.recipients.addressees import mailboxes_in
@@ -75,7 +76,8 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
     priority, category = _value(headers, "X-Notify-Priority"), _value(headers, "X-Notify-Category")
     if priority and priority.lower() not in PRIORITIES:
         raise InvalidNotification("X-Notify-Priority", f"must be one of {', '.join(PRIORITIES)}")
-    author, subject = _author(headers), _value(headers, "Subject")
+    read = header_reader(message)
+    author, subject = _author(headers, read), _value(headers, "Subject", read)
     is_reply_to = author and not (keeps_from or is_providers_own(author, settings))
 
     own_id = _value(headers, "X-Notify-Id", header_for_hashes)
@@ -178,9 +180,7 @@ def _value(
     return read(mime.first_value(headers, name.lower())[:_MAX_READ])
 
 
-def _author(
-    headers: Sequence[mime.MimeHeader], read: Callable[[str], str] = readable
-) -> str | None:
+def _author(headers: Sequence[mime.MimeHeader], read: Callable[[str], str]) -> str | None:
     """Returns the first mailbox in From, or None if it has only one like root@web1."""
     if len(value := mime.first_value(headers, "from")) > _MAX_READ:
         raise InvalidNotification("mime", "has a From header that is too long")

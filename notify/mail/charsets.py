@@ -55,6 +55,13 @@ def decode(content: bytes, label: str = "", *, is_html: bool = False) -> str:
     return text if text.isascii() and "\0" not in text else _NOT_TEXT.sub(_REPLACEMENT, text)
 
 
+def decode_unlabelled(content: bytes, likely: str) -> str:
+    """Like ``decode`` without a label, but the charset ``likely`` replaces Windows-1252."""
+    # A header has ASCII's punctuation, so it is not in UTF-16. UTF-8 has been tried.
+    is_usable = likely and _guess(content) == "cp1252" and "utf" not in (_codec(likely) or "")
+    return decode(content, likely if is_usable else "")
+
+
 def has_bad_bytes(content: bytes, text: str) -> bool:
     """Whether decoding the content to this text has replaced anything."""
     return _REPLACEMENT in text and text.count(_REPLACEMENT) > content.count(_REPLACEMENT.encode())
@@ -70,7 +77,7 @@ def declaring_utf8(html: str) -> str:
 
 def _codec(label: str) -> str | None:
     """Returns the name of Python's codec for a label, or None if the label says nothing usable."""
-    if not _LABEL.fullmatch(label := label.strip(" \t\"'").lower()):
+    if not _LABEL.fullmatch(label := label.partition(" (")[0].strip(" \t\"'").lower()):
         return None
     try:
         name = codecs.lookup(label).name

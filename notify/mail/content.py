@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 from notify.core import mime
 from notify.errors import InvalidNotification
 from notify.mail.headers import readable
-from notify.mail.parts import bytes_of, file_name, text_of
+from notify.mail.parts import bytes_of, file_name, header_reader, text_of
 
 _TEXT_FIELDS: Final = {"text/plain": "body", "text/html": "html"}
 
@@ -37,8 +37,9 @@ def content_of(message: object) -> MimeContent:
             texts[field].append(text_of(bytes_of(message, part), part).replace("\r\n", "\n"))
         else:
             files.append(file_name(part) or readable(part.media_type))
+    read = header_reader(message)
     to, cc, reply_to = (
-        ", ".join(readable(value) for name, value in parts[0].headers if name.lower() == each)
+        ", ".join(read(value) for name, value in parts[0].headers if name.lower() == each)
         for each in ("to", "cc", "reply-to")
     )
     body, html = ("\n".join(each) for each in texts.values())

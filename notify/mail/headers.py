@@ -11,23 +11,25 @@ from string import ascii_letters, digits
 from typing import Final
 
 from notify.core.email_fields import has_unsafe_characters
-from notify.mail.charsets import decode
+from notify.mail.charsets import decode, decode_unlabelled
 
 _ENCODED_WORD: Final = re.compile(r"=\?([^?\s]{0,80})\?([bq])\?([^?]*+)\?=", re.IGNORECASE)
 _NOT_BASE64: Final = bytes(set(range(256)) - set(f"{ascii_letters}{digits}+/=".encode()))
 _BASE64_RUN: Final = re.compile(rb"[^=]+")
 
 
-def readable(value: str) -> str:
-    """Returns a header's value as one line of text, however it was encoded. Never raises."""
+def readable(value: str, charset: str = "") -> str:
+    """Returns a header's value as one line of text, however it was encoded. Never raises.
+
+    ``charset`` is for bytes that are neither encoded nor UTF-8.
+    """
     pieces = _pieces(value.replace("\r\n", ""))
     # Programs split a character between two words, so neighbors in one charset are read together.
-    return one_line(
-        "".join(
-            decode(b"".join(content for _, content in group), label)
-            for label, group in groupby(pieces, key=lambda each: each[0])
-        )
-    )
+    texts = []
+    for label, group in groupby(pieces, key=lambda each: each[0]):
+        content = b"".join(each for _, each in group)
+        texts.append(decode(content, label) if label else decode_unlabelled(content, charset))
+    return one_line("".join(texts))
 
 
 def one_line(text: str) -> str:
@@ -59,6 +61,6 @@ def from_base64(content: bytes) -> bytes:
     )
 
 
-def as_encoded_words(name: str, value: str) -> str:
-    """Returns an unstructured header's value anew, in short lines of ASCII."""
-    return " " + Header(readable(value), "utf-8", header_name=name).encode(linesep="\r\n")
+def as_encoded_words(name: str, text: str) -> str:
+    """Returns an unstructured header's value for this text, in short lines of ASCII."""
+    return " " + Header(text, "utf-8", header_name=name).encode(linesep="\r\n")

@@ -99,6 +99,8 @@ class MailLayout:
         kind = part.media_type
         # A client shows a broken type, and a multipart without parts, as plain text.
         is_plain = kind == "text/plain" or "/" not in kind or kind.startswith("multipart/")
+        if kind == "text/calendar" and part.disposition != "attachment":
+            self.losses.add(ConversionLoss.INVITATION)
         if part.disposition == "attachment" or not (is_plain or kind == "text/html"):
             return self._file(part)
         content = bytes_of(self._message, part)
@@ -122,8 +124,6 @@ class MailLayout:
                 forms.append(self._show(each))
             else:
                 forms.append(self._read(each, is_first=is_first))
-            if each.media_type == "text/calendar" and each.disposition != "attachment":
-                self.losses.add(ConversionLoss.INVITATION)
         if not (forms := [each for each in forms if each.plain]):
             self.files += optional
             return _Views()

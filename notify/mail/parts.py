@@ -2,8 +2,10 @@
 
 import binascii
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from email.message import Message
+from functools import cache
 from typing import Any, Final
 
 from notify.core import mime
@@ -13,6 +15,7 @@ from notify.mail.headers import from_base64, one_line, readable
 _MAX_HEADER: Final = 4000
 _UUENCODED: Final = ("x-uuencode", "x-uue", "uuencode", "uue")
 _UU_BEGIN: Final = re.compile(rb"^begin [0-7]{3,4} [^\r]*\r\n", re.MULTILINE)
+_PADDED_SOFT_BREAK: Final = re.compile(rb"=[ \t]++\r\n")
 _SIGNATURE_SEPARATOR: Final = "-- "
 
 
@@ -22,7 +25,7 @@ def bytes_of(message: str, part: mime.MimePart) -> bytes:
     if part.encoding == "base64":
         return from_base64(body)
     if part.encoding == "quoted-printable":
-        return binascii.a2b_qp(body)
+        return binascii.a2b_qp(_PADDED_SOFT_BREAK.sub(b"=\r\n", body))
     if part.encoding in _UUENCODED and (begin := _UU_BEGIN.search(body)):
         with suppress(binascii.Error):
             lines = body[begin.end() :].partition(b"\r\nend")[0].split(b"\r\n")
@@ -53,6 +56,17 @@ def _unflowed(text: str, *, deletes_space: bool) -> str:
         pieces.append(words[:-1] if is_wrapped and deletes_space else words)
         open_depth = depth if is_wrapped else None
     return "".join(pieces)[2:]
+
+
+def header_reader(message: str) -> Callable[[str], str]:
+    """Returns ``readable`` for a message. Clients read raw headers in its first text's charset."""
+
+    @cache
+    def charset() -> str:
+        texts = (each for each in mime.parts(message) if each.media_type.startswith("text/"))
+        return next((parameter(each, "charset") for each in texts), "")
+
+    return lambda value: readable(value, "" if value.isascii() else charset())
 
 
 def file_name(part: mime.MimePart) -> str:

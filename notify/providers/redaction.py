@@ -21,7 +21,7 @@ from notify.core.email_fields import Mailbox
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.mail.content import content_of
-from notify.mail.headers import readable
+from notify.mail.parts import header_reader
 from notify.recipients import canonical
 from notify.recipients.addressees import ADDRESSEE_HEADERS, mailboxes_in
 
@@ -92,12 +92,12 @@ def private_to(notification: Notification, secrets: Iterable[str] = ()) -> Priva
         texts += (*names, *notification.headers.values())
     if notification.mime is not None:
         headers, start = mime.read_headers(notification.mime)
-        content = content_of(notification.mime)
-        named = list(mailboxes_in(headers, (*ADDRESSEE_HEADERS, "reply-to")))
+        content, read = content_of(notification.mime), header_reader(notification.mime)
+        named = list(mailboxes_in(headers, (*ADDRESSEE_HEADERS, "reply-to"), read))
         for each in named:
             addresses += (each.address, canonical("email", each.address))
         texts += (*(each.name for each in named), *content.files, content.body, content.html)
-        texts += (*(readable(v) for n, v in headers if _PRIVATE_HEADER.match(n)),)
+        texts += (*(read(v) for n, v in headers if _PRIVATE_HEADER.match(n)),)
         # A server may quote the text as it was encoded.
         texts += (notification.mime[start : start + _MAX_SEARCHED],)
     leaves = list(_leaves(notification.data))

@@ -8,6 +8,7 @@ from notify.core import mime
 from notify.core.email_fields import Mailbox, name_problem
 from notify.core.notification import Notification
 from notify.mail.headers import readable
+from notify.mail.parts import header_reader
 from notify.recipients.identity import hash_recipient
 
 ADDRESSEE_HEADERS: Final = ("to", "cc")
@@ -72,8 +73,9 @@ def addressee_keys(message: str) -> tuple[str, ...]:
 def name_of_recipient(notification: Notification) -> str | None:
     """Returns the display name that a finished email gives its recipient, if it is usable."""
     key = hash_recipient("email", notification.recipient)
-    headers = mime.read_headers(notification.mime or "")[0]
-    names = (each.name for each in mailboxes_in(headers, ADDRESSEE_HEADERS) if _key(each) == key)
+    message = notification.mime or ""
+    named = mailboxes_in(mime.read_headers(message)[0], ADDRESSEE_HEADERS, header_reader(message))
+    names = (each.name for each in named if _key(each) == key)
     usable = (each for each in names if each and not name_problem(each))
     return notification.recipient_name or next(usable, None)
 

@@ -5,7 +5,7 @@ encrypted email cannot be converted.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from html import escape
 from itertools import islice
@@ -28,6 +28,7 @@ from notify.errors import InvalidNotification
 from notify.mail.charsets import declaring_utf8
 from notify.mail.headers import readable
 from notify.mail.layout import ConversionLoss, MailLayout, ShownText
+from notify.mail.parts import header_reader
 from notify.providers.email.converted_files import ConvertedFiles
 from notify.providers.email.finished import ONE_CLICK, one_click_link
 from notify.recipients.addressees import mailboxes_in, name_of_recipient
@@ -61,13 +62,14 @@ class Conversion:
         finished, carried = self._finished, self._provider.carried
         headers, link = self._layout.top.headers, one_click_link(finished)
         fallback = finished.reply_to if "reply_to" in carried else None
+        read = header_reader(finished.mime or "")
         converted = finished.evolve(
             mime=None,
-            subject=readable(mime.first_value(headers, "subject")) or "(no subject)",
+            subject=read(mime.first_value(headers, "subject")) or "(no subject)",
             body=_joined_text(self._layout.plain) or (None if self._html else " "),
             html=self._files.with_names(self._html) or None,
             recipient_name=name_of_recipient(finished) if "recipient_name" in carried else None,
-            reply_to=_reply_to(headers) or fallback,
+            reply_to=_reply_to(headers, read) or fallback,
             unsubscribe=link if link and not unsubscribe_problem(link) else None,
             headers=dict(islice(_custom_headers(headers), MAX_HEADERS * ("headers" in carried))),
         ).with_converted_files(self._files.attachments())
@@ -108,8 +110,8 @@ def _joined_html(texts: Sequence[ShownText]) -> str:
     return "\r\n".join([*(_END_OF_DOCUMENT.sub("", each) for each in pieces[:-1]), pieces[-1]])
 
 
-def _reply_to(headers: Sequence[mime.MimeHeader]) -> str | None:
-    for address, name in mailboxes_in(headers, ("reply-to",)):
+def _reply_to(headers: Sequence[mime.MimeHeader], read: Callable[[str], str]) -> str | None:
+    for address, name in mailboxes_in(headers, ("reply-to",), read):
         with suppress(InvalidNotification):
             return read_mailbox(
                 "reply_to", str(Mailbox(address, "" if name_problem(name) else name))

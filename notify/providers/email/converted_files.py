@@ -12,14 +12,17 @@ from notify.config.providers import AnyProvider, ProfileProvider
 from notify.core import mime
 from notify.core.attachments import Attachment
 from notify.core.media_types import MEDIA_TYPE, UNKNOWN_TYPE, media_type
+from notify.mail.charsets import decode
 from notify.mail.layout import ENCLOSED_TYPES, ConversionLoss
 from notify.mail.parts import bytes_of, file_name, parameter
 
-# A cid: URL anywhere, or any other URL from which an element or a style loads something.
+# A cid: URL anywhere, or any other URL from which an element or a style loads something. Between
+# quotes, the former may have spaces and parentheses, as the file name from which it was made.
 _REFERENCE: Final = re.compile(
-    r"""cid:(?P<id>[^\s"'<>)]+)"""
+    r"""cid:(?P<id>(?<="cid:)[^"<>\r\n]{1,250}+(?=")|(?<='cid:)[^'<>\r\n]{1,250}+(?=')"""
+    r"""|(?:(?!&quot;|&#0?39;)[^\s"'<>)])++)"""
     r"""|(?P<before>(?:\b(?:src|background)=|url\(|<link\s[^<>]{0,200}?href=)["']?+)"""
-    r"""(?!cid:)(?P<url>[^\s"'<>)]+)""",
+    r"""(?!(?:&quot;|&#0?39;)?cid:)(?P<url>[^\s"'<>)]+)""",
     re.IGNORECASE,
 )
 _NOT_IN_NAMES: Final = re.compile(r"[/\\]")
@@ -104,12 +107,14 @@ class ConvertedFiles:
 
 
 def _target(reference: re.Match[str]) -> str:
-    return f"cid:{unquote(reference['id'])}" if reference["id"] else unescape(reference["url"])
+    id = reference["id"]
+    return f"cid:{unquote(unescape(id)).strip()}" if id else unescape(reference["url"])
 
 
 def _references_to(part: mime.MimePart) -> list[str]:
     id = mime.first_value(part.headers, "content-id").strip("<> ")
-    return [f"cid:{id}", mime.first_value(part.headers, "content-location")]
+    location = mime.first_value(part.headers, "content-location")
+    return [f"cid:{unescape(decode(id.encode('latin-1')))}", decode(location.encode("latin-1"))]
 
 
 def _type_of(part: mime.MimePart, name: str) -> str:

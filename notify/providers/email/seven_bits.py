@@ -1,11 +1,12 @@
 """Writes a finished email in ASCII, for an API or a mail server that lacks 8BITMIME."""
 
 import re
+from collections.abc import Callable
 from typing import Final
 
 from notify.core import mime
 from notify.mail.headers import as_encoded_words
-from notify.mail.parts import file_name
+from notify.mail.parts import file_name, header_reader
 from notify.providers.email.finished import WITH_MAILBOXES
 from notify.providers.email.header_values import ascii_address, filename_parameter, mailbox_header
 from notify.recipients.addressees import mailboxes_in
@@ -22,16 +23,16 @@ def in_seven_bits(message: str) -> str:
         return message
     message = mime.reencoded(message, lambda text: not text.isascii())
     pieces: list[str] = []
-    at = 0
+    at, read = 0, header_reader(message)
     for part in mime.parts(message):
         if not part.is_signed and not message[part.start : part.body_start].isascii():
-            pieces += (message[at : part.start], mime.join(_ascii_headers(part), ""))
+            pieces += (message[at : part.start], mime.join(_ascii_headers(part, read), ""))
             at = part.body_start
     return "".join([*pieces, message[at:]])
 
 
-def _ascii_headers(part: mime.MimePart) -> list[mime.MimeHeader]:
-    headers = [(name, _ascii_value(name, value)) for name, value in part.headers]
+def _ascii_headers(part: mime.MimePart, read: Callable[[str], str]) -> list[mime.MimeHeader]:
+    headers = [(name, _ascii_value(name, value, read)) for name, value in part.headers]
     is_ascii = all(mime.first_value(part.headers, each).isascii() for each in _WITH_FILE_NAMES)
     if is_ascii or not (name := file_name(part)):
         return headers
@@ -41,13 +42,13 @@ def _ascii_headers(part: mime.MimePart) -> list[mime.MimeHeader]:
     return [*others, ("Content-Disposition", value)]
 
 
-def _ascii_value(name: str, value: str) -> str:
+def _ascii_value(name: str, value: str, read: Callable[[str], str]) -> str:
     if value.isascii():
         return value
     if name.lower() in _WITH_FILE_NAMES:
         return _NAME_PARAMETER.sub("", value)
     if name.lower() in (*WITH_MAILBOXES, "from"):
-        mailboxes = mailboxes_in([("to", value)], ("to",))
+        mailboxes = mailboxes_in([("to", value)], ("to",), read)
         usable = [
             each._replace(address=address)
             for each in mailboxes
@@ -56,4 +57,4 @@ def _ascii_value(name: str, value: str) -> str:
         return f" {mailbox_header(name, usable)}"
     # Other parts refer to these by their bytes.
     is_reference = name.lower() in ("content-id", "content-location")
-    return value if is_reference else as_encoded_words(name, value)
+    return value if is_reference else as_encoded_words(name, read(value))

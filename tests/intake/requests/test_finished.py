@@ -80,6 +80,12 @@ def test_a_retry_across_the_upgrade_from_0_8_is_recognized(site, head, id, reque
     assert (email.id, email.request_hash) == (id, request_hash)
 
 
+def test_a_raw_name_and_subject_are_read_in_the_charset_of_the_text(site):
+    head = "From: Иван <a@example.org>\nSubject: Привет\nContent-Type: text/plain; charset=koi8-r"
+    email = built(site, f"{head}\n\nHi\n".encode("koi8-r"))
+    assert (email.sender, email.subject) == ("Иван <a@example.org>", "Привет")
+
+
 def test_only_email_by_smtp_is_kept_from_gaining_one_click(site):
     message = b"List-Unsubscribe: <https://example.org/issues/7>\n" + DATED
     default = site.model_copy(update={"smtp": SmtpSettings()})

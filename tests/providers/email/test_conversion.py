@@ -12,6 +12,7 @@ from notify.config.routing import capable
 from notify.core.outcomes import CannotSend
 from notify.errors import InvalidNotification
 from notify.mail.content import content_of
+from notify.mail.headers import readable
 from notify.mail.layout import ConversionLoss
 from notify.providers import conversion_losses, for_own_class
 from notify.providers.email.seven_bits import in_seven_bits
@@ -29,6 +30,7 @@ from tests.support.providers.finished_emails import (
     forwarded,
     invitation,
     letter,
+    parsed,
 )
 from tests.support.providers.vendor_api import PDF, PNG
 
@@ -107,6 +109,8 @@ def test_headers_are_passed_on_where_the_api_allows_them():
         ("Subject: Backup failed\n\n", " ", None, []),
         (b"Content-Type: text/plain; charset=latin1\n\n\x80\xfc\n", "€ü\r\n", None, []),
         ('Content-Type: text/plain; charset="GB2312"\n\n镕\n'.encode("gbk"), "镕\r\n", None, []),
+        (b"Content-Type: text/plain; charset=cp1251 (Cyrillic)\n\n\xdf\n", "Я\r\n", None, []),
+        ("Content-Transfer-Encoding: quoted-printable\n\na= \nb\n", "ab\r\n", None, []),
         ("Content-Type: application/pdf\n\n%PDF\n", " ", None, ["part1.pdf"]),
         (
             multipart("mixed", TEXT, "Content-Type: text/html\n\n<a href=https://e>Reset</a>"),
@@ -176,6 +180,10 @@ def test_everyday_structures(message, text, html, files):
             [ConversionLoss.INVITATION],
             ["part1.ics text/calendar; charset=utf-8; method=REQUEST"],
         ),
+        (
+            multipart("mixed", TEXT, f"Content-Type: text/calendar; method=REQUEST\n\n{CALENDAR}"),
+            *([ConversionLoss.INVITATION], ["part1.ics text/calendar; method=REQUEST"]),
+        ),
         (forwarded(), [ConversionLoss.ENCLOSED], ["part1.eml application/octet-stream"]),
         (
             multipart("signed", TEXT, "Content-Type: application/pgp-signature; name=s.asc\n\nA"),
@@ -210,6 +218,49 @@ def test_what_a_conversion_loses_is_named(message, lost, files):
     assert [f"{each['Name']} {each['ContentType']}" for each in sent] == files
     assert losses(message) == tuple(lost)
     assert losses(message, "ses-api") == ()
+
+
+@pytest.mark.parametrize(
+    ("element", "reference", "id"),
+    [
+        ('<img src="cid:{}">', "Our logo (1).png", "Our logo (1).png"),
+        ("<img src='cid:{}'>", "logo(1).png", "logo(1).png"),
+        ('<img src="cid:{}">', "größe.png", "größe.png"),
+        ('<img src="cid:{}">', "a&#64;b", "a@b"),
+        ('<img src="cid:{}">', "a&amp;b", "a&b"),
+        ('<p style="background: url(&quot;cid:{}&quot;)">', "a", "a"),
+        ('<p style="background: url(cid:{}) top">', "a", "a"),
+    ],
+)
+def test_an_image_stays_inline_however_its_id_is_written(element, reference, id):
+    image = f"Content-Type: image/png\nContent-ID: <{id}>\n\nPNG"
+    sent = request(multipart("related", html(element.format(reference)), image))
+    assert sent["HtmlBody"] == element.format("part1.png")
+    assert sent["Attachments"][0]["ContentID"] == "cid:part1.png"
+
+
+@pytest.mark.parametrize(
+    ("text", "written_in", "label"),
+    [
+        ("Привет", "cp1251", "windows-1251"),
+        ("Привет", "utf-8", "windows-1251"),
+        ("订单确认", "gbk", "gb2312"),
+        ("Größe", "latin-1", "utf-8"),
+        ("Größe", "latin-1", "utf-16"),
+    ],
+)
+def test_raw_headers_are_read_in_the_charset_of_the_text(text, written_in, label):
+    head = f"Subject: {text}\nTo: {text} <{ADA}>\nReply-To: {text} <{MARY}>\n"
+    body = multipart("mixed", f"Content-Type: text/plain; charset={label}\n\nHi", FILE)
+    message = (head + body).encode(written_in)
+    sent = request(message)
+    assert sent["Subject"] == text
+    assert [readable(sent[each]) for each in ("To", "ReplyTo")] == [
+        f"{text} <{each}>" for each in (ADA, MARY)
+    ]
+    assert content_of(finished(message).mime).to == f"{text} <{ADA}>"
+    encoded = parsed(in_seven_bits(finished(message).mime).encode())
+    assert (encoded["Subject"], encoded["To"].addresses[0].display_name) == (text, text)
 
 
 def test_an_enclosed_message_keeps_its_bytes():

@@ -200,7 +200,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         _NOT_DELIVERED,
     ),
     Reason.UNSUPPORTED: Explanation(
-        "the provider cannot send this notification, for example to this country or with this content",
+        "the provider cannot send this notification, for example for its country or content",
         "enable or add a provider that can send it, then replay it",
         _NOT_DELIVERED,
     ),

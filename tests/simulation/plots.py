@@ -53,6 +53,14 @@ class Replies(Plot):
                 self._take("reply")
             self._request_one()
             self._go_on()
+        if not self.is_plain and self.random.random() < 0.5:
+            self._poison_a_run()
+
+    def _poison_a_run(self):
+        """Three workers die of a run. It has no message, so it has failed, and is not unknown."""
+        self.world.scheduler.run(seconds=300)
+        self.world.traps.deaths_in_runs = 3
+        self._take("send")
 
 
 class LostSends(Plot):

@@ -16,6 +16,8 @@ class Traps:
         """The archiver dies once it has passed so many places before or after a call."""
         self.at_next_send = None
         """``lose_claim`` or ``restart_cleanly``, for the next message to a phone."""
+        self.deaths_in_runs = 0
+        """So many workers die when they have claimed a run."""
         self._doomed, self._power_fails_in = None, 0
 
     def spring(self, task, place):
@@ -26,6 +28,11 @@ class Traps:
             self._power_fails_in -= bool(task.delivery.status)
             if self._power_fails_in < 0:
                 self._cut_power(task.delivery)
+                self._world.scheduler.wait(0)
+        elif self.deaths_in_runs and task.delivery and task.delivery.claimed_at:
+            if task.delivery.notification.channel == "person":
+                self.deaths_in_runs -= 1
+                self._hit([task.process], ["death"])
                 self._world.scheduler.wait(0)
         elif (delivery := task.delivery) and (trap := self.at_next_send):
             is_due = has_phone_numbers(delivery.notification.channel) and not delivery.claimed_at

@@ -60,8 +60,11 @@ def test_a_purge_is_reported_and_the_printed_command_spares_the_other_queues(sit
         channel.queue_purge(EMAIL)
     time.sleep(5)  # younger notifications are no suspects
 
-    (finding,) = lost_messages.check(site.settings)
-    assert finding.severity.name == "WARNING"
+    def warnings():
+        return [e for e in lost_messages.check(site.settings) if e.severity.name == "WARNING"]
+
+    # RabbitMQ's statistics may still count what the stopped worker had.
+    (finding,) = eventually(warnings, "the doctor's warning")
     assert plain.id in finding.message and run.leaf in finding.message
     assert site.losses.recover("--yes") == dict.fromkeys((plain.id, run.leaf), "possibly_lost")
     assert plain.status(plain.id)["state"] == "queued"

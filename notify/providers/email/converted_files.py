@@ -20,7 +20,7 @@ from notify.mail.parts import bytes_of, file_name, parameter
 # quotes, the former may have spaces and parentheses, as the file name from which it was made.
 _REFERENCE: Final = re.compile(
     r"""cid:(?P<id>(?<="cid:)[^"<>\r\n]{1,250}+(?=")|(?<='cid:)[^'<>\r\n]{1,250}+(?=')"""
-    r"""|(?:(?!&quot;|&#0?39;)[^\s"'<>)])++)"""
+    r"""|(?:(?!&quot;|&#0?39;)[^\s"'<>)]){1,998})"""
     r"""|(?P<before>(?:\b(?:src|background)=|url\(|<link\s[^<>]{0,200}?href=)["']?+)"""
     r"""(?!(?:&quot;|&#0?39;)?cid:)(?P<url>[^\s"'<>)]+)""",
     re.IGNORECASE,

@@ -13,7 +13,7 @@ from notify.recipients.addressees import mailboxes_in
 
 _WITH_FILE_NAMES: Final = ("content-type", "content-disposition")
 _NAME_PARAMETER: Final = re.compile(
-    r""";\s*+(?:file)?name[*0-9]*+\s*+=\s*+(?:"(?:[^"\\]|\\.)*+")?[^;]*+""", re.IGNORECASE
+    r""";\s*+(?:file)?name[*0-9]*+\s*+=\s*+(?:"(?:[^"\\]|\\.)*")?[^;]*+""", re.IGNORECASE
 )
 
 

@@ -21,9 +21,10 @@ __all__ = ["AuthResult", "SubmissionProtocol", "unstuffed"]
 logging.getLogger("mail.log").disabled = True
 
 _END: Final = b"\r\n.\r\n"
-_DOTTED: Final = r"[\w+-]++(?:\.[\w+-]++)*+"
+# No group is possessive: before Python 3.11.5, such a group keeps a part of a failed repetition.
+_DOTTED: Final = r"[\w+-]++(?:\.[\w+-]++)*"
 _PLAIN_PATH: Final = re.compile(rf"<({_DOTTED}@{_DOTTED})> *+(\w.*)?", re.ASCII)
-_NAMED_PATH: Final = re.compile(r'\A<(?:"[^"]*+"|[^<>"@,])*+(<[^<>]*+>) *+>')
+_NAMED_PATH: Final = re.compile(r'\A<(?:"[^"]*+"|[^<>"@,])*(<[^<>]*+>) *+>')
 _FINAL_DOT: Final = re.compile(r"\A(<[^<>]+)\.>")
 # A server that offers AUTH must accept the first (RFC 4954). The others ask for delivery reports
 # (RFC 3461), and some clients send them although the server has not offered DSN.

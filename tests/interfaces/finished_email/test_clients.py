@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import smtplib
 import subprocess
 import tempfile
@@ -90,7 +89,7 @@ def test_cron_reaches_an_alias_through_msmtp(site, tmp_path):
     assert arrived.get_content().splitlines() == [".", "Failed"]
 
 
-@pytest.mark.skipif(not shutil.which("pwsh"), reason="needs ops/test --frameworks")
+@pytest.mark.skipif(not os.environ.get("NOTIFY_FRAMEWORKS"), reason="needs ops/test --frameworks")
 def test_powershell_logs_in_with_the_client_of_dotnet(site):
     ada = address()
     values = {"SMTP_KEY": site.keys["shop"], "SMTP_PORT": str(site.ports["smtp"]), "SMTP_TO": ada}

@@ -10,6 +10,7 @@ from typing import Any
 
 import idna
 import pytest
+import webencodings
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -135,7 +136,8 @@ def test_hostile_mails_on_every_python(version: str, tmp_path: Path) -> None:
     found = sorted(Path.home().glob(f".pyenv/versions/{version}.*/bin/python"))
     if not found:
         pytest.skip(f"Python {version} is not here")
-    (tmp_path / "idna").symlink_to(Path(idna.__file__).parent)
+    for library in (idna, webencodings):
+        (tmp_path / library.__name__).symlink_to(Path(library.__file__).parent)
     program = Path(__file__).with_name("every_python.py")
     done = subprocess.run(
         [found[-1], "-W", "error", program, ROOT, tmp_path],

@@ -420,7 +420,9 @@ def the_last_receipts_come(stage: Stage) -> None:
 
         def counted() -> bool:
             publisher.publish(RECEIPTS, encode_receipt(receipt))
-            deliveries = 'increase(notify_receipts_total{state="delivered"}[1m]) > 0'
+            deliveries = (
+                'increase(notify_receipts_total{provider="hooks",state="delivered"}[1m]) > 0'
+            )
             return bool(stage.witness.query(deliveries))
 
         eventually(counted, "receipts in Prometheus", 60)

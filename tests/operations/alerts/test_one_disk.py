@@ -4,6 +4,7 @@ ops/test --brokers 3.10,4.3 tests/operations/alerts/test_one_disk.py -m drill
 """
 
 import os
+import re
 from contextlib import ExitStack, closing
 from urllib.parse import urlsplit
 
@@ -31,6 +32,7 @@ pytestmark = [
 # RabbitMQ 3.10 runs on without its queues, at least for a while. 4.3 refuses all logins.
 PAGES = [{"NotifyBrokerDown/queues"}, {"NotifyBrokerDown"}]
 LOOKED = "notify_exporter_last_look_timestamp_seconds"
+WORK_CONSUMERS = r'notify_queue_consumers{.*role="work"'
 MINUTES = 10
 
 
@@ -95,7 +97,11 @@ def test_a_full_disk_pages_once_and_a_restart_of_rabbitmq_ends_it(site, tmp_path
     @once_steady
     def observe_health():
         assert site.findings() == []
-        return observe(site.ports, MINUTES)
+        phase = observe(site.ports, MINUTES)
+        # The exporter may have looked before the last worker began to consume.
+        consumers = [v for k, v in phase.after.items() if re.match(WORK_CONSUMERS, k)]
+        assert consumers and all(consumers)
+        return phase
 
     def status(id):
         return deployment.cli("status", id).stdout

@@ -23,7 +23,7 @@ from notify.errors import InvalidNotification
 from notify.intake.finished_limits import check_envelope, check_site_limits
 from notify.intake.permissions import checked_recipient, is_providers_own
 from notify.intake.request import SendRequest
-from notify.mail.headers import readable
+from notify.mail.headers import is_plain, readable
 from notify.mail.parts import header_reader
 from notify.mail.short_lines import with_short_lines
 from notify.recipients import canonical
@@ -85,7 +85,9 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
         submission = _hash(own_id)
         same = _rebuilt_hash(_value(headers, "Subject", header_for_hashes), message)
     elif mime.first_value(headers, "message-id") and mime.first_value(headers, "date"):
-        submission = same = _hash(_author(headers, header_for_hashes) or "", message)
+        reads_alike = is_plain(mime.first_value(headers, "from"))
+        hashed = author if reads_alike else _author(headers, header_for_hashes)
+        submission = same = _hash(hashed or "", message)
     else:  # Equal bytes prove nothing: a script reports "backup failed" in them every night.
         submission = same = new_id()
     labels = {CATEGORY_LABEL: category, **email.labels} if category else {**email.labels}

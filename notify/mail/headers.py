@@ -23,6 +23,8 @@ def readable(value: str, charset: str = "") -> str:
 
     ``charset`` is for bytes that are neither encoded nor UTF-8.
     """
+    if is_plain(value):
+        return value.strip()
     pieces = _pieces(value.replace("\r\n", ""))
     # Programs split a character between two words, so neighbors in one charset are read together.
     texts = []
@@ -30,6 +32,11 @@ def readable(value: str, charset: str = "") -> str:
         content = b"".join(each for _, each in group)
         texts.append(decode(content, label) if label else decode_unlabelled(content, charset))
     return one_line("".join(texts))
+
+
+def is_plain(value: str) -> bool:
+    """Whether a header's value needs no decoding, and is one line."""
+    return value.isascii() and value.isprintable() and "=?" not in value
 
 
 def one_line(text: str) -> str:

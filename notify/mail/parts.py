@@ -5,7 +5,6 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from email.message import Message
-from functools import cache
 from typing import Any, Final
 
 from notify.core import mime
@@ -60,13 +59,18 @@ def _unflowed(text: str, *, deletes_space: bool) -> str:
 
 def header_reader(message: str) -> Callable[[str], str]:
     """Returns ``readable`` for a message. Clients read raw headers in its first text's charset."""
+    charset: str | None = None
 
-    @cache
-    def charset() -> str:
-        texts = (each for each in mime.parts(message) if each.media_type.startswith("text/"))
-        return next((parameter(each, "charset") for each in texts), "")
+    def read(value: str) -> str:
+        nonlocal charset
+        if value.isascii():
+            return readable(value)
+        if charset is None:
+            texts = (each for each in mime.parts(message) if each.media_type.startswith("text/"))
+            charset = next((parameter(each, "charset") for each in texts), "")
+        return readable(value, charset)
 
-    return lambda value: readable(value, "" if value.isascii() else charset())
+    return read
 
 
 def file_name(part: mime.MimePart) -> str:

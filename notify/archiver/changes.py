@@ -35,8 +35,6 @@ log = logging.getLogger(__name__)
 
 # Changes gather for so many seconds after a commit.
 _GATHERING: Final = 0.1
-# SQLite has no queue of writers: the others must find the lock free now and then.
-_BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
 _RETRY_PAUSE: Final = 0.05
 _COPY_RECENT_EVERY: Final = 10.0
 _COPY_ALL_EVERY: Final = 86400.0
@@ -96,7 +94,7 @@ class ChangeKeeper:
     def catch_up(self) -> None:
         """Returns when the archive has every earlier change, and Redis lacks nothing."""
         while self.step():
-            time.sleep(_BACKLOG_PAUSE[self._archive.dialect])
+            time.sleep(self._archive.write_pause)
 
     def has_work(self, page: LogPage, archived: Mapping[str, int]) -> bool:
         """Whether Redis has changes, or disagrees with these rows of the archive's ``meta``."""
@@ -218,7 +216,7 @@ def change_jobs(
         return keeper.step()
 
     def job(step: Callable[[], bool], has_work: Callable[[Poll], bool]) -> Job:
-        pause = _BACKLOG_PAUSE[archive.dialect]
+        pause = archive.write_pause
         return poller.job(lambda: step() and not poller.stop.wait(pause), has_work, _GATHERING)
 
     return {

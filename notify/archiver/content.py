@@ -6,9 +6,9 @@ import time
 from collections.abc import Sequence
 from typing import Any, Final
 
-from notify.archive.changes import last_change
 from notify.archive.content import PAGE, ContentHead
 from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
+from notify.archiver.erasure_check import require_all_erasures
 from notify.broker.topology import CONTENT
 from notify.core.clock import site_now
 from notify.core.kept_content import KeptCopy, decode_kept
@@ -24,12 +24,8 @@ log = logging.getLogger(__name__)
 
 _SWEEP_SECONDS: Final = 30.0
 _UNUSED_SECONDS: Final = 3600.0
-# SQLite has no queue of writers: the others must find the lock free now and then.
-_PAGE_PAUSE: Final = 0.1
 # Allows for the difference between clocks, and for a record that is being committed.
 _RECORD_MICROS: Final = 60_000_000
-# Redis learns of each archived change a moment after its commit.
-_CATCH_UP_PAUSES: Final = (0.05, 0.2, 0.75, 0.0)
 # Each message has many copies, and up to a few megabytes.
 _OPTIONS: Final = ArchiverOptions(batch_size=8, batch_wait=0.05)
 
@@ -50,9 +46,10 @@ _QUEUE: Final = ArchiverQueue(
 def content_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) -> dict[str, Job]:
     """Returns the job that deletes content and, if the site keeps any, the job that stores it."""
     settings, archive = stores.settings, ContentArchive(stores, metrics)
+    pause = stores.database.write_pause
     jobs = {
         "expiry of content": repeating(
-            lambda: archive.sweep() and not stop.wait(_PAGE_PAUSE), _SWEEP_SECONDS, stop
+            lambda: archive.sweep() and not stop.wait(pause), _SWEEP_SECONDS, stop
         )
     }
     if settings.keeps_content:
@@ -132,18 +129,7 @@ class ContentArchive:
         if not copies:
             return []
         try:
-            self._wait_for_redis()
+            require_all_erasures(self._stores)
             return are_erased(copies, self._stores)
         except LedgerUnavailable as error:
             raise StoreUnavailable(f"erasures cannot be checked: {error}") from error
-
-    def _wait_for_redis(self) -> None:
-        """Raises ``LedgerUnavailable`` while Redis may lack an erasure that the archive has."""
-        with self._stores.database.reading() as connection:
-            archived = last_change(connection)
-        for pause in _CATCH_UP_PAUSES:
-            state = self._stores.ledger.restore.state()
-            if not state.waiting and state.position >= archived:
-                return
-            time.sleep(pause)
-        raise LedgerUnavailable("Redis is behind the archive, and is not restored yet")

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from datetime import datetime
 
 from notify.archive import PrivacyStore
-from notify.archive.changes import last_change
 from notify.archive.erasing import LetterHead
+from notify.archiver.erasure_check import redis_has_all_erasures
 from notify.archiver.poller import Poll
 from notify.core.deadletter import DeadLetter
 from notify.core.kinds import Kind
@@ -28,7 +28,10 @@ def has_unchecked_letters(poll: Poll) -> bool:
 
 
 class LateLetters:
-    """Several may run at once. Without a position in Redis, it checks the whole archive."""
+    """Checks each new dead letter against the erasures, and erases those that one covers.
+
+    Several may run at once. If Redis has lost the last checked letter's number, all are checked.
+    """
 
     def __init__(self, stores: Stores) -> None:
         self._stores = stores
@@ -38,7 +41,7 @@ class LateLetters:
         """Checks a page of letters, and returns whether it had any. Raises ``Unavailable``."""
         stores = self._stores
         heads = self._archive.heads(stores.erasures.checked())
-        if not heads or self._redis_is_behind():
+        if not heads or not redis_has_all_erasures(stores):
             return False
         marks = stores.erasures.times({key for each in heads for key in each.keys})
         people = stores.people.get_many({each.person for each in heads if each.person})
@@ -61,12 +64,6 @@ class LateLetters:
                 k for k, each in people.items() if each.erased_since(row.letter.created_at)
             ]:
                 self._archive.erase_copies_in_letter(keys, head.seq, None)
-
-    def _redis_is_behind(self) -> bool:
-        """Whether Redis may have lost an erasure."""
-        with self._archive.reading() as connection:
-            archived = last_change(connection)
-        return self._stores.ledger.restore.state().position < archived
 
     def _check(
         self,

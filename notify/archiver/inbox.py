@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from notify.archiver.archiver import Archiver, ArchiverQueue
+from notify.archiver.erasure_check import require_all_erasures
 from notify.archiver.withdrawals import Withdrawals, are_withdrawn
 from notify.broker.topology import INBOX, archiver_queues
 from notify.core.inbox import NewItem, decode_item
@@ -18,8 +19,6 @@ from notify.telemetry.metrics import ArchiverMetrics
 log = logging.getLogger(__name__)
 
 _WITHDRAWAL_SECONDS: Final = 1.0
-# SQLite has no queue of writers: the others must find the lock free now and then.
-_PAGE_PAUSE: Final = 0.1
 
 
 def _read_item(method: Any, properties: Any, body: bytes) -> NewItem | None:
@@ -39,9 +38,10 @@ _QUEUE: Final = ArchiverQueue(
 def inbox_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) -> dict[str, Job]:
     """Returns the jobs for withdrawals and, if the site has it, for the inbox's queue."""
     settings, withdrawals = stores.settings, Withdrawals(stores)
+    pause = stores.database.write_pause
     jobs = {
         "withdrawals": repeating(
-            lambda: withdrawals.step() and not stop.wait(_PAGE_PAUSE), _WITHDRAWAL_SECONDS, stop
+            lambda: withdrawals.step() and not stop.wait(pause), _WITHDRAWAL_SECONDS, stop
         )
     }
     if INBOX not in archiver_queues(settings.queues()):
@@ -63,7 +63,6 @@ class InboxArchive:
         self._people = stores.people
         self._deletions = stores.inbox_deletions
         self._changes = stores.inbox_changes
-        self._restore = stores.ledger.restore
         self._metrics = metrics
 
     def create(self) -> None:
@@ -96,9 +95,10 @@ class InboxArchive:
 
     def _to_drop(self, items: Sequence[NewItem]) -> dict[int, str]:
         """Returns "erased" or "deleted" by the index of each item that must not be stored."""
+        if not items:
+            return {}
         try:
-            if items and self._restore.state().waiting:
-                raise LedgerUnavailable("Redis has lost people, and is not restored yet")
+            require_all_erasures(self._stores)
             people = self._people.get_many({each.person_key for each in items})
             deleted = self._deletions.cover(
                 [(each.person_key, each.item.id, each.created_at) for each in items]

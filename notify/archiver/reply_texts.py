@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
+from notify.archiver.erasure_check import require_all_erasures
 from notify.archiver.mover import move_waiting
 from notify.archiver.replies import answered_sms
 from notify.broker import Outgoing
@@ -92,6 +93,7 @@ class ReplyRelay:
         stores = self._stores
         # If the latest SMS's record still waited in Redis, a reply would count for an earlier SMS.
         move_waiting(stores.stream, stores.database)
+        require_all_erasures(stores)
         erased = stores.erasures.times({each.sender_key for each in replies})
         outgoing = [
             self._callback(each)

@@ -16,6 +16,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from notify.archive.actions import mask_stored_names
+from notify.archive.database import Database
 from notify.archive.fact_purge import purge_facts
 from notify.archive.history import purge_audit_log, purge_batches
 from notify.archive.inbox import InboxStore
@@ -39,8 +40,6 @@ _ROUND: Final = 30.0
 # includes its wait for other writers. So it is back in time to have every other turn.
 _PAUSE_SHARE: Final = 0.25
 _LONGEST_PAUSE: Final = 0.25
-# SQLite has no queue of writers: the others try for the lock ten times a second.
-_SHORTEST_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
 
 
 def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
@@ -100,7 +99,7 @@ def purge(
 
 
 def pausing(
-    dialect: str, stop: threading.Event, on_alive: Callable[[], None] = lambda: None
+    archive: Database, stop: threading.Event, on_alive: Callable[[], None] = lambda: None
 ) -> Callable[[], bool]:
     """Returns the ``stop`` function for one purge, which also makes its pauses."""
     resumed = time.monotonic()
@@ -109,7 +108,7 @@ def pausing(
         nonlocal resumed
         on_alive()
         seconds = min((time.monotonic() - resumed) * _PAUSE_SHARE, _LONGEST_PAUSE)
-        stopped = stop.wait(max(seconds, _SHORTEST_PAUSE[dialect]))
+        stopped = stop.wait(max(seconds, archive.write_pause))
         resumed = time.monotonic()
         return stopped
 
@@ -137,7 +136,7 @@ def purging(
                 continue
             due = time.monotonic() + _INTERVAL
             try:
-                now, pause = datetime.now(UTC), pausing(store.dialect, stop, on_alive)
+                now, pause = datetime.now(UTC), pausing(store, stop, on_alive)
                 on_purged(purge(store, settings, now, pause, keep_inbox))
             except NotifyError as error:
                 log.warning("not purged", extra=event(problem=str(error)))

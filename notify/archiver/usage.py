@@ -18,8 +18,6 @@ from notify.telemetry.jobs import Job
 # Changes gather for so many seconds, so that steady traffic pays for few commits.
 _INTERVAL: Final = 10.0
 _GAP_INTERVAL: Final = 60.0
-# SQLite has no queue of writers: the others try for the lock ten times a second.
-_BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
 
 
 class UsageCounter:
@@ -45,7 +43,7 @@ class UsageCounter:
         return count_usage(stores.database, names, meta[LAST_RECORD])
 
     def job(self, poller: Poller) -> Job:
-        pause = _BACKLOG_PAUSE[self._stores.database.dialect]
+        pause = self._stores.database.write_pause
         return poller.job(
             lambda: self.step() and not poller.stop.wait(pause),
             lambda poll: has_uncounted(poll.archive.meta),

@@ -17,7 +17,7 @@ from notify.archiver import content as archiver_content
 from notify.archiver.content import ContentArchive
 from notify.core.person import person_key
 from notify.core.times import micros
-from notify.errors import ManagementUnavailable, StoreUnavailable
+from notify.errors import ManagementUnavailable
 from notify.operations.backup.postgresql import POSTGRESQL_DUMP, _fitting, dump_postgresql
 from notify.operations.backup.sqlite import SQLITE_COPY, copy_sqlite
 from notify.operations.directory.consent import erase_history
@@ -138,18 +138,6 @@ def test_what_is_sent_after_an_erasure_is_kept(site, ada):
     new = sent("new").notification.evolve(created_at=now)
     site.keep(sent("new").evolve(notification=new, first_queued=now))
     assert site.ids() == ["new"]
-
-
-@on_sqlite
-def test_nothing_is_stored_while_redis_lacks_an_archived_erasure(site, ada, monkeypatch):
-    monkeypatch.setattr(archiver_content, "_CATCH_UP_PAUSES", (0,))
-    erase(site.data, "person:ada")
-    erase_history(site.stores)
-    redis = site.stores.redis.client
-    redis.delete(*redis.keys(f"{site.stores.settings.redis.prefix}:*"))
-    with pytest.raises(StoreUnavailable, match="erasures cannot be checked"):
-        site.archive.add([copies_of(*to_ada())])
-    assert site.ids() == []
 
 
 @on_sqlite

@@ -11,6 +11,7 @@ import pytest
 
 from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archive.actions import list_actions, note_action
+from notify.archive.database import Database
 from notify.archiver import retention
 from notify.archiver.mover import LARGEST_BATCH
 from notify.batches.batch import PAUSED, PUBLISHED, Batch
@@ -93,12 +94,12 @@ def test_the_background_thread_purges_and_reports(
 
 
 @pytest.mark.parametrize(
-    ("dialect", "pauses"), [("postgresql", [0.01, 0.25]), ("sqlite", [0.1, 0.25])]
+    ("url", "pauses"), [("postgresql://nowhere/x", [0.01, 0.25]), ("sqlite://", [0.1, 0.25])]
 )
-def test_pauses_follow_the_work_and_let_sqlites_other_writers_in(dialect, pauses) -> None:
+def test_pauses_follow_the_work_and_let_sqlites_other_writers_in(url, pauses) -> None:
     stop = Mock()
     with patch.object(retention, "time", Mock(monotonic=Mock(side_effect=[0, 0.04, 1, 9, 10]))):
-        pause = retention.pausing(dialect, stop)
+        pause = retention.pausing(Database(url), stop)
         pause(), pause()
     assert [each.args[0] for each in stop.wait.mock_calls] == pauses
 

@@ -126,7 +126,7 @@ class Archiving:
 
     def _purge(self) -> int:
         """With the archiver's pauses."""
-        pause = pausing(self._archive.dialect, threading.Event())
+        pause = pausing(self._archive, threading.Event())
         return self._archive.purge(datetime.now(UTC) - _KEPT, pause)
 
     def _measure(self, work: Callable[[], int]) -> Run:

@@ -74,12 +74,18 @@ def _note_in_archive(
     directory: Path | None, entry: tuple[str, str, str, str], at: datetime
 ) -> None:
     # ``notify send`` would otherwise load the database's libraries.
+    from notify.archive import migrations
     from notify.archive.actions import note_action
     from notify.archive.database import Database
 
     url = load_settings(directory).archive.url
-    if _may_write(url):
-        with closing(Database(url)) as archive:
+    if not _may_write(url):
+        return
+    with closing(Database(url)) as archive:
+        with archive.reading() as connection:
+            # Like a missing file, an empty database is left for the first process to set up.
+            has_tables = migrations.version(connection) is not None
+        if has_tables:
             note_action(archive, *entry, at=at)
 
 

@@ -3,7 +3,7 @@
 import json
 import syslog
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import pytest
 
@@ -79,4 +79,19 @@ def test_a_command_works_while_the_archive_is_down(offline, logged, monkeypatch)
     monkeypatch.setenv("NOTIFY_ARCHIVE_URL", "postgresql://127.0.0.1:1/notify")
     ran = offline("api-key", "create", "shop", "--scope", "send")
     assert (ran.code, "recorded in the system log only" in ran.err) == (0, True)
+    assert [each["command"] for each in logged] == ["notify api-key create shop --scope send"]
+
+
+@pytest.mark.parametrize("kind", ["sqlite", pytest.param("postgresql", marks=pytest.mark.postgres)])
+def test_a_command_before_the_archive_is_set_up_gives_no_warning(
+    offline, logged, monkeypatch, request, tmp_path, kind
+):
+    with ExitStack() as stack:
+        if kind == "sqlite":
+            (tmp_path / "archive.sqlite3").touch()
+        else:
+            url = stack.enter_context(request.getfixturevalue("postgres").database(empty=True))
+            monkeypatch.setenv("NOTIFY_ARCHIVE_URL", url)
+        ran = offline("api-key", "create", "shop", "--scope", "send")
+    assert (ran.code, "warning" in ran.err.lower(), "archive" in ran.err) == (0, False, False)
     assert [each["command"] for each in logged] == ["notify api-key create shop --scope send"]

@@ -30,7 +30,7 @@ PLACEHOLDERS = frozenset(
     {"id", "recipient", "digits", "subject", "body", "html", "text", "message", "data"}
     | {"priority", "encoding", "timestamp", "timestamp_ms", "validity", "validity_ms"}
     | {"validity_minutes", "validity_text", "valid_until", "generation"}
-    | {"incident.key", "incident.action"}
+    | {"incident.key", "incident.action", "data_object"}
 )
 # Placeholders that only the channel push fills.
 PUSH_PLACEHOLDERS = frozenset(
@@ -459,6 +459,8 @@ class ResponseSpec(Strict):
     """The header with that id, if the body lacks it."""
     parts: Paths = ()
     """The JSON path of the number of parts of a long SMS, if each part gets its own receipt."""
+    segments: Paths = ()
+    """The JSON path of the number of segments that the provider bills for an SMS."""
     per_part: str | None = Field(default=None, min_length=1)
     """The JSON path of a list with a code for each part of a long SMS. The paths code and message
     name its first item, and are read for every item."""
@@ -469,7 +471,8 @@ class ResponseSpec(Strict):
     message: Paths = ()
     """The JSON path of the provider's error message."""
     details: Paths = ()
-    """The JSON paths of further texts, all of which a rule's contains also searches."""
+    """The JSON paths of further texts, all of which a rule's contains also searches. The path "."
+    is the whole body, even if it is not JSON."""
     left_out: str | None = Field(default=None, min_length=1)
     """For email: the words after which the message of a success lists refused addresses."""
     moved: dict[Named, str] = Field(default_factory=dict)
@@ -483,7 +486,7 @@ class ResponseSpec(Strict):
     """For push: the JSON path of the time since which a token is invalid, in milliseconds since
     1970. A device that was registered later is not suppressed."""
     retry_after_header: HeaderName | None = None
-    """The only header to trust for that delay."""
+    """The header to trust for that delay, instead of Retry-After."""
     retry_after_first: bool = False
     """Whether the delay in the body overrides the header's."""
     success: tuple[Scalar, ...] | None = Field(default=None, min_length=1)

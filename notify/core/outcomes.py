@@ -128,7 +128,7 @@ class Accepted:
 
     ``parts`` is the number of parts of an SMS, if the provider reports on each of them.
     ``left_out`` has the copies of an email that the provider did not accept. ``losses`` says what a
-    finished email has lost in its conversion.
+    finished email has lost in its conversion. ``segments`` is what the provider bills for an SMS.
     """
 
     provider: str
@@ -137,6 +137,7 @@ class Accepted:
     parts: int | None = None
     left_out: tuple[LeftOut, ...] = ()
     losses: tuple[str, ...] = ()
+    segments: int | None = None
 
 
 Receipt = Accepted

@@ -253,7 +253,13 @@ class HttpProvider:
             code, id = str(response.status), parsed.id
             if self._sandbox and not is_loopback(urlsplit(request.url).hostname or ""):
                 id = f"{DIVERTED}{id or notification.id}"
-            outcome = Accepted(provider=self.name, provider_id=id, code=code, parts=parsed.parts)
+            outcome = Accepted(
+                provider=self.name,
+                provider_id=id,
+                code=code,
+                parts=parsed.parts,
+                segments=parsed.segments,
+            )
             if email is not None and self._composer.emails is not None:
                 outcome = self._composer.emails.outcome(email, outcome, parsed.message)
         else:

@@ -40,6 +40,7 @@ PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")
 _NUMBER: Final = re.compile(r"-?[0-9]{1,32}")
 _PARTS: Final = re.compile(r"[1-9][0-9]{0,2}")
 _MAX_PARTS: Final = 255
+_WHOLE_BODY: Final = "."
 _WHOLE_NUMBER: Final = re.compile(r"(-?[0-9]+)\.0+")
 # The longest code that is stored with a failure. Tencent's have up to 71 characters.
 MAX_CODE_LENGTH: Final = 96
@@ -107,9 +108,12 @@ class ParsedBody:
     id: str = ""
     wait: str = ""
     parts: int | None = None
+    segments: int | None = None
     gone_since_ms: int | None = None
     accepted: tuple[bool, ...] = ()
     """For each part of a long SMS, whether its code is a success."""
+    is_readable: bool = True
+    """False if the body is not in the profile's format, like the error page of a proxy."""
 
 
 def classify(
@@ -128,7 +132,8 @@ def classify(
     ``to_recipient`` means that the response came from the recipient's own URL.
     """
     if answers.retry_after_header is not None:
-        requested = response.headers.get(answers.retry_after_header.lower(), "")
+        standard = "" if parsed.is_readable else response.headers.get("retry-after", "")
+        requested = response.headers.get(answers.retry_after_header.lower(), standard)
         response = replace(response, headers={**response.headers, "retry-after": requested})
     if answers.retry_after_first and _overrides_header(parsed.wait, response, now):
         response = replace(response, headers={**response.headers, "retry-after": parsed.wait})
@@ -291,6 +296,8 @@ def _normalise_code(value: int | float | str) -> str:
 def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
     """Reads the fields that the profile names. An incomplete body has no fields."""
     parsed = _read_fields(response, answers)
+    if _WHOLE_BODY in answers.details:
+        parsed = replace(parsed, details=(*parsed.details, response.body.decode(errors="replace")))
     if answers.id_header and not parsed.id:
         id = response.headers.get(answers.id_header.lower(), "")
         parsed = replace(parsed, id=id if PROVIDER_ID.fullmatch(id) else "")
@@ -303,7 +310,7 @@ def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
 
 def _read_fields(response: Response, answers: ResponseSpec) -> ParsedBody:
     if not response.whole:
-        return ParsedBody()
+        return ParsedBody(is_readable=False)
     if answers.format == "text":
         text = response.body.decode(errors="replace").strip()
         if len(text) > 2 and text[0] == text[-1] == '"':
@@ -312,7 +319,7 @@ def _read_fields(response: Response, answers: ResponseSpec) -> ParsedBody:
     try:
         value = _read_xml(response.body) if answers.format == "xml" else read_json(response.body)
     except ValueError:
-        return ParsedBody()
+        return ParsedBody(is_readable=False)
     results = _read_results(value, answers)
     accepted = tuple(_is_success(code, answers) for code, _ in results) if results[1:] else ()
     code, message = results[0 if all(accepted) else accepted.index(False)]
@@ -339,6 +346,7 @@ def _read_fields(response: Response, answers: ResponseSpec) -> ParsedBody:
         id=id if PROVIDER_ID.fullmatch(id) else "",
         wait=str(wait) if isinstance(wait, str | int | float) else "",
         parts=read_parts(value, answers.parts),
+        segments=read_parts(value, answers.segments),
         gone_since_ms=gone_since if type(gone_since) is int and gone_since > 0 else None,
         accepted=accepted,
     )

@@ -3,7 +3,7 @@
 The intake, the router and the sender all measure with this module, which does not load libcurl.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from math import inf
 from typing import Any, Final
@@ -99,6 +99,9 @@ def _other_values(
         "timestamp": str(int(now)),
         "timestamp_ms": str(int(now * 1000)),
     }
+    if "data_object" in provider.placeholders:
+        data = notification.data
+        found["data_object"] = data if data is None or isinstance(data, Mapping) else {"data": data}
     if request.max_id_characters and len(notification.id) > request.max_id_characters:
         found["id"] = None
     if notification.expires_at is not None or request.always_validity:

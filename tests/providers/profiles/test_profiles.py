@@ -1,5 +1,6 @@
 """Every shipped profile against its contract: the request, a success, and each listed code."""
 
+import json
 import re
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
@@ -74,6 +75,17 @@ def test_a_success(name: str, case: dict[str, Any]) -> None:
         receipt = local.provider.send(local.notification, deadline=2)
     assert (receipt.provider, receipt.code) == (f"our-{name}", str(case["status"]))
     assert receipt.provider_id == case.get("id", "")
+    assert receipt.segments == case.get("segments")
+
+
+@pytest.mark.parametrize(
+    ("data", "details"),
+    [({"a": 1}, {"a": 1}), ([1, 2], {"data": [1, 2]}), ([], {"data": []}), (None, None)],
+)
+def test_pagerdutys_details_are_always_an_object(data, details) -> None:
+    composer, notification = composer_of("pagerduty")
+    request = json.loads(composer.compose(notification.evolve(data=data)).body)
+    assert request["payload"].get("custom_details") == details
 
 
 @pytest.mark.heavy

@@ -22,6 +22,7 @@
     ├── PublishError                  a publish that was not confirmed
     │   ├── Unroutable                no queue is bound for the routing key
     │   ├── QueueFull                 the queue refused the message (nack)
+    │   │   └── QueueDown             it has refused because it has stopped, not because it is full
     │   └── Unconfirmed               no answer in time: the message may or may not be queued
     ├── TopologyMismatch              the broker does not have what we need; lists the differences
     └── NotFound                      no such notification, dead letter or schedule
@@ -252,7 +253,14 @@ class Unroutable(PublishError):
 class QueueFull(PublishError):
     """The queue refused the message; nothing was queued. Slow down and try again.
 
-    RabbitMQ gives the same answer for a queue that is down, which ``notify doctor`` reports.
+    If the queue has stopped, the error is the subclass ``QueueDown``.
+    """
+
+
+class QueueDown(QueueFull):
+    """The queue is down; nothing was queued. Sending more slowly does not help.
+
+    A full disk or the loss of most nodes stops a queue. ``notify doctor`` names the remedy.
     """
 
 

@@ -2,7 +2,7 @@
 
 import re
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -180,6 +180,21 @@ class Management:
                 is_down=is_down(item),
             )
         return queues
+
+    def stopped(self, queues: Iterable[str]) -> set[str]:
+        """Returns those of these existing queues whose only process has stopped.
+
+        RabbitMQ 4 lists such a queue as running, with its last statistics. Each queue costs a
+        request. A cluster is not asked: it elects another leader, and would wait for a silent node.
+        """
+        stopped: set[str] = set()
+        for name in queues if len(self.ask("/nodes") or []) == 1 else ():
+            members = self.ask(f"/queues/quorum/{{vhost}}/{quote(name, safe='')}/status")
+            if members is None:  # RabbitMQ 3.10 lacks this route, but its listing is right.
+                break
+            if [each.get("Raft State") for each in members] == ["noproc"]:
+                stopped.add(name)
+        return stopped
 
     def differences(self, topology: Topology) -> list[str]:
         """Compares the broker with ``topology``, and returns one line for each difference."""

@@ -29,6 +29,7 @@ from tenacity import (
 )
 
 from notify.broker.connection import Connection, connect
+from notify.broker.refusals import Refusals
 from notify.broker.topology import work_queue
 from notify.config import BrokerSettings
 from notify.core.channels import CHANNELS
@@ -109,6 +110,7 @@ class Publisher:
         self._metrics = metrics
         # By process: sockets, locks and threads belong to the one that made them.
         self._processes: dict[int, _Connections] = {}
+        self._refusals = Refusals()
 
     def publish(self, exchange: str, message: Message, *, timeout: float | None = None) -> None:
         """Returns when RabbitMQ has confirmed the message. A greenlet parks until then.
@@ -120,10 +122,16 @@ class Publisher:
         deadline = time.monotonic() + (timeout or self._broker.confirm_timeout)
         try:
             self._publish(exchange, message, deadline)
+        except QueueFull as refusal:
+            self._count(exchange, message, refusal)
+            raise self._explain(exchange, message, deadline) from None
         except NotifyError as error:
             self._count(exchange, message, error)
             raise
         self._count(exchange, message, None)
+
+    def _explain(self, exchange: str, message: Message, deadline: float) -> QueueFull:
+        return self._refusals.explain(self._broker, exchange, message, deadline)
 
     def _count(self, exchange: str, message: Message, error: NotifyError | None) -> None:
         # The probes that a process sends to itself are not counted.
@@ -211,9 +219,8 @@ class Publisher:
         for the next confirm, after which all that are outstanding are ``Unconfirmed``. Time
         spent in ``items`` or in the caller does not count.
         """
-        pending = _Window(
-            self._acquire, self._avoid, window, timeout or self._broker.confirm_timeout
-        )
+        timeout = timeout or self._broker.confirm_timeout
+        pending = _Window(self._acquire, self._avoid, self._explain, window, timeout)
         done = False
         try:
             for item in items:
@@ -437,11 +444,13 @@ class _Window:
         self,
         acquire: Callable[[float], Connection],
         avoid: Callable[[str], None],
+        explain: Callable[[str, Message, float], QueueFull],
         size: int,
         timeout: float,
     ) -> None:
         self._acquire = acquire
         self._avoid = avoid
+        self._explain = explain
         self._size = size
         self._timeout = timeout
         self._connection: Connection | None = None
@@ -569,6 +578,7 @@ class _Window:
                     self._to_repeat.append(item)
                     continue
                 self._refused.discard(token)
+                error = self._explain(item.exchange, item.message, time.monotonic() + self._timeout)
             results.append(PublishResult(key=item.key, error=error))
         return results
 

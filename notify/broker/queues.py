@@ -154,14 +154,6 @@ class SharedDepths:
                 self._silent_until = time.monotonic() + _SILENCE
             return counts
 
-    def is_down(self, queue: str) -> bool:
-        """Whether a queue that has just refused a message is down, and not full.
-
-        RabbitMQ refuses alike in both cases. But a full queue has messages, or a consumer that has
-        taken them since, whereas it counts neither for one that is down.
-        """
-        return self.counts(queue) == QueueCounts(ready=0, consumers=0)
-
     def close(self) -> None:
         with self._lock:
             self._depth.close()

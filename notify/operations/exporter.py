@@ -21,7 +21,7 @@ from notify.errors import LedgerUnavailable, ManagementUnavailable
 from notify.ledger import Ledger, LedgerHealth
 from notify.ledger.health import PartitionHealth, ShardHealth
 from notify.operations.heartbeat import ChannelAndPriority, HeartbeatMonitor
-from notify.operations.queues import backlog, queue_reports
+from notify.operations.queues import backlog, down_queues, queue_reports
 from notify.stores import Stores
 from notify.stores.backups import BackupTime
 from notify.stores.exporter_polls import ExporterPolls
@@ -222,6 +222,7 @@ class Sampler:
             statuses = self._api.queues()
             queues = queue_reports(self._settings, statuses, ledger)
             alarms = self._api.node_alarms()
+            down = down_queues(self._api, self._settings, statuses)
         except ManagementUnavailable as error:
             self._log_change("RabbitMQ", error)
             metrics.broker_up.set(0)
@@ -246,7 +247,7 @@ class Sampler:
             metrics.messages.labels(*labels, "held_back").set(queue.held_back)
             metrics.consumers.labels(*labels).set(queue.consumers)
             metrics.missing.labels(*labels).set(not queue.exists)
-            metrics.down.labels(*labels).set(queue.exists and statuses[queue.name].is_down)
+            metrics.down.labels(*labels).set(queue.name in down)
             if redis_up and (queue.oldest_at_most is not None or not queue.ready):
                 metrics.oldest.labels(*labels).set(queue.oldest_at_most or 0.0)
         if redis_up:

@@ -65,6 +65,18 @@ def backlog(queues: list[QueueReport]) -> int:
     return sum(each.messages for each in queues if each.name not in topology.ARCHIVER_QUEUES)
 
 
+def down_queues(
+    api: Management, settings: Settings, statuses: Mapping[str, QueueStatus]
+) -> list[str]:
+    """Returns the queues that are down, so that none is taken for one that lacks a worker.
+
+    Raises ``ManagementUnavailable``.
+    """
+    consumed = {*topology.ARCHIVER_QUEUES, *(topology.work_queue(*e) for e in settings.queues())}
+    stopped = api.stopped(consumed & statuses.keys())
+    return [name for name, each in statuses.items() if each.is_down or name in stopped]
+
+
 def read_queues(stores: Stores) -> QueueOverview:
     """Looks at all queues. Without Redis it lacks ages and pauses, and has an alarm instead.
 
@@ -73,8 +85,8 @@ def read_queues(stores: Stores) -> QueueOverview:
     settings = stores.settings
     with closing(Management(settings.broker)) as api:
         statuses, alarms = api.queues(), api.alarms()
-    if down := [name for name, each in statuses.items() if each.is_down]:
-        alarms.append(f"{describe_down(down)}; {DOWN_REMEDY}")
+        if down := down_queues(api, settings, statuses):
+            alarms.append(f"{describe_down(down)}; {DOWN_REMEDY}")
     names = [queue.name for queue in provision.wanted(settings).queues if queue.name in statuses]
     broker, at = settings.broker, datetime.now(UTC)
     try:

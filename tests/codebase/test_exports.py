@@ -32,6 +32,7 @@ PUBLIC = [
     "People",
     "Person",
     "PublishError",
+    "QueueDown",
     "QueueFull",
     "Schedules",
     "Sent",

@@ -1,7 +1,7 @@
 """Checks of RabbitMQ. ``gather`` asks the server; the checks are pure functions of its answers."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -74,6 +74,8 @@ class RabbitFacts:
     """Why a worker has paused, by queue; None if Redis, which knows that, does not answer."""
     untrusted: Sequence[str] = ()
     """An error for each AMQP URL whose certificate is not accepted."""
+    stopped: Collection[str] = ()
+    """The queues that are down, although they are listed as running."""
 
 
 def gather(settings: Settings) -> RabbitFacts:
@@ -121,6 +123,7 @@ def gather(settings: Settings) -> RabbitFacts:
             longest_hold=_RESERVATION_SECONDS + longest_send + 2 * broker.confirm_timeout,
             skew=None if server_time is None else clock_skew(asked, server_time, answered),
             consumers=counts,
+            stopped=api.stopped(counts),
             paused=paused,
         )
 
@@ -209,7 +212,8 @@ def check_go_live(facts: RabbitFacts) -> Iterator[Finding]:
 
 
 def _check_running(facts: RabbitFacts) -> Finding:
-    if not (down := [queue["name"] for queue in facts.queues if is_down(queue)]):
+    down = [each["name"] for each in facts.queues if is_down(each) or each["name"] in facts.stopped]
+    if not down:
         return fine("rabbitmq-queues", "no queue is down")
     stopped = sorted(node["name"] for node in facts.nodes if not node.get("running"))
     remedy = f"start RabbitMQ on {', '.join(stopped)}" if stopped else DOWN_REMEDY

@@ -81,7 +81,7 @@ class Standstills:
         if statuses is not None and status is None:
             text = f"declare its queue {queue}, which is missing"
             return Advice(text, "notify queues declare", "queue-missing")
-        if status and status.is_down:
+        if status and (status.is_down or self._has_stopped(queue)):
             text = f"its queue {queue} is down: {DOWN_REMEDY}"
             return Advice(text, "notify doctor", "broker-down")
         if counts is None and status and status.consumers:
@@ -91,6 +91,12 @@ class Standstills:
             return Advice(text, "notify doctor", "worker-paused")
         text = f"no worker consumes its queue {queue}: start or restart the worker"
         return Advice(text, "notify doctor", "process-down")
+
+    def _has_stopped(self, queue: str) -> bool:
+        broker = self._stores.settings.broker
+        with suppress(ManagementUnavailable), closing(Management(broker)) as api:
+            return bool(api.stopped([queue]))
+        return False
 
     @cached_property
     def _statuses(self) -> dict[str, QueueStatus] | None:

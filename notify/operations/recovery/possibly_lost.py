@@ -122,9 +122,9 @@ def _empty_queues(stores: Stores) -> set[str]:
     delays = {delay_queue(p, seconds) for p in PRIORITIES for seconds in broker.retry_delays}
     with closing(Management(broker)) as api:
         statistics = api.queues()
-    # A queue that is down reports that it is empty.
-    if any(each.is_down for each in statistics.values()):
-        return set()
+        # A queue that is down reports that it is empty.
+        if any(each.is_down for each in statistics.values()) or api.stopped([*work, *delays, DEAD]):
+            return set()
     counts = count_queues(broker, [*work, *delays, DEAD])
     used = {name for name, each in counts.items() if each.ready}
     used |= {name for name, each in statistics.items() if each.unacknowledged or each.held_back}

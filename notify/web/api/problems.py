@@ -167,6 +167,7 @@ PROBLEM_TYPES: Final = {
     ),
 }
 _OUTAGES: Final = {
+    errors.QueueDown: "broker-unavailable",
     errors.QueueFull: "queue-full",
     errors.Unroutable: "not-declared",
     errors.Unconfirmed: "unconfirmed",

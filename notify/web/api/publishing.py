@@ -3,9 +3,8 @@
 from collections.abc import Container, Sequence
 
 from notify.broker.publisher import publish_outcome
-from notify.broker.topology import work_queue
 from notify.core.notification import Notification
-from notify.errors import BrokerUnavailable, NotifyError, QueueFull, Unconfirmed
+from notify.errors import BrokerUnavailable, NotifyError, Unconfirmed
 from notify.intake.fairness import QueueRoute, route_of, sender_name
 from notify.web.services import Services
 
@@ -18,21 +17,7 @@ def publish(
     if application and services.settings.api.fairness:
         wanted = [_sender(each, application, services) for each in notifications]
         moved = {notifications[position].id for position in services.fairness.to_move(wanted)}
-    errors, refusals = _publish(services, notifications, moved), dict[str, NotifyError]()
-    for position, (each, error) in enumerate(zip(notifications, errors, strict=True)):
-        if isinstance(error, QueueFull):
-            queue = work_queue(each.channel, "bulk" if each.id in moved else each.priority)
-            if queue not in refusals:
-                refusals[queue] = explain_refusal(services, queue, error)
-            errors[position] = refusals[queue]
-    return errors
-
-
-def explain_refusal(services: Services, queue: str, refusal: QueueFull) -> NotifyError:
-    """Returns an outage if the queue is down, because sending more slowly would not help."""
-    if services.stores.queue_depths.is_down(queue):
-        return BrokerUnavailable(f"RabbitMQ: the queue {queue} is down; run: notify doctor")
-    return refusal
+    return _publish(services, notifications, moved)
 
 
 def _sender(

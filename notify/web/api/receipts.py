@@ -24,7 +24,6 @@ from notify.broker.topology import RECEIPTS, REPLIES
 from notify.config import AnyProvider, Settings
 from notify.config.profiles import ReceiptSpec, ReplySpec
 from notify.config.receipts import ReceiptScope
-from notify.core.message import Message
 from notify.core.receipts import DeliveryReceipt, encode_receipt
 from notify.core.replies import Reply, ReplyText, encode_reply
 from notify.errors import (
@@ -33,7 +32,6 @@ from notify.errors import (
     InvalidInput,
     LedgerUnavailable,
     PublishError,
-    QueueFull,
     Unavailable,
 )
 from notify.providers.receipts.reading import (
@@ -50,7 +48,6 @@ from notify.telemetry.logs import recurring
 from notify.web.api.body_limits import RECEIPT_LIMITS
 from notify.web.api.json_outline import outline_of
 from notify.web.api.problems import ProblemError
-from notify.web.api.publishing import explain_refusal
 from notify.web.services import Services
 
 log = logging.getLogger(__name__)
@@ -205,13 +202,6 @@ def _publish(services: Services, exchange: str, requests: Iterable[Iterable[_Que
         for events in requests
         for each in events
     ]
-    try:
-        _publish_messages(services, exchange, messages)
-    except QueueFull as refusal:  # The exchange has the name of its queue.
-        raise explain_refusal(services, exchange, refusal) from None
-
-
-def _publish_messages(services: Services, exchange: str, messages: list[Message]) -> None:
     if len(messages) == 1:  # ``publish_many`` needs a connection to itself
         services.stores.publisher.publish(exchange, messages[0], timeout=_CONFIRM_TIMEOUT)
         return

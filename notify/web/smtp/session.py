@@ -38,6 +38,7 @@ _OUTAGES: Final = {
     errors.OldWorkersRunning: "451 4.3.5 A worker of an earlier release runs",
     errors.ConfigError: "451 4.3.5 The email channel is misconfigured; see notify config check",
     errors.Unroutable: "451 4.3.5 The queue does not exist; see notify queues declare",
+    errors.QueueDown: "451 4.3.0 The queue is down",
     errors.QueueFull: "451 4.3.1 The queue is full",
     errors.NotifyError: "451 4.3.0 RabbitMQ has not confirmed the message",
 }

@@ -32,5 +32,8 @@ class Broker:
         full = {"ready": 3, "unacknowledged": 2, "held_back": 1, "consumers": 0, "is_down": False}
         return {"notify.sms.urgent": SimpleNamespace(**full)}
 
+    def stopped(self, queues) -> set[str]:
+        return set()
+
     def node_alarms(self) -> dict[tuple[str, str], bool]:
         return {("rabbit@a", "disk"): True}

@@ -4,9 +4,9 @@ Every entry point reads a recipient with ``read_recipient``. ``Notification`` th
 syntax, with ``core.recipient_syntax``.
 """
 
+from notify.core.number_forms import all_forms, on_all_channels, other_forms
 from notify.recipients.identity import canonical, destination, hash_recipient
 from notify.recipients.masking import mask
-from notify.recipients.number_forms import all_forms, on_all_channels, other_forms
 from notify.recipients.phones import (
     Phone,
     country_of,

@@ -9,9 +9,9 @@ from functools import lru_cache
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
+from notify.core.number_forms import other_forms
 from notify.core.recipient_syntax import NUMBER_LIKE, phone_digits
 from notify.errors import InvalidNotification
-from notify.recipients.number_forms import other_forms
 
 if TYPE_CHECKING:
     from phonenumbers import PhoneNumber

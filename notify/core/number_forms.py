@@ -9,6 +9,7 @@ from typing import Final
 from notify.core.channels import PHONE_CHANNELS, has_phone_numbers
 
 # Each pattern has what precedes the optional digit, that digit, and what follows it.
+# ``directory.person_scripts`` has them in Lua.
 _OPTIONAL_DIGITS: Final = (
     # In Mexico and Argentina, ten digits identify a line of either type. Service numbers, such as
     # 800, have one form.
@@ -40,3 +41,8 @@ def on_all_channels(channel: str, recipient: str) -> list[tuple[str, str]]:
     """
     channels = dict.fromkeys((channel, *(PHONE_CHANNELS if has_phone_numbers(channel) else ())))
     return [(each, form) for each in channels for form in all_forms(channel, recipient)]
+
+
+def with_mexican_prefix(number: str) -> str:
+    """Returns a Mexican number in its form with the 1, and any other number as it is."""
+    return max(all_forms("sms", number), key=len) if number.startswith("+52") else number

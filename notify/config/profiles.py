@@ -555,7 +555,8 @@ class ReceiptSpec(Strict):
     states: dict[ReceiptState, tuple[Scalar, ...]] = Field(min_length=1)
     # Statuses, or values by their paths, of the events that are dropped.
     ignored: tuple[EventValues | Scalar, ...] = ()
-    # Statuses, or values by their paths, of the events that are clearly an unsubscribe from email.
+    # Statuses, or values by their paths, of the events that are clearly an unsubscribe from email,
+    # or a failure because of an opt-out of WhatsApp's marketing.
     unsubscribes: tuple[EventValues | Scalar, ...] = ()
     # Statuses, or values by their paths, of the failures that are an opt-out or a block, which no
     # second try may get around. Without this list, every "recipient_refused" counts as one.

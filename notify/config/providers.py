@@ -68,6 +68,7 @@ from notify.config.types import (
     is_loopback,
     read_signing_secret,
 )
+from notify.core.channels import has_phone_numbers
 from notify.core.devices import Device
 from notify.core.email_features import FEATURES, features_of
 from notify.core.endpoints import ENDPOINTS_PROVIDER, SIGNED, new_secret
@@ -308,6 +309,11 @@ class ProfileProvider(AnyProvider):
     replies_routed_to: tuple[str, ...] = ()
     """For SMS and WhatsApp: names in callbacks.toml. Each gets the replies to the messages that
     named it, and replies_callback gets only the others."""
+    only_own_replies: bool = False
+    """For SMS and WhatsApp: a reply to a number that no provider of the channel has is not passed
+    to a callback. An opt-out in it still applies."""
+    mexican_mobile_prefix: bool = False
+    """For SMS and WhatsApp: requests have a Mexican number as +521 and ten digits, not as +52."""
     click_tracking: bool = True
     """For an email API: false keeps the vendor from rewriting links. With true, the account's
     setting at the vendor applies."""
@@ -435,6 +441,16 @@ class ProfileProvider(AnyProvider):
             raise ValueError(f"replies_callback: the profile {self.profile.name} reads no replies")
         if not CALLBACK_NAME.fullmatch(self.replies_callback):
             raise ValueError(f"replies_callback: must be a name of {CALLBACK_NAME_RULE}")
+        return self
+
+    @model_validator(mode="after")
+    def _check_phone_settings(self) -> Self:
+        profile, replies = self.profile, self.profile.replies
+        if self.mexican_mobile_prefix and not any(map(has_phone_numbers, profile.channels)):
+            raise ValueError(f"mexican_mobile_prefix: is not used by the profile {profile.name}")
+        if self.only_own_replies and not (replies and (replies.receiver or replies.to)):
+            problem = f"the profile {profile.name} does not read to which number a reply went"
+            raise ValueError(f"only_own_replies: {problem}")
         return self
 
     def _check_aws_role(self) -> None:

@@ -22,7 +22,7 @@ from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.mail.content import content_of
 from notify.mail.parts import header_reader
-from notify.recipients import canonical
+from notify.recipients import all_forms, canonical
 from notify.recipients.addressees import ADDRESSEE_HEADERS, mailboxes_in
 
 _MAX_INPUT: Final = 2000
@@ -77,7 +77,7 @@ def private_to(notification: Notification, secrets: Iterable[str] = ()) -> Priva
         *notification.provider_variables.values(),
         *(each.name for each in notification.attachments),
     )
-    addresses = [notification.recipient]
+    addresses = [*all_forms(notification.channel, notification.recipient)]
     if notification.channel == "push":
         device = Device.parse(notification.recipient)
         addresses = [device.token, *device.keys.split(".")]

@@ -15,6 +15,7 @@ from notify.config.routing import candidates
 from notify.core.fitting import ELLIPSIS, largest_fitting, shortened
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
+from notify.core.number_forms import with_mexican_prefix
 from notify.core.segments import count
 from notify.errors import InvalidNotification
 from notify.providers.http.placeholders import Placeholders, as_text, encode_body, encode_json
@@ -89,10 +90,13 @@ def _other_values(
     """The placeholders that depend on the notification or the time, except for its texts."""
     profile, request = provider.profile, provider.profile.request
     priority: Any = notification.priority
+    recipient = notification.recipient
+    if provider.mexican_mobile_prefix:
+        recipient = with_mexican_prefix(recipient)
     found = {
         "id": notification.id,
-        "recipient": destination(notification.channel, notification.recipient),
-        "digits": notification.recipient.removeprefix("+"),
+        "recipient": destination(notification.channel, recipient),
+        "digits": recipient.removeprefix("+"),
         "html": notification.html,
         "data": notification.data,
         "priority": profile.priorities.get(priority, priority),

@@ -160,3 +160,21 @@ def test_an_oversized_text_is_refused_when_it_is_published(name, limit):
 def test_an_incomplete_entry_is_an_error_in_the_configuration(name, entry, problem):
     with pytest.raises(ValueError, match=problem):
         settings_of(name, contract(name), templates={"t": entry})
+
+
+@pytest.mark.parametrize("name", [META, TWILIO])
+@pytest.mark.parametrize(
+    ("setting", "number", "sent"),
+    [
+        (False, "+525512345678", "525512345678"),
+        (True, "+525512345678", "5215512345678"),
+        (True, "+5215512345678", "5215512345678"),
+        (True, "+528001234567", "528001234567"),
+        (True, "+541123456789", "541123456789"),
+    ],
+)
+def test_a_provider_can_add_mexicos_mobile_prefix(name, setting, number, sent):
+    composer = composer_of(name, mexican_mobile_prefix=setting)[0]
+    body = composer.compose(message(body="Hi").evolve(recipient=number)).body.decode()
+    to = json.loads(body)["to"] if name == META else dict(parse_qsl(body))["To"]
+    assert to.removeprefix("whatsapp:") == f"+{sent}"

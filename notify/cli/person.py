@@ -15,6 +15,7 @@ from notify.cli.context import (
     json_option,
     pass_context,
     print_json,
+    warn,
 )
 from notify.cli.person_files import export, import_
 from notify.cli.tables import print_table, show_fields
@@ -100,12 +101,19 @@ def set_(
 ) -> None:
     """Store a person, or change some of their fields.
 
-    Fields that are not given stay as they are.
+    Fields that are not given stay as they are. But if the WhatsApp number is the same as that for
+    SMS, another number for SMS removes it.
     """
     given = changed_fields(options, unset)
     if "properties" in given:
         given["properties"] = given_properties(given["properties"])
-    _show(_people(context).update(person_id, **dict.fromkeys(unset), **given), as_json=as_json)
+    changed = _people(context).update(person_id, **dict.fromkeys(unset), **given)
+    _show(changed, as_json=as_json)
+    if changed.whatsapp_removed:
+        warn(
+            "the WhatsApp number was removed, because it was the former number for SMS; set"
+            " --whatsapp when the person has opted in with the new one"
+        )
 
 
 @person.command("show")
@@ -201,7 +209,7 @@ def device(context: Context, person_id: str, address: str, remove: bool, as_json
 def _show(found: Person, *, as_json: bool, reveal: bool = False) -> None:
     facts = person_facts(found, reveal=reveal)
     if as_json:
-        print_json(facts)
+        print_json(facts | {"whatsapp_removed": found.whatsapp_removed})
         return
     fields = {name: facts[name] for name in ("id", "name", *PERSON_FIELDS)}
     fields |= {f"property.{name}": value for name, value in facts["properties"].items()}

@@ -13,7 +13,8 @@ What becomes of it
     ``kept_content``; ``second_tries``
 People and tenants
     ``person``, ``tenant``, ``properties``, ``preferences``, ``quiet_hours``; ``changes`` to them;
-    ``replies`` and their ``keywords``; ``suppression_causes``; ``endpoints``, ``endpoint_headers``
+    ``replies`` and their ``keywords``; ``suppression_causes``; ``number_forms``, ``one_phone``;
+    ``endpoints``, ``endpoint_headers``
 Workflows
     ``runs``, their ``history`` and ``results``; ``conditions``, ``broadcasts``, ``inbox``
 Time

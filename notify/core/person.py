@@ -90,6 +90,9 @@ class Person:
     erased_at: datetime | None = None
     stored: bool = False
     """Whether the id itself is stored. A preference that was set through a link stores no id."""
+    whatsapp_removed: bool = field(default=False, compare=False)
+    """Whether the change that returned the person has removed their WhatsApp number, because that
+    was also their former number for SMS."""
 
     @property
     def exists(self) -> bool:

@@ -6,7 +6,7 @@
 import json
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import islice
@@ -49,6 +49,9 @@ class PersonUpdate:
     ``tenant``, if that is set. ``register`` and ``unregister`` are addresses of devices.
     ``known_devices`` and ``known_preferences`` come from an export: they keep their times, and
     never replace something newer. ``action`` names the change in the history.
+
+    Another number for ``sms`` removes a ``whatsapp`` that was the same number, unless ``fields``
+    has that too.
     """
 
     key: str
@@ -67,10 +70,11 @@ class PersonUpdate:
 
 class Imported(NamedTuple):
     """How many changes have ``changed`` something, and how many were ``contradicting``: they asked
-    to end an opt-out that the recipient had made."""
+    to end an opt-out that the recipient had made. ``whatsapp_removed`` counts as in ``Person``."""
 
-    changed: int
-    contradicting: int
+    changed: int = 0
+    contradicting: int = 0
+    whatsapp_removed: int = 0
 
 
 class PersonStore:
@@ -160,7 +164,7 @@ class PersonStore:
         """
         changed, after = self._update_command(update, by), self._get_command(update.key, update.id)
         self._replication.confirm(self._prefix, changed, after)
-        return after.reply
+        return replace(after.reply, whatsapp_removed=bool(changed.reply[2]))
 
     def update_many(
         self, updates: Iterable[PersonUpdate], *, by: str, override_opt_outs: bool = False
@@ -169,18 +173,17 @@ class PersonStore:
         stays, unless it is overridden; the rest of that change is made."""
         return self._update_many(updates, by, "" if override_opt_outs else "keep")
 
-    def count_contradicting(self, updates: Iterable[PersonUpdate], *, by: str) -> int:
-        """Returns what ``update_many`` would count as ``contradicting``, and changes nothing."""
-        choosing = (each for each in updates if each.choices or each.known_preferences)
-        return self._update_many(choosing, by, "count").contradicting
+    def preview_many(self, updates: Iterable[PersonUpdate], *, by: str) -> Imported:
+        """Returns what ``update_many`` would count, except for ``changed``, and changes nothing."""
+        counted = (e for e in updates if e.choices or e.known_preferences or e.fields.get("sms"))
+        return self._update_many(counted, by, "count")
 
     def _update_many(self, updates: Iterable[PersonUpdate], by: str, opt_outs: str) -> Imported:
-        rest, changed, contradicting = iter(updates), 0, 0
+        rest, counts = iter(updates), Imported()
         while commands := [self._update_command(e, by, opt_outs) for e in islice(rest, _PAGE)]:
             self._replication.confirm(self._prefix, *commands)
-            changed += sum(command.reply[0] for command in commands)
-            contradicting += sum(command.reply[1] for command in commands)
-        return Imported(changed, contradicting)
+            counts = Imported(*map(sum, zip(counts, *(e.reply for e in commands), strict=True)))
+        return counts
 
     def set_preferences(
         self,

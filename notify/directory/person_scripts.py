@@ -21,6 +21,7 @@ the prefix, the person's hash and the author.
 from typing import Final
 
 from notify.core.changes import BY_RECIPIENT
+from notify.core.one_phone import WHATSAPP_IF_LEFT
 from notify.core.properties import MAX_PROPERTIES
 from notify.directory.addresses import INDEX_FUNCTIONS
 from notify.directory.changes import CHANGE_FUNCTIONS
@@ -61,13 +62,31 @@ local function replan_schedules()
 end
 """
 
+# ``core.one_phone`` has the same rule, and ``core.number_forms`` the same forms.
+_LEAVES_WHATSAPP: Final = """
+local function short_form(number)
+  local digits = string.rep('%d', 7) .. ')$'
+  for _, form in ipairs({'^(%+52)1(%d%d%d', '^(%+54)9(%d%d%d', '^(%+55%d%d)9([6-9]'}) do
+    number = string.gsub(number, form .. digits, '%1%2')
+  end
+  return number
+end
+local function leaves_whatsapp(sms)
+  local phone = stored.sms and stored.whatsapp and short_form(stored.whatsapp)
+  return phone and short_form(stored.sms) == phone and short_form(sms) ~= phone
+end
+"""
+
 # Further arguments: the action for the log, a device's lifetime, the most devices that a person
-# may have, and the change as JSON. Returns two flags: whether the person has changed, and whether
-# the change asks to end an opt-out of their own. Its ``opt_outs`` is "keep" to leave those, and
-# "count" to write nothing at all. The reply is empty if there would be too many properties.
+# may have, and the change as JSON. Returns three flags: whether the person has changed, whether
+# the change asks to end an opt-out of their own, and whether a new number for SMS removes that for
+# WhatsApp. Its ``opt_outs`` is "keep" to leave those opt-outs, and "count" to write nothing at all.
+# The reply is empty if there would be too many properties.
 UPDATE: Final = Script(
     _PRELUDE
     + _REPLAN_SCHEDULES
+    + _LEAVES_WHATSAPP
+    + f"local WHATSAPP_IF_LEFT = '{WHATSAPP_IF_LEFT}'\n"
     + f"local RECIPIENT, MAX_PROPERTIES = '{BY_RECIPIENT}', {MAX_PROPERTIES}"
     + """
 local action, lifetime, max_devices = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7])
@@ -81,8 +100,15 @@ local function write(name, value)
     stored[name], set[name] = value, value
   end
 end
-local old_zone = stored.zone
-for name, value in pairs(update.fields or {}) do write(name, value) end
+local old_zone, fields, whatsapp_removed = stored.zone, update.fields or {}, 0
+if (fields.sms or '') ~= '' and not fields.whatsapp then
+  if leaves_whatsapp(fields.sms) then
+    fields.whatsapp, update.addresses.whatsapp, whatsapp_removed = '', '', 1
+  elseif fields.sms ~= stored.sms and redis.call('HEXISTS', prefix .. ':consent', 'lost') == 1 then
+    unset[#unset + 1] = WHATSAPP_IF_LEFT
+  end
+end
+for name, value in pairs(fields) do write(name, value) end
 
 if update.properties or update.replace_properties then
   local given, count = update.properties or {}, 0
@@ -142,7 +168,7 @@ local function prefer(name, choice, known_at, known_by)
   write(name, choice == '' and '' or choice .. ' ' .. exact(at) .. ' ' .. author)
 end
 for _, each in ipairs(update.preferences or {}) do prefer(unpack(each)) end
-if update.opt_outs == 'count' then return {0, contradicts and 1 or 0} end
+if update.opt_outs == 'count' then return {0, contradicts and 1 or 0, whatsapp_removed} end
 if stored.zone ~= old_zone then replan_schedules() end
 
 local function renewed(value) return tonumber(string.match(value, '^%d+')) end
@@ -183,7 +209,8 @@ end
 for channel, address in pairs(update.addresses or {}) do
   index_address(prefix, person, channel, address)
 end
-return {change(log, hash, action, by, set, unset) and 1 or 0, contradicts and 1 or 0}
+local changed = change(log, hash, action, by, set, unset)
+return {changed and 1 or 0, contradicts and 1 or 0, whatsapp_removed}
 """
 )
 

@@ -63,7 +63,8 @@ class People(DirectoryEditor):
         """Stores a person. Fields that are left out are removed; preferences and devices stay.
 
         ``name``, ``properties`` and ``whatsapp`` are replaced only if they are given. An address on
-        a further channel, such as that one, is given under the channel's name.
+        a further channel, such as that one, is given under the channel's name. If ``whatsapp``
+        is the same number as ``sms`` and is left out, another number for ``sms`` removes it.
         """
         addresses |= {"email": email, "sms": sms, "webhook": webhook}
         addresses = dict.fromkeys(REPLACED_FIELDS) | addresses

@@ -38,7 +38,9 @@ def people_of(key: ApiKey, services: Services) -> People:
 
 
 def _shown(person: Person, *, reveal: bool = False) -> StoredPerson:
-    return StoredPerson(**person_facts(person, reveal=reveal))
+    return StoredPerson(
+        **person_facts(person, reveal=reveal), whatsapp_removed=person.whatsapp_removed
+    )
 
 
 def _fields_to_store(

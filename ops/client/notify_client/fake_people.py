@@ -1,5 +1,6 @@
 """The stored people of ``FakeClient``."""
 
+import re
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from hashlib import sha256
@@ -13,6 +14,10 @@ _FIELDS: Final = tuple(PersonFields.__annotations__)
 _ADDRESSES: Final = ("email", "sms", "whatsapp", "webhook")
 # Replacing a person changes these only if they are given.
 _KEPT: Final = ("name", "properties", "whatsapp")
+# The digit that one form of a Mexican, Argentine or Brazilian mobile number lacks.
+_OPTIONAL_DIGIT: Final = re.compile(
+    r"(?<=^52)1(?=\d{10}$)|(?<=^54)9(?=\d{10}$)|(?<=^55\d\d)9(?=[6-9]\d{7}$)"
+)
 
 
 class FakePeople:
@@ -39,7 +44,10 @@ class FakePeople:
                 content = {k: v for k, v in content.items() if k != "unchanged_since"}
                 check_fields(content, {*_FIELDS, *self.channels})
                 check_profile(content)
+                removed = _leaves_whatsapp(self._fields.get(id, {}), content)
+                content |= {"whatsapp": None} if removed else {}
                 self._store(id, content, replace=method == "PUT")
+                return self._person(id) | {"whatsapp_removed": removed}
             case "PATCH", ["preferences"]:
                 for category, channels in content.items():
                     self._choose(id, category, channels, now, tenant)
@@ -111,8 +119,18 @@ class FakePeople:
         return fields | {
             "properties": {name: value for name, value in properties if value not in (None, "")},
             "id": id,
+            "whatsapp_removed": False,
             "quiet": [quiet] if isinstance(quiet, str) else quiet,
             "devices": self._devices_of(id),
             "preferences": [each for each in chosen if not each["tenant"]],
             "tenant_preferences": [each for each in chosen if each["tenant"]],
         }
+
+
+def _leaves_whatsapp(stored: Mapping[str, Any], given: Mapping[str, Any]) -> bool:
+    """Whether only ``sms`` gets another number, although ``whatsapp`` was the same one."""
+    old, whatsapp, new = (
+        _OPTIONAL_DIGIT.sub("", re.sub(r"\(0\)|\D", "", str(each or "")))
+        for each in (stored.get("sms"), stored.get("whatsapp"), given.get("sms"))
+    )
+    return "whatsapp" not in given and bool(old and new) and old == whatsapp != new

@@ -57,7 +57,8 @@ class Preference:
 class Person:
     """A stored person. Addresses, ``name`` and ``properties`` are masked unless revealed.
 
-    ``devices`` leaves out the devices whose token is dead.
+    ``devices`` leaves out the devices whose token is dead. ``whatsapp_removed`` says that the
+    request has removed ``whatsapp``, because that was also the former ``sms``.
     """
 
     id: str
@@ -73,6 +74,7 @@ class Person:
     devices: tuple[Device, ...] = ()
     preferences: tuple[Preference, ...] = ()
     tenant_preferences: tuple[Preference, ...] = ()
+    whatsapp_removed: bool = field(default=False, compare=False)
     _reported: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
 
     def address(self, channel: str) -> str | None:
@@ -89,6 +91,7 @@ class Person:
             },
             _reported={name: each for name, each in values.items() if not hasattr(cls, name)},
             whatsapp=values.get("whatsapp"),
+            whatsapp_removed=values.get("whatsapp_removed", False),
             name=values.get("name"),
             properties=values.get("properties", {}),
             quiet=tuple(values["quiet"]),

@@ -10,7 +10,7 @@ import pytest
 from notify import People
 from notify.operations.api_keys import create_key
 from notify.testing.sandbox import Sandbox
-from tests.directory.people.values import EMAIL, NUMBER, PHONE, TABLET
+from tests.directory.people.values import CHANGES_OF_PHONE, EMAIL, NUMBER, PHONE, TABLET
 from tests.support.deployment import ROOT, Deployment
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.web.api_client import Application, problem
@@ -166,3 +166,18 @@ def test_only_a_test_keys_response_is_marked(apps, id):
         for name, mark in (("trial", "true"), ("accounts", None)):
             response = apps[name].call(method, f"people/{id}{below}", body)
             assert response.headers.get("Notify-Test-Key") == mark
+
+
+def test_another_number_for_sms_removes_the_same_number_for_whatsapp(apps, site, id):
+    from notify_client import Client
+    from notify_client.testing import FakeClient
+
+    with Client(site.api_url, apps["support"].key) as real:
+        for client in (real, FakeClient()):
+            for stored, given, whatsapp in CHANGES_OF_PHONE:
+                for change in (client.put_person, client.update_person):
+                    client.put_person(id, **stored)
+                    changed, read = change(id, **given), client.person(id, reveal=True)
+                    is_removed = whatsapp is None and "whatsapp" not in given
+                    assert (changed.whatsapp_removed, read.whatsapp) == (is_removed, whatsapp)
+                    assert not read.whatsapp_removed

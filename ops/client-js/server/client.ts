@@ -254,13 +254,17 @@ export class Client {
 
   /**
    * Stores a person. Fields that are left out are removed; preferences and devices stay.
-   * `name`, `properties` and `whatsapp` are replaced only if they are given.
+   * `name`, `properties` and `whatsapp` are replaced only if they are given. But if `whatsapp` is
+   * the same number as `sms`, another number for `sms` removes it.
    */
   async putPerson(id: Id, fields: Schemas["PersonFields"] = {}): Promise<Person> {
     return this.#transport.call("PUT", personPath(id), { body: fields });
   }
 
-  /** Changes only the given fields and properties of a person. null removes one. */
+  /**
+   * Changes only the given fields and properties of a person. null removes one.
+   * Another number for `sms` can remove `whatsapp`, as in `putPerson`.
+   */
   async updatePerson(id: Id, fields: Schemas["PersonChanges"]): Promise<Person> {
     return this.#transport.call("PATCH", personPath(id), { body: fields });
   }

@@ -307,8 +307,9 @@ class Client:
     ) -> Person:
         """Stores a person. Fields that are left out are removed; preferences and devices stay.
 
-        ``name``, ``properties`` and ``whatsapp`` are replaced only if they are given. ``addresses``
-        are by channel, for the server's channels that have no keyword here.
+        ``name``, ``properties`` and ``whatsapp`` are replaced only if they are given. But if
+        ``whatsapp`` is the same number as ``sms``, another number for ``sms`` removes it.
+        ``addresses`` are by channel, for the server's channels that have no keyword here.
         """
         return Person.from_json(self._send("PUT", person_path(id), {**(addresses or {}), **fields}))
 
@@ -319,7 +320,10 @@ class Client:
         addresses: Mapping[str, str | None] | None = None,
         **fields: Unpack[PersonFields],
     ) -> Person:
-        """Changes only the given fields and properties of a person. None removes one."""
+        """Changes only the given fields and properties of a person. None removes one.
+
+        Another number for ``sms`` can remove ``whatsapp``, as in ``put_person``.
+        """
         return Person.from_json(
             self._send("PATCH", person_path(id), {**(addresses or {}), **fields})
         )

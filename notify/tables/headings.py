@@ -39,10 +39,14 @@ class Columns:
     """Columns besides the key whose damaged cells count in ``Layout.suspect_rows``."""
     superseded: Mapping[str, str] = field(default_factory=dict)
     """Headings that are skipped in a file that has a more exact one."""
+    rivals: Sequence[str] = ()
+    """One product's headings for the key. Of a file that has them all, only the first is read."""
     only_if_chosen: Collection[str] = ()
     """Columns that are read only through ``--column``. Their own headings count as unknown."""
     json_keys: Collection[str] = ()
     """Further keys that only a JSON object may have."""
+    json_lists: Collection[str] = ()
+    """The keys under which a file that is one JSON object may have its array of rows."""
 
     ignore_extra: bool = False
     """Skip unknown and unnamed columns instead of refusing them."""
@@ -113,6 +117,11 @@ class Columns:
             for position, each in enumerate(plain):
                 if found[position] and found[position] == read.get(self.superseded.get(each, "")):
                     found[position] = ()
+        if self.rivals and self.key not in self.chosen:
+            read = dict(zip(map(_compared, headings), found, strict=True))
+            if all(map(read.get, self.rivals)):
+                pairs = zip(map(_compared, headings), found, strict=True)
+                return [() if each in self.rivals[1:] else names for each, names in pairs]
         return found
 
     def is_key(self, heading: str) -> bool:

@@ -37,11 +37,12 @@ def line_items(lines: Iterable[str], name: str) -> Iterator[tuple[int, str]]:
             yield number, text
 
 
-def array_items(file: TextIO, name: str) -> Iterator[tuple[int, str]]:
+def array_items(file: TextIO, name: str, *, is_wrapped: bool = False) -> Iterator[tuple[int, str]]:
     """Yields the number and the text of each item, without holding the array in memory.
 
     The number is the line on which the item begins. Items that share a line are counted on from
-    there, so in an array on one line it is the item's position. Raises ``InvalidInput``.
+    there, so in an array on one line it is the item's position. An array that ``is_wrapped`` is
+    the first value of an object. Raises ``InvalidInput``.
     """
     before, _, text = file.read(_CHUNK).partition("[")
     line, number, start = 1 + _line_breaks(before), 0, 0
@@ -62,11 +63,22 @@ def array_items(file: TextIO, name: str) -> Iterator[tuple[int, str]]:
         line, start = line + _line_breaks(item), end + 1
         if text[end] != ",":
             break
-    rest = iter(lambda: file.read(_CHUNK), "")
-    if text[end] != "]" or text[start:].strip() or any(chunk.strip() for chunk in rest):
+    tail, rest = text[start:], iter(lambda: file.read(_CHUNK), "")
+    if is_wrapped:
+        tail += file.read(_CHUNK)
+    is_closed = _ends_object(tail) if is_wrapped else not tail.strip()
+    if text[end] != "]" or not is_closed or any(chunk.strip() for chunk in rest):
         raise InvalidInput(
             f"{name}:{line}: is not valid JSON: the array ends here, but the file does not"
         )
+
+
+def _ends_object(text: str) -> bool:
+    """Whether a text is the rest of an object after its first value, without a further list."""
+    try:
+        return not any(isinstance(each, list) for each in read_json('{"":0' + text).values())
+    except (TooDeep, ValueError):
+        return False
 
 
 def _item_end(text: str, start: int) -> int | None:

@@ -6,16 +6,17 @@ import io
 import os
 import re
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from shutil import copyfileobj
 from tempfile import TemporaryFile
-from typing import BinaryIO, Final, TextIO, cast
+from typing import Any, BinaryIO, Final, TextIO, cast
 
 from notify.errors import InvalidInput, UsageError
 from notify.tables.csv_text import csv_lines
 from notify.tables.grid import Grid
-from notify.tables.headings import Columns, skip_option
+from notify.tables.headings import Columns, plain_name, skip_option
 from notify.tables.json_text import array_items, json_row, line_items
 from notify.tables.rows import LONGEST_ROW, Layout, TableRow
 
@@ -44,6 +45,7 @@ _OTHER_FORMATS: Final = {
 }
 _JSON_LINES: Final = re.compile(r"[\s\ufeff]*\{")
 _JSON_ARRAY: Final = re.compile(r'[\s\ufeff]*\[\s*(?:["{\[\]]|$)')
+_JSON_WRAPPER: Final = re.compile(r'[\s\ufeff]*\{\s*"(\w+)"\s*:\s*\[\s*[{\]]')
 _LATER_JSON: Final = re.compile(r'((?:[^\n"]*\n){1,10}?)\s*(?:\[\s*)?\{\s*"[\w .-]+"\s*:')
 
 
@@ -95,6 +97,28 @@ class Table:
         if self._size_and_mtime() != self._opened_as:
             raise InvalidInput(f"{self.name}: was changed while it was read")
 
+    def ignore_unless(self, column: str, fits: Callable[[Any], bool]) -> str:
+        """Treats a column as an extra one if it has cells, but none that fits.
+
+        This applies only if extra columns are ignored, and the user has not chosen this one.
+        Returns the heading that is ignored from now on, or "".
+        """
+        columns, has_cells = self._columns, False
+        if not columns.ignore_extra or column in columns.chosen:
+            return ""
+        for row in self.rows():
+            if self.layout.header_line and column not in self.layout.used:
+                return ""
+            if (cell := row.cells.get(column)) not in (None, ""):
+                if fits(cell):
+                    return ""
+                has_cells = True
+        if not has_cells:
+            return ""
+        heading, self.layout = self.layout.used.get(column, column), Layout()
+        self._columns = replace(columns, only_if_chosen=(*columns.only_if_chosen, column))
+        return heading
+
     def skip_remedy(self, column: str) -> str:
         """Continues an error about a column with the option that skips it, if that can help."""
         if column not in self._columns.optional or column not in self.layout.used:
@@ -116,8 +140,10 @@ class Table:
             self._open_unpacked() as content,
             io.TextIOWrapper(content, encoding, errors="surrogateescape", newline="") as text,
         ):
-            if _JSON_ARRAY.match(start):
-                items = array_items(text, self.name)
+            wrapper = _JSON_WRAPPER.match(start)
+            is_wrapped = wrapper is not None and plain_name(wrapper[1]) in columns.json_lists
+            if is_wrapped or _JSON_ARRAY.match(start):
+                items = array_items(text, self.name, is_wrapped=is_wrapped)
             elif _JSON_LINES.match(start):
                 items = line_items(_bounded_lines(text), self.name)
             elif (later := _LATER_JSON.match(start)) and columns.key not in later[1].lower():

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import partial
+from typing import Final
 
 import click
 
@@ -28,10 +29,18 @@ from notify.cli.table_files import (
 )
 from notify.cli.table_options import TableOptions
 from notify.core.properties import property_warnings
-from notify.directory.people import PersonUpdate
+from notify.directory.people import Imported, PersonUpdate
 from notify.errors import LedgerUnavailable
 from notify.operations.directory.people import People
-from notify.operations.directory.people_files import people_columns, read_people, write_people
+from notify.operations.directory.people_files import (
+    ignore_other_whatsapp,
+    people_columns,
+    read_people,
+    write_people,
+)
+from notify.tables import shown_name
+
+_OPT_IN: Final = "opt-in"
 
 
 @click.command("import")
@@ -64,23 +73,36 @@ def import_(
     name, property.NAME, and preference.CATEGORY or preference.CATEGORY.CHANNEL with on or off. An
     empty cell changes nothing, and an import can be repeated. An opt-out that the recipient made
     stays, and the rows that contradict one are counted. --column maps the headings of another
-    product's export.
+    product's export. A number in the column "whatsapp" counts as an opt-in.
     """
     with open_table(context, path, people_columns(), reading) as table:
+        ignored = ignore_other_whatsapp(table, context.settings)
         read = partial(read_people, table, context.settings)
-        kinds, invalid = check_rows(table, _with_warnings(read()), on_error, lambda row: row.action)
-        rows, changed = valid_rows(read()), None
-        contradicting: int | None
+        kinds, invalid = check_rows(table, _with_warnings(read()), on_error, _kind_of)
+        rows = valid_rows(read())
+        counts: Imported | None
         if yes:
-            changed, contradicting = context.stores.people.update_many(
+            counts = context.stores.people.update_many(
                 rows if override_opt_outs else _unless_lost(context, rows),
                 by=context.by,
                 override_opt_outs=override_opt_outs,
             )
         else:
-            contradicting = _count_contradicting(context, rows)
-    valid = kinds.total()
+            counts = _preview(context, rows)
+    valid, opt_ins = kinds.total(), kinds[_OPT_IN]
+    changed, contradicting, removed = counts or (None, None, None)
+    changed = changed if yes else None
     lines = [f"{valid} in the file", *([f"{invalid} rejected"] if invalid else [])]
+    if ignored:
+        lines.append(f"the column {shown_name(ignored)} is ignored, because it has no phone number")
+    if opt_ins:
+        remedy = table.skip_remedy("whatsapp")
+        lines.append(f"{opt_ins} with a WhatsApp number, which counts as an opt-in{remedy}")
+    if removed:
+        effect = "was removed" if yes else "will be removed"
+        lines.append(
+            f"{removed} with a new number for SMS: the former one {effect} for WhatsApp too"
+        )
     if contradicting:
         effect = "kept; --override-opt-outs reverses it"
         if override_opt_outs:
@@ -91,9 +113,13 @@ def import_(
     else:
         lines.append(f"{changed} stored or changed, {valid - changed} unchanged")
     facts = {"done": yes, "valid": valid, "rejected": invalid, "changed": changed}
-    facts["against_opt_outs"] = contradicting
+    facts |= {"against_opt_outs": contradicting, "opt_ins": opt_ins, "whatsapp_removed": removed}
     show_import(table, facts, lines, as_json=as_json)
     click.get_current_context().exit(PARTLY if invalid else 0)
+
+
+def _kind_of(row: PersonUpdate) -> str:
+    return _OPT_IN if row.fields.get("whatsapp") else row.action
 
 
 def _with_warnings(rows: Iterable[PersonUpdate | Row]) -> Iterator[PersonUpdate | Row]:
@@ -107,12 +133,15 @@ def _with_warnings(rows: Iterable[PersonUpdate | Row]) -> Iterator[PersonUpdate 
         warn(f"{warning} (rows: {count})")
 
 
-def _count_contradicting(context: Context, rows: Iterable[PersonUpdate]) -> int | None:
+def _preview(context: Context, rows: Iterable[PersonUpdate]) -> Imported | None:
     """Returns None without Redis, which checking the file itself does not need."""
     try:
-        return context.stores.people.count_contradicting(_unless_lost(context, rows), by=context.by)
+        return context.stores.people.preview_many(_unless_lost(context, rows), by=context.by)
     except LedgerUnavailable as error:
-        warn(f"rows against recipients' opt-outs cannot be counted: {error}")
+        warn(
+            "removed WhatsApp numbers and rows against recipients' opt-outs cannot be counted:"
+            f" {error}"
+        )
         return None
 
 

@@ -108,6 +108,20 @@ def _column_of(heading: str) -> str | None:
     return _PREFERENCE + found[1] if found else _NAMES.get(plain_name(heading))
 
 
+def ignore_other_whatsapp(table: Table, settings: Settings) -> str:
+    """Ignores a column "WhatsApp" without any phone number, such as one with "yes" and "no", if
+    extra columns are ignored. Returns its heading, or ""."""
+
+    def is_number(cell: Any) -> bool:
+        try:
+            text = original_text(trim(cell_text(cell)))
+            return bool(read_fields({"whatsapp": text}, settings)["whatsapp"])
+        except InvalidNotification:
+            return False
+
+    return table.ignore_unless("whatsapp", is_number)
+
+
 def read_people(table: Table, settings: Settings) -> Iterator[PersonUpdate | Row]:
     """Yields each row's change, or the invalid row. Raises ``InvalidInput`` for an invalid file.
 

@@ -35,6 +35,8 @@ class Conditions:
     """The zone from the run's ``to``, which replaces the person's."""
     optional: bool = False
     """Whether the category counts as optional, whatever ``categories.toml`` says."""
+    after_whatsapp: bool = False
+    """Whether the message is a marketing SMS that follows its run's WhatsApp step."""
     of_tenant: tuple[str, ...] = ()
     """The fields that an email takes from its tenant at each attempt, such as ``sender``."""
     with_step: bool | None = None
@@ -53,6 +55,7 @@ class Conditions:
         values["with_step"] = "" if self.with_step is None else str(int(self.with_step))
         values["run_expiry"] = str(self.run_expiry or "")
         flags = [name for name in ("waits", "own_quiet", "optional") if getattr(self, name)]
+        flags += ["after_whatsapp"] if self.after_whatsapp else []
         text = "|".join([*flags, *(f"{name}={value}" for name, value in values.items() if value)])
         if len(text) > _MAX_LABEL_VALUE and self.quiet:
             return replace(self, quiet=self.quiet[:-1]).to_label()
@@ -74,6 +77,7 @@ class Conditions:
             own_quiet="own_quiet" in found,
             zone=found.get("zone", ""),
             optional="optional" in found,
+            after_whatsapp="after_whatsapp" in found,
             of_tenant=tuple(filter(None, found.get("of_tenant", "").split(","))),
         )
 

@@ -40,7 +40,8 @@ class DeliveryReceipt:
 
     ``recipient_key`` is the hash of the email address that the event names. ``part`` identifies
     the part of a long SMS that the event is about, and ``parts`` is their number, if it says so.
-    ``unsubscribe`` marks an event that is clearly an unsubscribe, and so suppresses less.
+    ``unsubscribe`` marks an event that is clearly an unsubscribe, and so suppresses less. Without
+    ``suppress``, it is an opt-out of WhatsApp's marketing, which the archivers of 0.8 ignore.
     ``unwanted`` marks an opt-out or a block of a phone's message, which rules out a second try.
     """
 
@@ -61,6 +62,11 @@ class DeliveryReceipt:
     parts: int | None = None
     unsubscribe: bool = False
     unwanted: bool = False
+
+    @property
+    def refuses_marketing(self) -> bool:
+        """Whether the message has failed because its recipient has opted out of marketing."""
+        return self.unsubscribe and not self.suppress and self.state is ReceiptState.UNDELIVERED
 
     @property
     def denies_delivery(self) -> bool:

@@ -215,6 +215,6 @@ def contradicts(receipt: DeliveryReceipt, state: State) -> bool:
 
 
 def suppresses(receipt: DeliveryReceipt, state: State) -> bool:
-    """Whether the recipient must get nothing more. An address that was reached is not dead."""
+    """Whether a receipt adds a cause of suppression. An address that was reached is not dead."""
     dead_address = receipt.suppress and not contradicts(receipt, state)
-    return dead_address or receipt.state is ReceiptState.OPTED_OUT
+    return dead_address or receipt.state is ReceiptState.OPTED_OUT or receipt.refuses_marketing

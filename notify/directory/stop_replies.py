@@ -47,11 +47,16 @@ def start_marks(
     return [latest, f"{latest}:{purpose_name(found)}"] if found else [latest]
 
 
+def resume_mark(prefix: str, key: str, provider: str, providers: Sequence[AnyProvider]) -> str:
+    """Returns the key with the time at which marketing from this provider was last resumed."""
+    return f"{prefix}:reply:{key}:resume:{_account(provider, providers)}"
+
+
 def reply_marks(prefix: str, key: str, reply: Reply, providers: Sequence[AnyProvider]) -> list[str]:
     """Returns the marks for ``carry_out``: that of the reply, and then those of its opposite."""
     done = f"{prefix}:reply:{key}:{reply.identity}"
     if reply.marketing:
-        return [done, f"{prefix}:reply:{key}:resume:{_account(reply.provider, providers)}"]
+        return [done, resume_mark(prefix, key, reply.provider, providers)]
     return [done, *start_marks(prefix, key, reply.provider, providers)]
 
 

@@ -13,11 +13,11 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 from itertools import islice, product
-from typing import Any, Final, Literal, NamedTuple, TypeVar, cast
+from typing import Any, Final, Literal, NamedTuple, Protocol, TypeVar, cast
 
 from notify.config import ChannelSettings, EndpointSettings
 from notify.config.providers import AnyProvider
-from notify.core.channels import RECIPIENT_CHECKS
+from notify.core.channels import RECIPIENT_CHECKS, has_phone_numbers
 from notify.core.conditions import Conditions
 from notify.core.endpoints import is_probe
 from notify.core.kinds import Kind
@@ -30,6 +30,8 @@ from notify.core.record import NotificationRecord
 from notify.core.replies import Reply
 from notify.core.required_email import is_required_email
 from notify.core.suppression_causes import (
+    NO_MARKETING,
+    CauseKind,
     SuppressionCause,
     SuppressionScope,
     entry_of,
@@ -80,6 +82,20 @@ def _is_exempt(notification: Notification) -> bool:
     return notification.kind is Kind.BROADCAST or is_probe(notification)
 
 
+def _is_of_marketing(cause: SuppressionCause) -> bool:
+    return cause.kind is CauseKind.MARKETING
+
+
+class Marketing(Protocol):
+    """What a site's categories say about marketing."""
+
+    def stated(self, name: str | None) -> bool | None:
+        """Returns the ``marketing`` of an optional category, and otherwise None."""
+
+    def has_any(self) -> bool:
+        """Whether any category is marked as marketing."""
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Suppression:
     """A recipient that gets nothing through a channel. The fields describe its widest cause.
@@ -103,9 +119,18 @@ class Suppression:
     causes: tuple[SuppressionCause, ...] = field(default=(), compare=False)
     """All causes, beginning with the widest."""
 
-    def stops(self, *, urgent: bool, required: bool) -> bool:
-        """Whether it stops a notification. ``required`` says that its category is required."""
-        return self.scope == "all" or not (required or urgent)
+    def stops(self, *, urgent: bool, required: bool, marketing: bool | None = None) -> bool:
+        """Whether it stops a notification. ``required`` and ``marketing`` are its category's."""
+        if self.scope == "all":
+            return True
+        if marketing is False and {each.kind for each in self.causes} == {CauseKind.MARKETING}:
+            return False
+        return not (required or urgent)
+
+    @property
+    def refuses_marketing(self) -> bool:
+        """Whether it has an opt-out of WhatsApp's marketing."""
+        return any(map(_is_of_marketing, self.causes))
 
     @property
     def protected(self) -> bool:
@@ -149,6 +174,18 @@ class _Notes(NamedTuple):
     scope: SuppressionScope = "all"
 
 
+class _Inherited(NamedTuple):
+    """The causes of another channel that also cover a number."""
+
+    channel: str
+    counts: Callable[[SuppressionCause], bool]
+
+
+_EARLIER_STOPS: Final = {
+    channel: _Inherited(other, lambda cause: cause.is_earlier_stop)
+    for channel, other in stop_replies.EARLIER_STOPS_OF.items()
+}
+_NO_MARKETING: Final = _Inherited("whatsapp", _is_of_marketing)
 _Removal = Literal["removed", "protected", "absent"]
 _UNHINDERED: Final = RecipientStatus()
 
@@ -159,9 +196,9 @@ class SuppressionList:
     Every change is one atomic step. A recipient is found under any of its spellings. ``clock``
     (epoch seconds) replaces the Redis server's clock, so that tests can let days pass.
 
-    ``required`` names the required categories. With ``unsubscribe_scope`` "all", every suppression
-    of email is read as stopping everything. ``channels`` returns the current settings, whose
-    providers give a STOP its purpose.
+    ``required`` names the required categories, and ``marketing`` knows what they state about that.
+    With ``unsubscribe_scope`` "all", every suppression of email is read as stopping everything.
+    ``channels`` returns the current settings, whose providers give a STOP its purpose.
     """
 
     def __init__(
@@ -173,12 +210,14 @@ class SuppressionList:
         replicas: int | None = None,
         clock: Callable[[], float] | None = None,
         required: Container[str] = (),
+        marketing: Marketing | None = None,
         unsubscribe_scope: SuppressionScope = "optional",
         channels: Callable[[], Mapping[str, ChannelSettings]] = dict,
     ) -> None:
         self.editor = SuppressionEditor(redis, prefix=prefix, replicas=replicas, clock=clock)
         self._redis = redis
         self._required = required
+        self._marketing = marketing
         self._unsubscribe_scope = unsubscribe_scope
         self._channels = channels
         self._adopted: dict[str, ChannelSettings] = {}
@@ -217,28 +256,42 @@ class SuppressionList:
 
     def in_force(self, recipients: Sequence[tuple[str, str]]) -> list[Suppression | None]:
         """Like ``get_many``, including the STOPs that a channel takes over from another."""
+        return self._in_force([(*each, _EARLIER_STOPS.get(each[0])) for each in recipients])
+
+    def _in_force(
+        self, recipients: Sequence[tuple[str, str, _Inherited | None]]
+    ) -> list[Suppression | None]:
         commands = [
-            self._with_earlier_stops(channel, recipient, lambda found, _: found)
-            if channel in stop_replies.EARLIER_STOPS_OF
+            self._with_inherited(channel, recipient, inherited, lambda found, _: found)
+            if inherited
             else self.get_command(channel, recipient)
-            for channel, recipient in recipients
+            for channel, recipient, inherited in recipients
         ]
         self._redis.execute(*commands)
         return [command.reply for command in commands]
 
-    def _with_earlier_stops(
-        self, channel: str, recipient: str, result: Callable[[Suppression | None, str], _T]
+    def _inherited_by(self, notification: Notification) -> _Inherited | None:
+        is_campaign = notification.channel == "sms" and self._is_marketing(notification)
+        if is_campaign and Conditions.of(notification.labels).after_whatsapp:
+            return _NO_MARKETING
+        return _EARLIER_STOPS.get(notification.channel)
+
+    def _with_inherited(
+        self,
+        channel: str,
+        recipient: str,
+        inherited: _Inherited,
+        result: Callable[[Suppression | None, str], _T],
     ) -> Command[_T]:
-        """Reads a recipient's suppression, with the causes from ``EARLIER_STOPS_OF``.
+        """Reads a recipient's suppression, with the causes that it takes from another channel.
 
         ``result`` gets that, and the mark of the recipient's erasure.
         """
-        other = stop_replies.EARLIER_STOPS_OF[channel]
-        name = hash_recipient(channel, recipient)
+        other, name = inherited.channel, hash_recipient(channel, recipient)
 
         def parse(reply: Sequence[Any]) -> _T:
             fields, theirs = map(_as_fields, reply[1:])
-            for cause in (each for each in read_causes(other, theirs) if each.is_earlier_stop):
+            for cause in filter(inherited.counts, read_causes(other, theirs)):
                 fields = with_causes(channel, fields, entry_of(channel, cause, recipient, ""))
             return result(self._read(channel, name, fields), reply[0])
 
@@ -263,8 +316,9 @@ class SuppressionList:
             found = self._read(channel, name, _as_fields(reply[1:]))
             return self._status(notification, found, reply[0])
 
-        if channel in stop_replies.EARLIER_STOPS_OF:
-            return self._with_earlier_stops(channel, recipient, partial(self._status, notification))
+        if inherited := self._inherited_by(notification):
+            status = partial(self._status, notification)
+            return self._with_inherited(channel, recipient, inherited, status)
         # The callback with a reply is erased with the number that has replied.
         sender = InternalLabels(notification.labels).reply_from if channel == _WEBHOOK else None
         keys = f"{self._suppressions}:{channel}:{name}", mark_key(self._prefix, sender or name)
@@ -285,7 +339,9 @@ class SuppressionList:
 
     def stopping_many(self, notifications: Sequence[Notification]) -> list[Suppression | None]:
         """Like ``stopping``, in one round trip."""
-        found = self.in_force([(each.channel, each.recipient) for each in notifications])
+        found = self._in_force(
+            [(e.channel, e.recipient, self._inherited_by(e)) for e in notifications]
+        )
         pairs = zip(found, notifications, strict=True)
         return [each if each and self.stops(each, own) else None for each, own in pairs]
 
@@ -293,8 +349,8 @@ class SuppressionList:
         """Whether the notification is within the suppression's scope."""
         if _is_exempt(notification):
             return False
-        required = self._is_required(notification)
-        if suppression.stops(urgent=notification.is_urgent, required=required):
+        required, marketing = self._is_required(notification), self._is_marketing(notification)
+        if suppression.stops(urgent=notification.is_urgent, required=required, marketing=marketing):
             return True
         providers = self._providers(notification.channel)
         return stop_replies.covers_own_message(suppression.causes, notification, providers)
@@ -306,6 +362,7 @@ class SuppressionList:
         """
         channel = notification.channel
         essential = notification.is_urgent or self._is_required(notification)
+        essential |= has_phone_numbers(channel) and self._is_marketing(notification) is False
         may_be_spared = essential and self._honors_scope(channel)
         if may_be_spared or _is_exempt(notification):
             return f"{self._suppressions}:{channel}:"
@@ -401,6 +458,13 @@ class SuppressionList:
         if receipt.unsubscribe and channel == _EMAIL:
             done, notes = f"{done}:unsubscribe", notes._replace(scope="optional")
         started = self._start_marks(channel, name, receipt.provider)[-1]
+        if receipt.refuses_marketing:
+            # A site that has not said what its marketing is would lose all optional messages.
+            if not (self._marketing and self._marketing.has_any()):
+                return False
+            done, notes = f"{done}:marketing", notes._replace(reason=NO_MARKETING, scope="optional")
+            providers = self._providers(channel)
+            started = stop_replies.resume_mark(self._prefix, name, receipt.provider, providers)
 
         def decide(edit: SuppressionEdit) -> bool:
             cause = self._cause(edit, notes, receipt.at)
@@ -600,6 +664,12 @@ class SuppressionList:
         if InternalLabels(labels).category in self._required:
             return not Conditions.of(labels).optional
         return is_required_email(notification)
+
+    def _is_marketing(self, notification: Notification) -> bool | None:
+        """The ``marketing`` of the notification's category; None if that is not stated."""
+        if self._marketing is None or not notification.labels:
+            return None
+        return self._marketing.stated(InternalLabels(notification.labels).category)
 
     def _honors_scope(self, channel: str) -> bool:
         """Whether a suppression of this channel can spare some notifications."""

@@ -65,6 +65,21 @@ class Categories(Mapping[str, Category]):
         self._content = content
 
 
+class MarketingCategories:
+    """What the categories say about marketing now."""
+
+    def __init__(self, categories: Categories) -> None:
+        self._categories = categories
+
+    def stated(self, name: str | None) -> bool | None:
+        category = self._categories.get(name) if name else None
+        return None if category is None or category.required else category.marketing
+
+    def has_any(self) -> bool:
+        self._categories.refresh()
+        return any(each.marketing for each in self._categories.values())
+
+
 class RequiredCategories:
     """The names of the categories that are required now."""
 

@@ -30,7 +30,7 @@ from notify.limits import Limits
 from notify.redis_client.cluster import connect
 from notify.redis_client.connection import SharedRedis
 from notify.stores.archivers import ArchiverNotes
-from notify.stores.categories import Categories, RequiredCategories
+from notify.stores.categories import Categories, MarketingCategories, RequiredCategories
 from notify.stores.inbox_changes import InboxChanges
 from notify.stores.inbox_deletions import InboxDeletions
 from notify.stores.queue_losses import QueueLossNotes
@@ -143,6 +143,7 @@ class Stores:
             prefix=settings.redis.prefix,
             replicas=settings.redis.replicas,
             required=RequiredCategories(self.categories),
+            marketing=MarketingCategories(self.categories),
             unsubscribe_scope=settings.suppressions.unsubscribe_scope,
             channels=lambda: self.settings.channels,
         )

@@ -37,9 +37,10 @@ def reach_on(
         return Reach((), obstacle, opted_out_text(name, choice.at, choice.tenant))
     usable, blocked = [], Reach()
     required = category is not None and category.required and not optional
+    marketing = None if category is None or category.required else category.marketing
     for recipient in recipients:
         suppression = suppressions.get((channel, recipient))
-        if suppression and suppression.stops(urgent=urgent, required=required):
+        if suppression and suppression.stops(urgent=urgent, required=required, marketing=marketing):
             if suppression.protected or suppression.scope != "all":
                 cause = Cause.BLOCKED if required else Cause.OPTED_OUT
                 blocked = Reach((), cause, f"opted out of {channel}")

@@ -183,6 +183,7 @@ def read_receipt(
     undelivered = state is ReceiptState.UNDELIVERED
     suppress = state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress)
     unwanted = suppress or (undelivered and _is_unwanted(event, word, spec, failure))
+    may_unsubscribe = suppress or (undelivered and scope.channel == "whatsapp")
     return DeliveryReceipt(
         channel=scope.channel,
         provider=scope.provider,
@@ -196,7 +197,7 @@ def read_receipt(
         reason=failure.reason.value if undelivered or is_withheld else "",
         detail=failure.detail,
         suppress=suppress,
-        unsubscribe=suppress and is_listed(event, word, spec.unsubscribes),
+        unsubscribe=may_unsubscribe and is_listed(event, word, spec.unsubscribes),
         unwanted=unwanted and has_phone_numbers(scope.channel),
         recipient_key=hash_recipient(scope.channel, address) if address else "",
         part=_text(event, spec.part, PROVIDER_ID),

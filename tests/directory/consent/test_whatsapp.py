@@ -1,14 +1,19 @@
 """Which opt-outs cover WhatsApp, which cover SMS, and what lifts each."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from uuid import uuid4
 
 import pytest
 
+from notify import People
+from notify.config.categories import Category
 from notify.core.notification import Notification
 from notify.core.replies import Reply
 from notify.core.times import micros
 from notify.recipients import hash_recipient
+from notify.stores import Stores
+from tests.directory.consent.events import report
 
 pytestmark = pytest.mark.redis
 
@@ -120,3 +125,48 @@ def test_an_earlier_releases_stop_covers_whatsapp_until_it_is_lifted_there(site,
     assert stopped(site) == SMS
     reply(site, "START", 4, "sms")
     assert not stopped(site)
+
+
+@pytest.mark.parametrize("during_restore", [False, True])
+@pytest.mark.parametrize(
+    ("whatsapp", "given", "left"),
+    [(ADA, {}, None), (ADA, {"whatsapp": ADA}, ADA), ("+491701234560", {}, "+491701234560")],
+)
+def test_a_restore_brings_no_former_number_back(site, during_restore, whatsapp, given, left):
+    people, new = People.on(site, by="shop"), "+491701234568"
+    people.put("u1", sms=ADA, whatsapp=whatsapp)
+    site.copy()
+    if during_restore:
+        site.flush()
+        site.redis.client.hset(f"{site.prefix}:consent", "lost", micros(datetime.now(UTC)))
+    people.update("u1", sms=new, **given)
+    for _ in range(2):
+        site.archive()
+        found = people.get("u1").addresses
+        assert (found["sms"], found.get("whatsapp")) == (new, left)
+        site.flush()
+
+
+@pytest.mark.parametrize(
+    ("marketing", "resumed", "expected"),
+    [(True, 0, {"whatsapp normal"}), (True, 2, set()), (None, 0, set())],
+)
+def test_a_receipt_stores_an_opt_out_of_marketing(site, tmp_path, marketing, resumed, expected):
+    categories = {"news": Category(title="News", marketing=marketing)}
+    record, receipt = report("bounce", ADA, "meta", BEGAN + timedelta(minutes=1))
+    record = replace(record, channel="whatsapp", recipient_key=hash_recipient("whatsapp", ADA))
+    receipt = replace(receipt, channel="whatsapp", unsubscribe=True)
+    settings = site.settings.model_copy(update={"categories": categories}).read_from(tmp_path)
+    with Stores(settings) as marked:
+        reply(site, "RESUME PROMOTIONS", resumed)
+        marked.suppressions.add_for(record, receipt)
+        assert stopped(site) == expected
+        reply(site, "RESUME PROMOTIONS", 3)
+        marked.suppressions.add_for(record, receipt)
+        assert not stopped(site)
+
+
+def test_a_required_category_cannot_be_marketing():
+    assert Category(title="Account", required=True, marketing=False).required
+    with pytest.raises(ValueError, match="marketing: a required category cannot be marketing"):
+        Category(title="Account", required=True, marketing=True)

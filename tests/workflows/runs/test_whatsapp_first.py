@@ -68,7 +68,7 @@ _numbers = count(1000)
 class Cloud:
     """Plays Meta towards one new person."""
 
-    start, provider = "+49170123", 1
+    start, provider, no_marketing = "+49170123", 1, 131050
 
     def __init__(self, site):
         self.site, self.number = site, f"{self.start}{next(_numbers)}"
@@ -87,8 +87,8 @@ class Cloud:
     def requests(self):
         return [each for each in self.site.vendor.seen if self.number[1:].encode() in each.body]
 
-    def report(self, id, status):
-        self._post(meta.status(self.number, id, status, 131026 if status == "failed" else None))
+    def report(self, id, status, code=131026):
+        self._post(meta.status(self.number, id, status, code if status == "failed" else None))
 
     def stop_marketing(self):
         self._post(meta.preference(self.number, "stop"))
@@ -102,12 +102,12 @@ class Cloud:
 
 
 class Twilio(Cloud):
-    start, provider = "+44740012", 2
+    start, provider, no_marketing = "+44740012", 2, 63050
 
-    def report(self, id, status):
+    def report(self, id, status, code=63024):
         url = dict(parse_qsl(self.requests()[-1].body.decode()))["StatusCallback"]
-        code = {"ErrorCode": "63024"} if status == "failed" else {}
-        self._post({"MessageSid": "SM1", "MessageStatus": status, **code}, url.partition("#")[0])
+        error = {"ErrorCode": str(code)} if status == "failed" else {}
+        self._post({"MessageSid": "SM1", "MessageStatus": status, **error}, url.partition("#")[0])
 
     def stop_marketing(self):
         label = dict.fromkeys(("Body", "ButtonText"), "Stop promotions")
@@ -140,6 +140,11 @@ def site(tmp_path_factory, servers):
             site.campaign = site.workflow(
                 'steps = [{ send = ["whatsapp"] }]', files={"whatsapp.txt": "Sale"}
             )
+            with (site.config / "categories.toml").open("a") as file:
+                file.write('[sale]\ntitle = "Sale"\nmarketing = true\n')
+            steps = (site.config / "templates" / LOGIN / "workflow.toml").read_text()
+            steps = steps[steps.index("steps =") :]
+            site.sale = site.workflow(steps, "sale", {"whatsapp.txt": "Sale"})
             site.reload()
             enter_urls(site.sandbox, site.settings)
             for priority in ("urgent", "normal"):
@@ -214,6 +219,18 @@ def test_an_opt_out_of_marketing_stops_a_campaign_and_spares_a_login_code(site, 
         site.client.send(plain)
         assert site.until_archived(plain.id, "failed").reason == "suppressed"
         assert not who.requests() and not site.stores.suppressions.get("sms", who.number)
+        site.until_state(f"{who.run()}:whatsapp", "sent")
+
+
+def test_a_receipt_for_an_opt_out_of_marketing_ends_the_campaign(site, people):
+    runs = {who: who.run(site.sale, "normal") for who in people}
+    for who, run in runs.items():
+        site.until_state(f"{run}:whatsapp", "sent")
+        who.report(f"{run}:whatsapp", "failed", who.no_marketing)
+    for who, run in runs.items():
+        site.until_state(run, "routed")
+        assert site.until_archived(who.run(site.sale, "bulk"), "skipped").reason == "opted_out"
+        assert (site.ledger.record(f"{run}:sms"), len(who.requests())) == (None, 1)
         site.until_state(f"{who.run()}:whatsapp", "sent")
 
 

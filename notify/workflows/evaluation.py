@@ -33,6 +33,8 @@ class Evaluation:
 
     envelope: Envelope
     person: Person
+    has_other_phone: bool = False
+    """Whether ``to.sms`` replaces a stored number that ``person`` still has for WhatsApp."""
     tenant: Tenant | None = None
     template: Template
     workflow: Workflow

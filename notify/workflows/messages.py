@@ -32,6 +32,7 @@ from notify.ledger.runs import FixedStep
 from notify.providers.http.content import check_fits
 from notify.templates import RenderedContent, Template
 from notify.workflows.evaluation import Evaluation
+from notify.workflows.phones import sms_follows_marketing
 
 
 class Rendered(NamedTuple):
@@ -167,6 +168,7 @@ class MessageBuilder:
         conditions = Conditions(
             stored=tuple(channels) if is_stored else (),
             optional=evaluation.is_demoted,
+            after_whatsapp=channel == "sms" and sms_follows_marketing(evaluation),
             of_tenant=self._of_tenant(channel),
             with_step=step.expires if step.until else None,
             run_expiry=int(run.expires_at.timestamp()) if step.expires and run.expires_at else None,

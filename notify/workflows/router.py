@@ -22,6 +22,7 @@ from notify.core.kinds import Kind
 from notify.core.local_time import instant_in
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
+from notify.core.one_phone import leaves_whatsapp
 from notify.core.outcomes import FLOOD, PermanentFailure, Reason, Routed, Waiting
 from notify.core.person import Person
 from notify.core.record import State
@@ -51,6 +52,7 @@ from notify.workflows.digests import Digests
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.fan_out import FanOut
 from notify.workflows.local_times import too_late, until_local_time
+from notify.workflows.phones import phone_obstacles
 from notify.workflows.reach import reach_on
 from notify.workflows.rendering import Renderer
 from notify.workflows.routing import (
@@ -295,12 +297,17 @@ class Router:
         template = next(self.workflows.versions(run.template, [run.template_version]))
         workflow, categories = require_workflow(template), self._stores.categories
         categories.refresh(workflow.category)
-        person = reads.person
+        person, has_other_phone = reads.person, False
         if run.to:  # a program in another language may have published it unchecked
-            person = person.overlaid(read_to(run.to, self.settings.texts.default_region))
+            to = read_to(run.to, self.settings.texts.default_region)
+            has_other_phone = (
+                leaves_whatsapp(person.addresses, to.get("sms")) and "whatsapp" not in to
+            )
+            person = person.overlaid(to)
         evaluation = Evaluation(
             envelope=envelope,
             person=person,
+            has_other_phone=has_other_phone,
             tenant=reads.tenant,
             template=template,
             workflow=workflow,
@@ -470,6 +477,8 @@ class Router:
             )
             for channel in evaluation.workflow.channels
         }
+        if "whatsapp" in reach and "sms" in reach:
+            reach |= phone_obstacles(evaluation, reach)
         if evaluation.workflow.conditional or evaluation.run.channels:
             reach |= exclusions(evaluation)
         return reach

@@ -34,6 +34,8 @@ def test_the_shipped_files_say_what_holds_without_them_in_few_lines() -> None:
     shipped = load_settings(SHIPPED, {})
     common = Settings().model_dump()
     common["smtp"]["add_one_click"] = False
+    common["suppressions"]["stop_words"] += ("UNSUBSCRIBE FROM ALL",)
+    common["suppressions"]["marketing_stop_words"] += ("UNSUBSCRIBE FROM PROMOS",)
     assert shipped.model_copy(update={"channels": {}, "categories": {}}).model_dump() == common
     for channel in shipped.channels.values():
         left = type(channel)(providers=channel.providers)

@@ -96,6 +96,21 @@ def _written_to(
     return provider
 
 
+def _is_for_others(
+    event: Any, provider: ProfileProvider, spec: ReplySpec, scope: ReceiptScope, settings: Settings
+) -> bool:
+    """Whether ``only_own_replies`` withholds a reply: it names a number that no provider has."""
+    if not provider.only_own_replies:
+        return False
+    region = settings.texts.default_region
+    siblings = settings.channel(scope.channel).providers
+    return fields.names_receiver(event, spec, provider.values) and not any(
+        isinstance(each, ProfileProvider)
+        and fields.is_addressed_to(event, spec, each.values, region)
+        for each in (provider, *siblings)
+    )
+
+
 def _is_receipt(event: Any, spec: ReplySpec, receipts: ReceiptSpec) -> bool:
     """Whether ``[receipts]`` accounts for the event, if only as one with an unknown status."""
     status = first(event, receipts.state)
@@ -120,16 +135,20 @@ def _find_keyword(event: Any, spec: ReplySpec, settings: Settings) -> _Keyword |
     judged = (recognized or fields.read_text(event, (*spec.text, *spec.button)) or "")[:_MAX_TEXT]
     is_tapped = not recognized and fields.read_button_payload(event, spec) is not None
     find = find_button_keyword if is_tapped else find_keyword
-    if word := find(judged, words.stop_words, words.start_words):
-        return _Keyword(word, stop=word in words.stop_words)
+    # A list item's text may be its id, beside the label that the person has seen.
+    label = (fields.read_text(event, spec.button) or "")[:_MAX_TEXT] if is_tapped else ""
+    texts = dict.fromkeys(filter(None, (label, judged)))
+    for text in texts:
+        if word := find(text, words.stop_words, words.start_words):
+            return _Keyword(word, stop=word in words.stop_words)
     if spec.marketing is None:
         return None
     for word, reports in (("STOP", spec.marketing.stop), ("RESUME", spec.marketing.resume)):
         if any(has_values(event, each) for each in reports):
             return _Keyword(f"{word} MARKETING", stop=word == "STOP", marketing=True)
-    word = keyword_form(judged)
-    if word in (*words.marketing_stop_words, *words.marketing_resume_words):
-        return _Keyword(word, stop=word in words.marketing_stop_words, marketing=True)
+    for word in map(keyword_form, texts):
+        if word in (*words.marketing_stop_words, *words.marketing_resume_words):
+            return _Keyword(word, stop=word in words.marketing_stop_words, marketing=True)
     return None
 
 
@@ -166,7 +185,7 @@ def _translate(
             marketing=keyword.marketing,
             also_for=spec.also_for,
         )
-    if not provider.replies_callback:
+    if not provider.replies_callback or _is_for_others(event, provider, spec, scope, settings):
         return [effect]
     # Two replies may share a time, and the parts of a long one may share an id.
     distinction = text if partial or not id else ""

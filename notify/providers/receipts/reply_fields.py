@@ -108,6 +108,12 @@ def read_destination(event: Any, spec: ReplySpec, region: str | None) -> str | N
     return _look_up(_spellings(given, spec), spec.region or region) or given or None
 
 
+def names_receiver(event: Any, spec: ReplySpec, values: Mapping[str, str]) -> bool:
+    """Whether a reply and a provider's values both have what ``is_addressed_to`` compares."""
+    compared = (spec.receiver or {"sender": spec.to}).items()
+    return any(values.get(name) and read_field(event, paths) for name, paths in compared)
+
+
 def is_addressed_to(
     event: Any, spec: ReplySpec, values: Mapping[str, str], region: str | None
 ) -> bool:

@@ -1,6 +1,8 @@
 """What WhatsApp's webhooks mean: replies, opt-outs of marketing, and a late delivery."""
 
 import json
+import tomllib
+from dataclasses import replace
 from datetime import timedelta
 from itertools import permutations
 from unittest.mock import Mock
@@ -16,6 +18,7 @@ from notify.providers.receipts.reading import read_events, read_receipt
 from tests.providers.receipts.records import records
 from tests.support.archive.dead_letters import NOW
 from tests.support.archive.records import sent
+from tests.support.deployment import ROOT
 from tests.support.providers import whatsapp_events as meta
 from tests.support.providers.receipt_examples import posted, provider_named, settings
 from tests.support.providers.receipt_values import receipt
@@ -73,6 +76,60 @@ def test_a_button_reaches_the_application_with_its_payload(settings, sent):
     assert (effect, event["type"]) == ("other_reply", "whatsapp.received")
     expected = {"sender": ADA, "to": "+15005550006", "text": "Cancel", "button_payload": "visit-7"}
     assert {key: event["data"][key] for key in expected} == expected
+
+
+@pytest.mark.parametrize(
+    ("id", "label", "effect"),
+    [
+        ("cancel", "Cancel my visit", None),
+        ("end", "End", None),
+        ("start", "Start the survey", None),
+        ("3", "Unsubscribe", (True, False)),
+        ("unsubscribe", "No more messages", (True, False)),
+        ("3", "Stop promotions", (True, True)),
+    ],
+)
+def test_a_list_item_at_twilio_is_a_button(settings, id, label, effect):
+    found, text = read_replies(settings, *twilio(id, ListId=id, ListTitle=label))
+    assert (None if found == "other_reply" else (found.stop, found.marketing)) == effect
+    assert (text.text, text.button_payload) == (id, id)
+
+
+@pytest.mark.parametrize(
+    ("label", "marketing"),
+    [
+        ("Unsubscribe", False),
+        ("Unsubscribe from All", False),
+        ("Unsubscribe from Promos", True),
+        ("Stop promotions", True),
+    ],
+)
+def test_the_shipped_file_knows_the_labels_of_metas_examples(settings, label, marketing):
+    values = tomllib.loads((ROOT / "config/notify.toml").read_text())["suppressions"]
+    shipped = type(settings.suppressions).model_validate(values)
+    assert {*settings.suppressions.stop_words} < {*shipped.stop_words}
+    site = settings.model_copy(update={"suppressions": shipped})
+    reply, _ = read_replies(site, *cloud(meta.tapped(ADA, label)))
+    assert (reply.stop, reply.marketing) == (True, marketing)
+
+
+@pytest.mark.parametrize(
+    ("only_own", "written_to", "forwarded"),
+    [
+        (True, "7", True),
+        (True, "9", False),
+        (False, "9", True),
+        (True, "", True),
+        (True, "1", True),
+    ],
+)
+def test_a_reply_to_another_number_still_opts_out(settings, only_own, written_to, forwarded):
+    """The URL's provider has the number 7, and another provider of the channel has 1."""
+    event = meta.typed(ADA, "STOP")
+    event["entry"][0]["changes"][0]["value"]["metadata"]["phone_number_id"] = written_to
+    own = {"only_own_replies": only_own, "values": {"phone_number_id": "7"}}
+    reply, *texts = read_replies(settings, *cloud(event), **own)
+    assert (reply.stop, bool(texts)) == (True, forwarded)
 
 
 def test_a_preference_is_no_text_for_the_application(settings):
@@ -161,3 +218,24 @@ def test_the_state_that_prevails_has_the_highest_sequence(channel, last):
         callback_for(sent(callback="shop", channel=channel, state=e)).data["data"] for e in states
     )
     assert max(events, key=lambda each: each["sequence"])["state"] == last
+
+
+@pytest.mark.parametrize(
+    ("name", "code", "refuses"),
+    [
+        ("whatsapp-cloud", 131050, True),
+        ("whatsapp-cloud", 131049, False),
+        ("whatsapp", 131050, False),
+    ],
+)
+def test_a_failure_for_an_opt_out_of_marketing(settings, records, name, code, refuses):
+    scope, provider = provider_named(settings, name)
+    _, request = cloud(meta.status(ADA, "n-1", "failed", code))
+    (event,) = read_events(request, provider, provider.receipt_spec)
+    found = read_receipt(event, provider.receipt_spec, scope, NOW)
+    # An archiver of 0.8 would store ``suppress`` as a dead number.
+    assert (found.refuses_marketing, found.suppress) == (refuses, False)
+    records.add([sent(id="n-1", channel=scope.channel, provider=name)])
+    records.add_receipts([replace(found, unsubscribe=False)])  # as 0.8 has read it
+    records.add_receipts([found])
+    assert len(records.receipts("n-1")) == 1

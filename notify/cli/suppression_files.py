@@ -32,6 +32,7 @@ from notify.core.suppression_causes import SuppressionScope, has_scopes
 from notify.operations.directory.suppression_files import (
     import_columns,
     read_suppressions,
+    unread_status,
     write_suppressions,
 )
 from notify.operations.directory.suppression_import import (
@@ -39,6 +40,7 @@ from notify.operations.directory.suppression_import import (
     ImportEffect,
     import_suppressions,
 )
+from notify.tables import shown_name
 
 
 @click.command("import")
@@ -110,6 +112,11 @@ def import_(
     lines += [f"{invalid} rejected"] if invalid else []
     lines += [f"scope {each}: {count}" for each, count in sorted(scopes.items())]
     lines += _effect_lines(effects, totals, narrow=narrow, has_scope=scope is not None)
+    if status := unread_status(table):
+        lines.append(
+            f"the column {shown_name(status)} is not read, so every row is suppressed; remove the"
+            " rows of subscribed people first"
+        )
     if kinds["email optional"] and context.settings.suppressions.unsubscribe_scope == "all":
         lines.append(
             f"email: the {kinds['email optional']} with the scope optional get no password resets"

@@ -12,7 +12,7 @@ from notify.cli.dead_filter import PastInstant
 from notify.cli.table_layout import counted
 from notify.core.channels import CHANNELS
 from notify.core.recipient_syntax import address_problem
-from notify.core.suppression_causes import IMPORT, CauseKind
+from notify.core.suppression_causes import IMPORT, CauseKind, SuppressionCause
 from notify.directory.suppressions import Suppression
 from notify.errors import NotFound, UsageError
 from notify.operations.directory.consent import cause_facts, listed_recipient
@@ -65,7 +65,8 @@ def remove(
 ) -> None:
     """Allow sending to a recipient again, or undo many bounces at once.
 
-    With CHANNEL and RECIPIENT alone, it lifts every cause of that suppression, including opt-outs.
+    With CHANNEL and RECIPIENT alone, it lifts every cause of that suppression at once, including
+    opt-outs, and names them.
 
     With a filter, it lifts only the matching causes, and spares STOPs, complaints, unsubscribes and
     imports. It is then a dry run without --yes, and scans the whole list unless you name a
@@ -90,12 +91,27 @@ def remove(
 
 def _remove_one(context: Context, channel: str, recipient: str, *, as_json: bool) -> None:
     name, stored = f"{channel} {masked_in_prose(recipient)}", context.stores.suppressions
-    causes = found.causes if (found := stored.get(channel, recipient)) else ()
+    before = _causes_in_force(context, channel, recipient)
     if not stored.remove(channel, recipient, by=context.by):
         raise NotFound(f"{name} is not suppressed")
-    lifted = f"\nlifted {len(causes)} causes, {describe_causes(causes)}" if causes[1:] else ""
+    left = _causes_in_force(context, channel, recipient)
+    causes = [*{key[1]: each for key, each in before.items() if key not in left}.values()]
+    lines = [f"{name}: no longer suppressed"]
+    if causes:
+        lines.append(f"lifted {counted(len(causes), 'cause')}, {describe_causes(causes)}")
+    if opt_outs := dict.fromkeys(_SPARED[each.kind] for each in causes if each.protected):
+        lines.append(f"that has ended the recipient's own opt-out: {', '.join(opt_outs)}")
     facts = {"done": True, "lifted": 1, "causes": [*map(cause_facts, causes)]}
-    show(facts, f"{name}: no longer suppressed{lifted}", as_json=as_json)
+    show(facts, "\n".join(lines), as_json=as_json)
+
+
+def _causes_in_force(
+    context: Context, channel: str, recipient: str
+) -> dict[tuple[str, str], SuppressionCause]:
+    """The causes of each form of a recipient, by the form's hash and the cause's name."""
+    forms = [(channel, each) for each in all_forms(channel, recipient)]
+    found = filter(None, context.stores.suppressions.in_force(forms))
+    return {(each.recipient_key, cause.name): cause for each in found for cause in each.causes}
 
 
 def _read_filter(channel: str | None, filters: dict[str, Any]) -> CauseFilter:

@@ -48,12 +48,17 @@ _NAMES: Final = {
     **dict.fromkeys(_RECIPIENT_HEADINGS, "recipient"),
     "unsub_reason": "reason",  # Mailchimp's, which says SPAM for a complaint
     **dict.fromkeys(("suppressionreason", "suppression_reason"), "reason"),  # Postmark's
+    "origin": "origin",  # Postmark's, which says who has made a ManualSuppression
 }
 _KEY: Final = re.compile("[0-9a-f]{32}")
 _ESCAPED: Final = re.compile("(^|[;|])'(?=[-=+@])")
 # Such a column says what a whole file lists, as in the exports of Mailchimp and Mailgun.
 _OF_UNSUBSCRIBES: Final = re.compile("unsub(scribed?)?_(reason|time|date|at)")
 _OF_BOUNCES: Final = re.compile("(clean|bounce)(e?d)?_(reason|time|date|at|type)|error")
+_MAILGUN_UNSUBSCRIBES: Final = frozenset(("address", "tags", "created_at"))
+_SMTP_CODES: Final = re.compile(
+    r"\b[45][0-5]\d[ -]#?[45]\.\d{1,3}\.\d{1,3}|^(?:smtp; ?)?[45][0-5]\d(?=[ -])", re.IGNORECASE
+)
 
 
 def import_columns(channel: str | None) -> Columns:
@@ -63,6 +68,10 @@ def import_columns(channel: str | None) -> Columns:
         likely_keys=likely_headings(channel or ""),
         known=", ".join(COLUMNS),
         optional=("channel", "key", "scope"),
+        # Mailchimp's default columns. Its Address is a postal one.
+        rivals=("email_address", "address", "phone_number") if channel in (None, "email") else (),
+        # The responses of Postmark's, SES's and Mailgun's APIs.
+        json_lists=("suppressions", "suppresseddestinationsummaries", "items"),
     )
 
 
@@ -95,17 +104,27 @@ def read_suppressions(
 def _listed_kind(table: Table) -> CauseKind | None:
     """Returns what all rows are, if the headings say so."""
     names = [plain_name(each) for each in (*table.layout.used.values(), *table.layout.ignored)]
+    if {*names} - {"id"} == _MAILGUN_UNSUBSCRIBES:
+        return CauseKind.UNSUBSCRIBE
     patterns = {CauseKind.UNSUBSCRIBE: _OF_UNSUBSCRIBES, CauseKind.BOUNCE: _OF_BOUNCES}
     kinds = [kind for kind, pattern in patterns.items() if any(map(pattern.fullmatch, names))]
     return kinds[0] if len(kinds) == 1 else None
 
 
+def unread_status(table: Table) -> str:
+    """Returns the heading of an ignored column that may say who is still subscribed, or ""."""
+    if "reason" in table.layout.used:  # beside a reason, a status is that of a bounce
+        return ""
+    return next((each for each in table.layout.ignored if plain_name(each) == "status"), "")
+
+
 def _default_scope(
-    given: SuppressionScope | None, listed: CauseKind | None, channel: str, reason: str
+    given: SuppressionScope | None, listed: CauseKind | None, channel: str, reason: str, origin: str
 ) -> SuppressionScope:
     if listed is CauseKind.BOUNCE or says_complaint_or_bounce(reason):
         return "all"
     is_unsubscribe = listed is CauseKind.UNSUBSCRIBE or says_unsubscribe(reason)
+    is_unsubscribe |= (reason.lower(), origin.lower()) == ("manualsuppression", "recipient")
     return given or ("optional" if is_unsubscribe and channel == "email" else "all")
 
 
@@ -117,7 +136,7 @@ def _texts(row: TableRow) -> dict[str, str]:
 def _entries(
     row: TableRow,
     defaults: dict[str, str],
-    scope_of: Callable[[str, str], SuppressionScope],
+    scope_of: Callable[[str, str, str], SuppressionScope],
     region: str | None,
 ) -> list[ImportedSuppression]:
     own = _texts(row)
@@ -139,22 +158,34 @@ def _entries(
         texts = [person_id_cell(row, "recipient")] if is_id else split_addresses(written, channel)
         read = (_recipient(channel, each, region) for each in texts)
         recipients = {hash_recipient(channel, each): each for each in read}
-    scope = cells.get("scope", "").lower() or scope_of(channel, cells["reason"])
+    reason = _one_line(cells["reason"])
+    scope = cells.get("scope", "").lower() or scope_of(channel, reason, cells.get("origin", ""))
     check_scope(channel, scope)
+    is_exported = "scope" in own and "since" in own
+    if channel == "email" and not is_exported:
+        reason = _without_servers_words(reason)
     # An opt-out is not refused because of a long comment, such as a whole SMTP reply.
     return [
         ImportedSuppression(
             channel=channel,
             recipient=recipient,
             recipient_key=recipient_key,
-            reason=shortened_reason(impersonal(_one_line(cells["reason"])), 32),
+            reason=shortened_reason(impersonal(reason), 32),
             source=_one_line(cells["source"])[:32],
             by=_one_line(cells["by"])[:64],
             scope=cast("SuppressionScope", scope),
             has_own_reason="reason" in own,
+            is_exported=is_exported,
         )
         for recipient_key, recipient in recipients.items()
     ]
+
+
+def _without_servers_words(reason: str) -> str:
+    """Shortens a mail server's reply to its codes, if a word such as "Spamhaus" would make the
+    bounce a complaint."""
+    codes = _SMTP_CODES.search(reason)
+    return f"bounce {codes[0]}" if codes and is_opt_out(reason, IMPORT, "") else reason
 
 
 def _exported(channel: str, written: str, key: str) -> str:

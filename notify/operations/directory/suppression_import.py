@@ -8,8 +8,10 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from notify.core.channels import has_phone_numbers
 from notify.core.suppression_causes import (
     IMPORT,
+    CauseKind,
     SuppressionCause,
     SuppressionScope,
     new_cause,
@@ -35,6 +37,8 @@ class ImportedSuppression:
     scope: SuppressionScope = "all"
     has_own_reason: bool = True
     """False if the reason comes from the command, so that an earlier import may have another."""
+    is_exported: bool = False
+    """Whether the row is from Notify's own export, and so keeps the kind of its cause."""
 
 
 class ImportEffect(StrEnum):
@@ -78,6 +82,9 @@ def _import(row: ImportedSuppression, narrow: bool, edit: SuppressionEdit) -> li
     before, effects = edit.causes, []
     notes = {"reason": row.reason, "source": row.source, "comment": row.by, "origin": IMPORT}
     cause = new_cause(row.channel, scope=row.scope, since=edit.now, opted_out_at=None, **notes)
+    is_unsubscribe = cause.kind is CauseKind.UNSUBSCRIBE and not row.is_exported
+    if is_unsubscribe and row.scope == "all" and has_phone_numbers(row.channel):
+        cause = replace(cause, kind=CauseKind.STOP, opted_out_at=edit.now)  # so START lifts it
     wider = _earlier_imports(row, before) if row.scope == "optional" else []
     if wider and narrow:
         cause = replace(cause, since=wider[0].since)

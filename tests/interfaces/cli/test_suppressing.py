@@ -29,7 +29,8 @@ def test_an_opt_out_is_shown_masked_and_removed_by_hand(
     (row,) = json.loads(offline("suppression", "list", "--json").out)
     assert (row["channel"], row["recipient"]) == ("sms", "+49***67")
     removed = offline("suppression", "remove", "sms", PHONE)
-    assert (removed.code, removed.out) == (0, "sms +49***67: no longer suppressed\n")
+    assert removed.code == 0
+    assert removed.out.startswith("sms +49***67: no longer suppressed\nlifted 1 cause, since ")
     assert stored.get("sms", PHONE) is None
     again = offline("suppression", "remove", "sms", PHONE)
     assert (again.code, again.err) == (1, "notify: sms +49***67 is not suppressed\n")
@@ -95,7 +96,7 @@ def test_urls_that_only_fail_are_shown_before_they_are_given_up(
     added = offline("suppression", "add", "webhook", HOOK, "--by", "Bob")
     assert (added.code, added.out) == (0, "webhook https://example.com/***: suppressed\n")
     removed = offline("suppression", "remove", "webhook", HOOK)
-    assert removed.out == "webhook https://example.com/***: no longer suppressed\n"
+    assert removed.out.startswith("webhook https://example.com/***: no longer suppressed\nlifted 1")
 
 
 @pytest.mark.parametrize(

@@ -238,4 +238,4 @@ def test_a_failure_for_an_opt_out_of_marketing(settings, records, name, code, re
     records.add([sent(id="n-1", channel=scope.channel, provider=name)])
     records.add_receipts([replace(found, unsubscribe=False)])  # as 0.8 has read it
     records.add_receipts([found])
-    assert len(records.receipts("n-1")) == 1
+    assert len(records.receipts(["n-1"])["n-1"]) == 1

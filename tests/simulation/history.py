@@ -121,6 +121,8 @@ class History:
         person, channel = self._person(), self.random.choice(["sms", "email"])
         address = getattr(self._addresses(), channel) if self.random.random() < 0.8 else None
         person.former.add(getattr(person, channel))
+        if channel == "sms" and address and person.whatsapp == person.sms:
+            person.whatsapp = None
         setattr(person, channel, address)
         self.site.people.update(person.id, **{channel: address})
         self._note("moved", person)

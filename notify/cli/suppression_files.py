@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from functools import partial
 from itertools import chain
-from typing import Any
+from typing import Any, Final
 
 import click
 
@@ -37,10 +37,13 @@ from notify.operations.directory.suppression_files import (
 )
 from notify.operations.directory.suppression_import import (
     DEFAULT_REASON,
+    ImportedSuppression,
     ImportEffect,
     import_suppressions,
 )
 from notify.tables import shown_name
+
+_OUTLASTS_START: Final = " outlasts-start"
 
 
 @click.command("import")
@@ -98,7 +101,7 @@ def import_(
     with open_table(context, path, import_columns(channel), reading) as table:
         defaults: dict[str, Any] = {"channel": channel, "reason": reason, "scope": scope}
         read = partial(read_suppressions, table, by=context.by, region=region, **defaults)
-        kinds, invalid = check_rows(table, read(), on_error, lambda r: f"{r.channel} {r.scope}")
+        kinds, invalid = check_rows(table, read(), on_error, _kind_of)
         effects = import_suppressions(stored, valid_rows(read()), narrow=narrow, dry_run=not yes)
     totals = {each: sum(n for (_, e), n in effects.items() if e is each) for each in ImportEffect}
     channels, scopes = Counter[str](), Counter[str]()
@@ -117,6 +120,11 @@ def import_(
             f"the column {shown_name(status)} is not read, so every row is suppressed; remove the"
             " rows of subscribed people first"
         )
+    if lasting := sum(count for kind, count in kinds.items() if kind.endswith(_OUTLASTS_START)):
+        lines.append(
+            f"{lasting} with a phone number stay suppressed after START; if they have replied STOP,"
+            " import them with the reason stop"
+        )
     if kinds["email optional"] and context.settings.suppressions.unsubscribe_scope == "all":
         lines.append(
             f"email: the {kinds['email optional']} with the scope optional get no password resets"
@@ -129,6 +137,10 @@ def import_(
     facts |= {"channels": dict(channels), "scopes": dict(scopes)}
     show_import(table, facts, lines, as_json=as_json)
     click.get_current_context().exit(PARTLY if invalid else 0)
+
+
+def _kind_of(row: ImportedSuppression) -> str:
+    return f"{row.channel} {row.scope}{_OUTLASTS_START if row.outlasts_start else ''}"
 
 
 def _effect_lines(

@@ -175,7 +175,6 @@ def _entries(
             by=_one_line(cells["by"])[:64],
             scope=cast("SuppressionScope", scope),
             has_own_reason="reason" in own,
-            is_exported=is_exported,
         )
         for recipient_key, recipient in recipients.items()
     ]

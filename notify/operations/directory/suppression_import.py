@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from datetime import datetime
 from enum import StrEnum
 from functools import partial
 from itertools import islice
@@ -17,6 +18,7 @@ from notify.core.suppression_causes import (
     new_cause,
     says_complaint_or_bounce,
 )
+from notify.core.times import EPOCH
 from notify.directory.suppression_edits import EditRequest, SuppressionEdit
 from notify.directory.suppressions import SuppressionList
 
@@ -37,8 +39,16 @@ class ImportedSuppression:
     scope: SuppressionScope = "all"
     has_own_reason: bool = True
     """False if the reason comes from the command, so that an earlier import may have another."""
-    is_exported: bool = False
-    """Whether the row is from Notify's own export, and so keeps the kind of its cause."""
+
+    def cause(self, now: datetime) -> SuppressionCause:
+        notes = {"reason": self.reason, "source": self.source, "comment": self.by, "origin": IMPORT}
+        return new_cause(self.channel, scope=self.scope, since=now, opted_out_at=None, **notes)
+
+    @property
+    def outlasts_start(self) -> bool:
+        """Whether it stops everything to a phone as an unsubscribe, which START does not lift."""
+        is_whole_phone = self.scope == "all" and has_phone_numbers(self.channel)
+        return is_whole_phone and self.cause(EPOCH).kind is CauseKind.UNSUBSCRIBE
 
 
 class ImportEffect(StrEnum):
@@ -80,11 +90,7 @@ def import_suppressions(
 
 def _import(row: ImportedSuppression, narrow: bool, edit: SuppressionEdit) -> list[ImportEffect]:
     before, effects = edit.causes, []
-    notes = {"reason": row.reason, "source": row.source, "comment": row.by, "origin": IMPORT}
-    cause = new_cause(row.channel, scope=row.scope, since=edit.now, opted_out_at=None, **notes)
-    is_unsubscribe = cause.kind is CauseKind.UNSUBSCRIBE and not row.is_exported
-    if is_unsubscribe and row.scope == "all" and has_phone_numbers(row.channel):
-        cause = replace(cause, kind=CauseKind.STOP, opted_out_at=edit.now)  # so START lifts it
+    cause = row.cause(edit.now)
     wider = _earlier_imports(row, before) if row.scope == "optional" else []
     if wider and narrow:
         cause = replace(cause, since=wider[0].since)

@@ -96,19 +96,18 @@ def test_a_stored_complaint_stays_one_also_through_an_export(import_, offline, s
 
 
 @pytest.mark.parametrize(
-    ("reason", "was_stored", "left"),
+    ("reason", "left"),
     [
-        ("unsubscribed", False, []),
-        ("opt-out", False, []),
-        ("unsubscribed", True, ["unsubscribe all"]),
-        ("imported", False, ["request all"]),
-        ("invalid", False, ["bounce all"]),
+        ("stop", []),
+        ("unsubscribed", ["unsubscribe all"]),
+        ("opt-out", ["unsubscribe all"]),
+        ("imported", ["request all"]),
+        ("invalid", ["bounce all"]),
     ],
 )
-def test_start_lifts_only_a_newly_imported_opt_out(import_, stored, reason, was_stored, left):
-    if was_stored:
-        stored.add("sms", NUMBER, reason=reason, source="import")
-    import_(f"phone\n{NUMBER}", "--reason", reason)
+def test_an_import_names_the_opt_outs_that_start_does_not_lift(import_, stored, reason, left):
+    said = import_(f"phone\n{NUMBER}", "--reason", reason).out
+    assert ("stay suppressed after START" in said) == (left == ["unsubscribe all"])
     for minutes in (-1, 1):
         assert causes(stored, "sms", NUMBER)
         stored.apply_reply(reply("texts", "START", datetime.now(UTC) + timedelta(minutes=minutes)))

@@ -1,5 +1,6 @@
 """``[content]`` in a channel's file: which sent messages keep their content, and for how long."""
 
+from collections.abc import Mapping
 from enum import StrEnum
 from typing import Annotated, Final, Self
 
@@ -7,6 +8,7 @@ from pydantic import AfterValidator, Field, model_validator
 
 from notify.config.types import Duration, Strict
 from notify.core.kinds import Kind
+from notify.core.labels import InternalLabels
 from notify.core.record import NotificationRecord
 from notify.errors import FieldProblem
 
@@ -18,6 +20,7 @@ class Exclusion(StrEnum):
 
     OFF = "off"
     KIND = "kind"
+    SECRET = "secret"
     URGENT = "urgent"
     UNTEMPLATED = "untemplated"
     TEMPLATE = "template"
@@ -34,7 +37,7 @@ _Names = Annotated[tuple[Annotated[str, AfterValidator(_check_name)], ...], Fiel
 
 
 class ContentSettings(Strict):
-    """Keeps the content of sent messages, for support. Urgent messages are never kept."""
+    """Keeps the content of sent messages, for support. Urgent and secret ones are never kept."""
 
     keep: Duration | None = None
     """How long the content is kept after it was sent, such as "7d"; at most archive.keep_sent. By
@@ -54,12 +57,21 @@ class ContentSettings(Strict):
         return self
 
     def exclusion(
-        self, id: str, kind: Kind, template: str | None, *, is_urgent: bool
+        self,
+        id: str,
+        kind: Kind,
+        template: str | None,
+        *,
+        is_urgent: bool,
+        labels: Mapping[str, str] | None = None,
     ) -> Exclusion | None:
         """Returns why such a message is not kept, or None if it is."""
         if kind not in KINDS_WITH_CONTENT:
             return Exclusion.KIND
-        if is_urgent:
+        internal = InternalLabels(labels)
+        if internal.is_secret:
+            return Exclusion.SECRET
+        if is_urgent or internal.was_urgent:
             return Exclusion.URGENT
         if self.keep is None:
             return Exclusion.OFF
@@ -75,4 +87,6 @@ class ContentSettings(Strict):
     def excludes(self, record: NotificationRecord) -> Exclusion | None:
         """Like ``exclusion``, for a record."""
         is_urgent = record.priority == "urgent"
-        return self.exclusion(record.id, record.kind, record.template, is_urgent=is_urgent)
+        return self.exclusion(
+            record.id, record.kind, record.template, is_urgent=is_urgent, labels=record.labels
+        )

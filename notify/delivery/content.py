@@ -76,7 +76,11 @@ class ContentKeeper:
         """Keeps a message that was just recorded as sent, if the settings cover it."""
         message = envelope.notification
         if not settings.keep or settings.exclusion(
-            message.id, envelope.kind, message.template, is_urgent=message.is_urgent
+            message.id,
+            envelope.kind,
+            message.template,
+            is_urgent=message.is_urgent,
+            labels=message.labels,
         ):
             return
         size = content_bytes(message) + _OVERHEAD

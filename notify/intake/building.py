@@ -13,7 +13,7 @@ from notify.config.zonenames import zone
 from notify.core.clock import site_now
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
-from notify.core.labels import TENANT_LABEL, without_template_category
+from notify.core.labels import TENANT_LABEL, as_secret, without_template_category
 from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.notification import MAX_MESSAGE_BYTES, Notification, check_size
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
@@ -66,6 +66,8 @@ def build(
             raise InvalidNotification("tenant", f"is not used by channel {channel}")
         if isinstance(labels := values.get("labels", {}), Mapping):
             values["labels"] = {**labels, TENANT_LABEL: read_tenant_id(request.tenant)}
+    if _is_secret(request, templates) and isinstance(labels := values.get("labels", {}), Mapping):
+        values["labels"] = as_secret(labels)
     if not request.needs_rendering:
         if request.variables and request.template is None:
             raise InvalidNotification("variables", "need a template")
@@ -81,6 +83,14 @@ def build(
         notification.with_template_files(template.packed)
     notification = _with_lifetime(notification, request, template)
     return notification.for_request(request.hash(notification.recipient))
+
+
+def _is_secret(request: SendRequest, templates: "Templates | None") -> bool:
+    if templates is None or not isinstance(request.template, str):
+        return False
+    # The router looks at a scheduled run's template anyway.
+    is_read = request.needs_rendering or request.channel != PERSON
+    return is_read and templates.is_secret(request.template)
 
 
 def _with_lifetime(built: Notification, request: SendRequest, template: "Template") -> Notification:

@@ -9,6 +9,7 @@ from notify.core.attachments import Attachment, check_attachments
 from notify.core.labels import (
     APPLICATION_LABEL,
     BROADCAST_LABEL,
+    SECRET_LABEL,
     TENANT_LABEL,
     LabelRule,
     labels_with,
@@ -99,7 +100,7 @@ def run_fields(
     if isinstance(labels := request.labels, Mapping):
         own = {} if request.tenant is None else {TENANT_LABEL: read_tenant_id(request.tenant)}
         own |= {BROADCAST_LABEL: request.id} if request.broadcast else {}
-        if len(labels.keys() - {APPLICATION_LABEL, *own}) > MAX_RUN_LABELS:
+        if len(labels.keys() - {APPLICATION_LABEL, SECRET_LABEL, *own}) > MAX_RUN_LABELS:
             raise InvalidNotification("labels", f"must be at most {MAX_RUN_LABELS} for person")
         for name in labels.keys() & _RESERVED_LABELS - own.keys():
             raise InvalidNotification("labels", f"{name} is set by Notify; use another name")

@@ -10,12 +10,13 @@ from itertools import product
 from pathlib import Path
 from typing import Final, Self
 
+from notify.config.toml_files import parse_toml
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.notification import Notification
 from notify.core.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification
 from notify.telemetry.logs import recurring
-from notify.templates.folder import DECLARATION, WORKFLOW, entries
+from notify.templates.folder import DECLARATION, WORKFLOW, entries, read_text
 from notify.templates.samples import SAMPLE_PERSON, SAMPLE_TENANT, SAMPLE_URL
 from notify.templates.template import SHARED, Template
 from notify.templates.workflow import DigestContent
@@ -50,6 +51,13 @@ class Templates:
                 raise InvalidNotification("template", f"there is no such template; known: {known}")
             self._loaded[name] = Template(self._directory / name)
         return self._loaded[name]
+
+    def is_secret(self, name: str) -> bool:
+        """Whether the version in use is marked as secret, or else the files of an invalid one."""
+        try:
+            return bool(self.get(name).secret)
+        except (ConfigError, InvalidNotification):
+            return is_marked_secret(self._directory, name)
 
     def replace(self, name: str, texts: Mapping[str, str]) -> None:
         """Makes ``get`` return the version with these files. Raises ``ConfigError``."""
@@ -104,6 +112,20 @@ class FollowedTemplates(Templates):
                 raise
             self.problems[name] = problems = list(error.problems)
             log.error("template cannot be read", extra=recurring(template=name, problems=problems))
+
+
+def is_marked_secret(directory: Path, name: object) -> bool:
+    """Whether a template's ``template.toml`` says now that it is secret. Reads only that file.
+
+    A file that cannot be read counts as marked, so that a typing error reveals nothing.
+    """
+    if not (isinstance(name, str) and _NAME.fullmatch(name)):  # any publisher can write the name
+        return False
+    path = directory / name / DECLARATION
+    try:
+        return path.exists() and parse_toml(read_text(path)).get("secret", False) is not False
+    except (OSError, ValueError):
+        return True
 
 
 def check_templates(directory: Path) -> list[str]:

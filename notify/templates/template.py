@@ -66,6 +66,9 @@ class TemplateDeclaration(Strict):
     """The language of the files in the template's own folder."""
     expires_after: Duration | None = None
     """The default for ``expires_at``, counted from when a notification is due."""
+    secret: StrictBool | None = None
+    """Whether its content lets a reader act as the recipient, and is never kept or resent. False
+    only silences a warning."""
     inline_css: StrictBool = False
     """Whether to copy the rules of ``<style>`` into ``style`` attributes."""
     text_from_html: StrictBool = False
@@ -108,6 +111,7 @@ class RenderedContent:
 
     name: str
     version: str
+    secret: bool = False
     subject: str | None = None
     body: str | None = None
     html: str | None = None
@@ -144,6 +148,8 @@ class Template:
         seconds = declaration.expires_after
         self.lifetime = None if seconds is None else timedelta(seconds=seconds)
         """Its ``expires_after``."""
+        self.secret = declaration.secret
+        """None if it is not marked either way."""
         self.variables = declaration.variables
         self.channels = self._folder.channels()
         self.languages = tuple(sorted(self._folder.translations))
@@ -329,7 +335,8 @@ class Template:
         except ValueError as error:
             problem, too_large = f"{self.name}: {error}", isinstance(error, OutputTooLong)
             raise InvalidNotification("template", problem, too_large=too_large) from None
-        return RenderedContent(name=self.name, version=self.version, **content)
+        secret = bool(self.secret)
+        return RenderedContent(name=self.name, version=self.version, secret=secret, **content)
 
     def preview(
         self,

@@ -228,6 +228,7 @@ class ChosenTemplate:
     """The values of the ``PART_PLACEHOLDERS``."""
     is_default: bool = False
     """Whether it is the configured template that carries the notification's body."""
+    is_authentication: bool = False
 
     def placeholders(self) -> dict[str, Any]:
         """The values of the ``TEMPLATE_PLACEHOLDERS``."""
@@ -302,7 +303,8 @@ def _fill(
         name = _code_variable(alias, given)
         code = spec.cleaned({name: given[name]})[name]
         spec.check_size("code", code)
-        return chosen(variables={"1": code}, parts={"buttons.url": [{"index": 0, "value": code}]})
+        to_copy = {"buttons.url": [{"index": 0, "value": code}]}
+        return chosen(variables={"1": code}, parts=to_copy, is_authentication=True)
     form = spec.variables
     if form == "either" and alias.named is not None:
         form = "named" if alias.named else "numbered"

@@ -235,6 +235,15 @@ class AnyProvider(Strict):
         """Whether it would ask its vendor for a template that its ``templates`` do not list."""
         return False
 
+    @property
+    def has_code_templates(self) -> bool:
+        """Whether any of its ``templates`` has ``authentication``."""
+        return False
+
+    def sends_as_code(self, notification: Notification) -> bool:
+        """Whether it would send the notification with an ``authentication`` template."""
+        return False
+
     def device_problem(self, address: str) -> str | None:
         """For push: why it cannot send to a device whose address names this provider."""
         if self.matches and not any(
@@ -597,6 +606,17 @@ class ProfileProvider(AnyProvider):
             return False
         is_named = chosen is not None and not chosen.is_default
         return is_named and notification.provider_template not in self.templates
+
+    @property
+    def has_code_templates(self) -> bool:
+        return any(each.authentication for each in self.templates.values())
+
+    def sends_as_code(self, notification: Notification) -> bool:
+        try:
+            chosen = self.template_for(notification) if self.has_code_templates else None
+        except CannotSend:
+            return False
+        return chosen is not None and chosen.is_authentication
 
     def template_for(self, notification: Notification) -> ChosenTemplate | None:
         """The template to send with, if the provider needs one. Raises ``CannotSend``."""

@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from typing import Any, Final, NamedTuple, Self
 
+from notify.core.labels import SECRET_LABEL
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.person import person_key
@@ -64,6 +65,8 @@ class DigestItem(NamedTuple):
     variables: dict[str, Any]
     version: str | None
     """The version of the template against which the item was checked, if known."""
+    is_secret: bool = False
+    """Whether it has the ``SECRET_LABEL``, as after a replay that has lowered its priority."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -176,7 +179,12 @@ class DigestStore:
             items = dict([each for each in kept.items() if each[0] not in without][-len(items) :])
         members = self._members(id, [*items])
         return [
-            DigestItem(item, json.loads(variables), member.version if member else None)
+            DigestItem(
+                item,
+                json.loads(variables),
+                member.version if member else None,
+                member is not None and SECRET_LABEL in member.labels,
+            )
             for (item, variables), member in zip(items.items(), members, strict=True)
         ]
 

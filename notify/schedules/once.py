@@ -15,7 +15,13 @@ from pydantic import ValidationError
 from notify.config import Settings
 from notify.config.types import describe_error
 from notify.config.zone_rules import same_local_time
-from notify.core.labels import without_template_category
+from notify.core.labels import (
+    SECRET_LABEL,
+    InternalLabels,
+    as_secret,
+    without_labels,
+    without_template_category,
+)
 from notify.core.local_time import ALL_ZONES, FIRST_ZONE, PERSONS_ZONE, instant_in, read_local_time
 from notify.core.message import check_id
 from notify.core.notification import Notification
@@ -131,6 +137,8 @@ def rendered(schedule: Schedule, templates: Templates) -> Schedule:
     content = {name: getattr(built, name) for name in CONTENT_FIELDS}
     if built.lifetime:
         content["expires_after"] = built.lifetime.total_seconds()
+    if InternalLabels(built.labels).is_secret:  # even if its template is removed meanwhile
+        content["labels"] = as_secret(schedule.labels)
     return schedule.evolve(rendered=_rendering(built, schedule), **content)
 
 
@@ -196,7 +204,11 @@ def is_repeat(stored: Schedule, new: Schedule, now: datetime, offset: int | None
     if _is_same_origin(stored, new):
         ignored.add("expires_after")  # it may come from the template, too
         ignored.update(RENDERED, *map(_provider_fields_from_template, (stored, new)))
-    return stored.model_dump(exclude=ignored) == new.model_dump(exclude=ignored)
+    first, second = (
+        each.model_dump(exclude=ignored) | {"labels": without_labels(each.labels, SECRET_LABEL)}
+        for each in (stored, new)
+    )
+    return first == second
 
 
 def _is_same_origin(stored: Schedule, new: Schedule) -> bool:

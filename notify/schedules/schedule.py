@@ -371,7 +371,7 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
             built = mark_application(built, templates, schedule.application)
         return schedule.with_expiry(built, planned).with_trace(schedule.trace)
     labels = with_template_category(request.labels, request.channel, request.template, templates)
-    built = build(replace(request, labels=labels))
+    built = build(replace(request, labels=labels), templates)
     if schedule.rendered.conditional:
         built = built.evolve(conditional=True)
     return built.for_request(schedule.rendered.request_hash).with_trace(schedule.trace)

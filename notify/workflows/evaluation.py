@@ -46,6 +46,7 @@ class Evaluation:
     now: datetime
     variables: Mapping[str, Any] = field(repr=False)
     digest: DigestContent | None = field(default=None, repr=False)
+    has_secret_item: bool = False
     left_out: Mapping[str, Reason] = field(default_factory=dict)
     """The items that the digest omits from the next step on, with the reason for each."""
     emptied: Reason | None = None
@@ -111,6 +112,7 @@ class Evaluation:
         """Sets the items that a digest's messages show, and the total ``count`` of items."""
         self.accepted = {*self.accepted, *(each.version for each in items)}
         self.variables = items[-1].variables
+        self.has_secret_item = any(each.is_secret for each in items)
         self.digest = DigestContent(items=[each.variables for each in items], count=count)
 
     def note(self, *events: HistoryEvent) -> None:

@@ -1,5 +1,6 @@
 """Renders the messages of a run. The same run and step always give the same ids and recipients."""
 
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -20,6 +21,8 @@ from notify.core.labels import (
     RUN_LABEL,
     TENANT_LABEL,
     UNTIL_LABEL,
+    as_formerly_urgent,
+    as_secret,
     without_labels,
 )
 from notify.core.notification import Notification
@@ -100,7 +103,7 @@ class MessageBuilder:
             template=content.name,
             template_version=content.version,
             expires_at=_expiry(run, step),
-            labels=self._labels(channel),
+            labels=self._labels(channel, content),
             # A cancellation compares this time for a message, and ``first_queued`` for its run.
             created_at=self._evaluation.envelope.first_queued,
         )
@@ -145,7 +148,7 @@ class MessageBuilder:
             0, len(body), lambda n: self.address(id, replace(content, body=shortened(body, n)))
         )
 
-    def _labels(self, channel: str) -> dict[str, str]:
+    def _labels(self, channel: str, content: RenderedContent) -> Mapping[str, str]:
         run = self._evaluation.run
         labels = {
             **without_labels(run.labels, UNTIL_LABEL, APPLICATION_LABEL),
@@ -158,7 +161,9 @@ class MessageBuilder:
             labels[TENANT_LABEL] = run.tenant
         if self._step.until:
             labels[UNTIL_LABEL] = self._step.until
-        return labels
+        if content.secret or self._evaluation.template.secret:
+            return as_secret(labels)
+        return as_formerly_urgent(labels) if self._evaluation.has_secret_item else labels
 
     def _conditions(self, channel: str) -> Conditions:
         evaluation, step = self._evaluation, self._step

@@ -20,6 +20,7 @@ from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
 from notify.templates.directory import check_templates, condition_warnings
 from notify.templates.empty_values import empty_value_warnings
+from notify.templates.secret_warnings import secret_warnings
 from notify.worker.stopping import stop_problem
 from notify.workflows.checks import check_workflows, workflow_warnings
 
@@ -80,6 +81,7 @@ def check(context: Context) -> None:
         *workflow_warnings(settings),
         *condition_warnings(context.templates_directory),
         *empty_value_warnings(settings, context.templates),
+        *secret_warnings(settings, context.templates),
     ):
         echo(f"warning: {problem}")
     if context.templates.names():

@@ -33,6 +33,7 @@ from notify.batches.engine import TEMPORARY, Options, run
 from notify.batches.occurrences import OccurrenceSource
 from notify.batches.preview import ChannelLoad, DuplicateDetector, estimate
 from notify.batches.replay_rules import (
+    OWN,
     LeftOutReason,
     LetterVerdict,
     ReplayRequest,
@@ -49,6 +50,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.guard_retention import is_later_use
 from notify.core.message import Envelope
 from notify.core.notification import Notification
+from notify.delivery.forecast import Forecast, forecasts
 from notify.directory.suppressions import SuppressionList
 from notify.errors import NotifyError, UsageError
 from notify.ledger import REPLAY, Cancellation, Ledger, NewGeneration
@@ -56,6 +58,7 @@ from notify.limits import Limits
 from notify.stores import Stores
 
 _PAGE: Final = 500
+_NOTHING_TO_SAY: Final = Forecast()
 # Why the ledger refused to open a generation, by the state that it found.
 _REFUSALS: Final = {
     "sent": LeftOutReason.DELIVERED,
@@ -77,6 +80,15 @@ class ReplayPlan:
     """Ready letters that get a new ``expires_at``."""
     rendered: int = 0
     """Ready letters that are rendered from their current schedules."""
+    lowered: int = 0
+    """Ready letters that were urgent, and would no longer be."""
+    need_own_priority: int = 0
+    """Letters that reach their recipients only if they keep their priority."""
+    obstacles: Counter[str] = field(default_factory=Counter)
+    """Ready letters that a worker would stop, by the reason."""
+    warnings: Counter[str] = field(default_factory=Counter)
+    forecasts: dict[int, Forecast] = field(default_factory=dict)
+    """For the ready ones among ``verdicts``, unless there is nothing to say."""
     reasons: Counter[str] = field(default_factory=Counter)
     channels: Counter[str] = field(default_factory=Counter)
     left_out: Counter[LeftOutReason] = field(default_factory=Counter)
@@ -90,7 +102,13 @@ class ReplayPlan:
     """The estimated duration at the rate and the configured limits; None if there are none."""
 
     def add(
-        self, verdict: LetterVerdict, seen: DuplicateDetector, settings: Settings, *, named: bool
+        self,
+        verdict: LetterVerdict,
+        seen: DuplicateDetector,
+        settings: Settings,
+        *,
+        named: bool,
+        forecast: Forecast = _NOTHING_TO_SAY,
     ) -> None:
         letter, left_out, note = verdict.facts.row.letter, verdict.left_out, verdict.note
         if left_out is None and seen.is_duplicate(f"id {letter.id}"):
@@ -102,6 +120,11 @@ class ReplayPlan:
             self.left_out[left_out] += 1
             return
         self.ready += 1
+        self.lowered += verdict.facts.is_lowered
+        self.obstacles.update([forecast.reason] if forecast.reason else [])
+        self.warnings.update(forecast.warnings)
+        if named and forecast != _NOTHING_TO_SAY:
+            self.forecasts[verdict.facts.row.seq] = forecast
         self.reasons[letter.reason] += 1
         self.channels[letter.channel or ""] += 1
         self.doubtful += verdict.facts.doubtful or verdict.facts.forgotten
@@ -152,6 +175,7 @@ class Replays:
     suppression_list: SuppressionList
     cancellations: Callable[[Sequence[DeadLetter]], list[Cancellation | None]]
     occurrences: OccurrenceSource
+    forecasts: Callable[[Sequence[Notification]], list[Forecast]]
 
     @classmethod
     def using(cls, stores: Stores, occurrences: OccurrenceSource) -> Self:
@@ -167,6 +191,7 @@ class Replays:
             suppression_list=stores.suppressions,
             cancellations=partial(letter_cancellations, stores=stores),
             occurrences=occurrences,
+            forecasts=partial(forecasts, stores=stores),
         )
 
     def plan(self, request: ReplayRequest, *, listed: int = 0) -> ReplayPlan:
@@ -182,11 +207,17 @@ class Replays:
                 request.check_count(plan.matching + len(page))
                 waiting = self.batches.waiting_in([row.seq for row in page])
                 plan.others.update(name for names in waiting.values() for name in names)
-                for verdict in self._examine(page, request):
+                verdicts = self._examine(page, request)
+                ready = [each for each in verdicts if each.left_out is None]
+                found = self.forecasts([each.notification for each in ready])
+                ahead = {each.facts.row.seq: own for each, own in zip(ready, found, strict=True)}
+                plan.need_own_priority += self._count_needing_urgency(verdicts, request)
+                for verdict in verdicts:
                     named = plan.matching < listed or not isinstance(
                         request.wanted, DeadLetterFilter
                     )
-                    plan.add(verdict, seen, self.settings, named=named)
+                    forecast = ahead.get(verdict.facts.row.seq, _NOTHING_TO_SAY)
+                    plan.add(verdict, seen, self.settings, named=named, forecast=forecast)
         if request.edits.corrections and plan.matching:
             plan.edits = self._describe_edits(request)
         times = [*estimate(plan.loads, self.settings).values()]
@@ -373,6 +404,15 @@ class Replays:
             note = left_out.explanation if left_out else ""
             verdicts.append(LetterVerdict(facts=each, left_out=left_out, note=note, lost=lost))
         return verdicts
+
+    def _count_needing_urgency(
+        self, verdicts: Sequence[LetterVerdict], request: ReplayRequest
+    ) -> int:
+        """Counts the letters that are left out only because the replay lowers their priority."""
+        rows = [each.facts.row for each in verdicts if each.left_out and each.facts.is_lowered]
+        kept = self._examine(rows, replace(request, priority=OWN)) if rows else []
+        ready = [each.notification for each in kept if each.left_out is None]
+        return sum(not each.reason for each in self.forecasts(ready))
 
     def _is_same_use(self, letter: DeadLetter, at: datetime | None) -> bool:
         """False if what happened to the letter's id at that time concerned an earlier use of it."""

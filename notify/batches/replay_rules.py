@@ -21,6 +21,7 @@ from notify.core.copies import COPIES_SENT, SOME_COPIES_SENT
 from notify.core.endpoints import is_probe
 from notify.core.exact_json import readable_json
 from notify.core.kinds import CALLBACK_PREFIX, Kind
+from notify.core.labels import as_formerly_urgent
 from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
@@ -361,6 +362,8 @@ class LetterFacts:
     row: ArchivedLetter
     notification: Notification | None = None
     """What would be sent. If it is invalid, ``problem`` says why."""
+    is_lowered: bool = False
+    """Whether it was urgent, and the replay's priority changes that."""
     content_hash: str = ""
     """The hash of the archived notification, before any edits."""
     problem: str = ""
@@ -492,6 +495,7 @@ def read_letter(
         changed = request.edits.apply(archived, settings, now)
         if any(each.get("code") in (COPIES_SENT, SOME_COPIES_SENT) for each in letter.attempts):
             changed = changed.evolve(cc=(), bcc=())
+        was_urgent = changed.is_urgent
         if request.priority != OWN:
             changed = _with_priority(changed, request.priority)
     except InvalidNotification as error:
@@ -512,6 +516,7 @@ def read_letter(
     return LetterFacts(
         row=row,
         notification=changed,
+        is_lowered=was_urgent and not changed.is_urgent,
         occurrence=occurrence,
         content_hash=content_hash,
         provider_accepts=accepts,
@@ -528,7 +533,12 @@ def _with_channel(row: ArchivedLetter) -> ArchivedLetter:
 
 
 def _with_priority(notification: Notification, priority: str) -> Notification:
-    """A replay's priority replaces both the queue and the urgency, whatever a broadcast's size."""
+    """A replay's priority replaces both the queue and the urgency, whatever a broadcast's size.
+
+    What was urgent stays secret.
+    """
+    if notification.is_urgent and priority != "urgent":
+        notification = notification.evolve(labels=as_formerly_urgent(notification.labels))
     if notification.via and notification.origin.urgent:
         via = replace(notification.origin, urgent=False).to_dict()
         return notification.evolve(priority=priority, via=via)

@@ -205,6 +205,7 @@ def _plan_facts(plan: ReplayPlan, request: ReplayRequest) -> dict[str, Any]:
             "id": id,
             "note": left_out.for_commands(note) if left_out else note,
             "ok": left_out is None,
+            **({"warnings": plan.forecasts[seq].remarks} if seq in plan.forecasts else {}),
         }
         for seq, (id, left_out, note) in plan.verdicts.items()
     ]
@@ -216,6 +217,10 @@ def _plan_facts(plan: ReplayPlan, request: ReplayRequest) -> dict[str, Any]:
         "by_channel": dict(plan.channels.most_common()),
         "left_out": {str(reason): n for reason, n in plan.left_out.most_common()},
         "may_arrive_twice": plan.doubtful,
+        "would_be_stopped": dict(plan.obstacles.most_common()),
+        "warnings": dict(plan.warnings.most_common()),
+        "lowered": plan.lowered,
+        "need_own_priority": plan.need_own_priority,
         "renewed": plan.renewed,
         "rendered_from_schedules": plan.rendered,
         "waiting_in_other_replays": dict(plan.others.most_common()),
@@ -229,11 +234,24 @@ def _plan_facts(plan: ReplayPlan, request: ReplayRequest) -> dict[str, Any]:
 def _plan_lines(plan: ReplayPlan, request: ReplayRequest) -> Iterator[str]:
     for seq, (id, left_out, note) in list(plan.verdicts.items())[:_MAX_LINES]:
         yield f"{seq} {id}: {left_out.for_commands(note) if left_out else 'would be replayed'}"
+        if seq in plan.forecasts:
+            yield from (f"  but {each}" for each in plan.forecasts[seq].remarks)
     yield f"{plan.ready} of {plan.matching} dead letters would be sent again"
     for name, counts in (("reason", plan.reasons), ("channel", plan.channels)):
         for value, number in counts.most_common():
             yield f"  {number} with {name} {value}"
     yield from _left_out_lines(plan.left_out.most_common())
+    if plan.need_own_priority:
+        yield f"  {plan.need_own_priority} of those left out would be sent with --priority {OWN}"
+    for reason, number in plan.obstacles.most_common():
+        yield f"  {number} would be queued, but then stopped as {reason}"
+    for warning, number in plan.warnings.most_common():
+        yield f"  warning for {number}: {warning}"
+    if plan.lowered:
+        yield (
+            f"  {plan.lowered} would no longer be urgent, so unsubscribes and quiet hours may apply"
+            f" (--priority {OWN} avoids that)"
+        )
     if plan.doubtful:
         yield f"  {plan.doubtful} may have arrived already: their recipients may get a second copy"
     if plan.rendered:

@@ -22,8 +22,9 @@ from notify.schedules.store import Schedules
 def resend(context: Context, id: str, again: bool, yes: bool, as_json: bool) -> None:
     """Send a message that was sent once more, to the same address.
 
-    Its channel must keep content. The copy is a new notification, which opt-outs, suppressions and
-    a changed address still stop. For a dead letter, use "notify dead replay".
+    Its channel must keep content. The copy is a new notification. It is refused after an opt-out, a
+    suppression or a cancellation, and if it went to a stored address that its person no longer has.
+    The address of a plain message is not checked. For a dead letter, use "notify dead replay".
     """
     stores = context.stores
     id = read_id(id, stores)
@@ -46,5 +47,6 @@ def resend(context: Context, id: str, again: bool, yes: bool, as_json: bool) -> 
         text = f"Queued {what}.\nFollow it with: notify status {new.id}"
     else:
         text = f"Would send {what}. This was a dry run; --yes does it."
+    text += "".join(f"\nWarning: {each}." for each in plan.warnings)
     facts = {"done": yes, "id": new.id, "resend_of": story.id, "earlier": plan.earlier}
-    show(facts, text, as_json=as_json)
+    show(facts | {"warnings": plan.warnings}, text, as_json=as_json)

@@ -1,10 +1,10 @@
 """Sends a sent message again from its kept content, as a new notification that names the original.
 
-Its id derives from the original and a number, so a repeated request sends it once. A worker judges
-the recipient anew, as for any message. Functions raise ``Unavailable``.
+Its id derives from the original and a number, so a repeated request sends it once. It is refused
+if a worker would stop it, and that worker judges the recipient again.
+Functions raise ``Unavailable``.
 """
 
-import hashlib
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -13,23 +13,27 @@ from notify.client import SendingClient
 from notify.core import mime
 from notify.core.clock import site_now
 from notify.core.conditions import without_fallback
-from notify.core.family import ancestor_ids
+from notify.core.family import ancestor_ids, digest_in_family
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.core.labels import RESEND_LABEL, InternalLabels, LabelRule, labels_with, without_labels
-from notify.core.message import check_id
-from notify.core.notification import MAX_ID, Notification
+from notify.core.notification import Notification
 from notify.core.person import person_key
 from notify.core.record import NotificationRecord
-from notify.core.times import micros, utc
+from notify.core.times import utc
+from notify.delivery.forecast import forecasts
 from notify.errors import ConfigError, InvalidNotification, UsageError
 from notify.intake import prepare
+from notify.operations.cancelling.digest_item import carries_cancelled_item
 from notify.operations.lookup.content import SentContent
+from notify.operations.lookup.resends import MAX_RESENDS, resend_ids
 from notify.recipients.addressees import for_recipient_only
+from notify.schedules.storage.recipient_index import recipient_key
+from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.stores.cancellations import not_cancelled
 
-MAX_RESENDS: Final = 20
+_READDRESSED: Final = "its schedule now has another recipient"
 # A mailbox drops an email whose Message-ID it knows. The worker writes both anew.
 _OF_FIRST_SEND: Final = ("message-id", "date")
 
@@ -43,6 +47,7 @@ class ResendPlan:
     number: int = 1
     notification: Notification | None = None
     refusal: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) -> ResendPlan:
@@ -50,7 +55,7 @@ def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) ->
     record = sent.story.record
     if sent.content is None or record is None:
         return ResendPlan(refusal=sent.missing)
-    ids = [_resend_id(record, each) for each in range(1, MAX_RESENDS + 1)]
+    ids = resend_ids(record)
     used = stores.ledger.records(ids).keys() | latest_states(stores.database, ids).keys()
     earlier = tuple(each for each in ids if each in used)
     number = number or (ids.index(earlier[-1]) + 2 if earlier else 1)
@@ -65,7 +70,11 @@ def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) ->
         again = prepare(_as_resend(original, ids[number - 1]), stores.settings, site_now())
     except (ConfigError, InvalidNotification, UsageError) as error:
         return ResendPlan(earlier=earlier, number=number, refusal=str(error))
-    return ResendPlan(earlier=earlier, number=number, notification=again)
+    (forecast,) = forecasts([again], stores)
+    if forecast.reason:
+        return ResendPlan(earlier=earlier, number=number, refusal=forecast.remarks[0])
+    warnings = forecast.warnings + ((_READDRESSED,) if _is_readdressed(record, stores) else ())
+    return ResendPlan(earlier=earlier, number=number, notification=again, warnings=warnings)
 
 
 def send_again(plan: ResendPlan, stores: Stores) -> str:
@@ -73,18 +82,6 @@ def send_again(plan: ResendPlan, stores: Stores) -> str:
     if plan.notification is None:
         raise UsageError(f"it cannot be sent again: {plan.refusal}")
     return SendingClient(stores.settings, publisher=stores.publisher).send(plan.notification)
-
-
-def _resend_id(record: NotificationRecord, number: int) -> str:
-    """The id keeps the original's prefix, which is its application."""
-    identity = f"{record.id} {record.generation} {micros(record.created_at) // 1_000_000}"
-    own = f"resend-{hashlib.sha256(identity.encode()).hexdigest()[:16]}-{number}"
-    application, colon, _ = record.id.partition(":")
-    try:
-        check_id(id := f"{application}:{own}")
-    except InvalidNotification:  # one of Notify's own prefixes, as of an operator's schedule
-        return own
-    return id if colon and len(id) <= MAX_ID else own
 
 
 def _check_wanted(original: Notification, record: NotificationRecord, stores: Stores) -> None:
@@ -106,6 +103,21 @@ def _check_wanted(original: Notification, record: NotificationRecord, stores: St
         raise UsageError("it was withdrawn or deleted")
     if not not_cancelled([record], stores):
         raise UsageError("a cancellation covers it")
+    digest = digest_in_family(record.id, record.labels)
+    if digest and carries_cancelled_item(record.id, digest, stores):
+        raise UsageError("it has an item that was cancelled or withdrawn")
+
+
+def _is_readdressed(record: NotificationRecord, stores: Stores) -> bool:
+    """Whether it is from a schedule with one recipient, who has been replaced since."""
+    if not (name := record.labels.get("schedule")):
+        return False
+    with Schedules(stores.settings) as schedules:
+        schedule = schedules.read([name])[0].schedule
+    if schedule is None or schedule.for_many or schedule.broadcast:
+        return False
+    own = record.recipient_key, InternalLabels(record.labels).person
+    return recipient_key(schedule) not in own
 
 
 def _as_resend(original: Notification, id: str) -> Notification:

@@ -80,6 +80,16 @@ def stop_item(id: str, digest: str, stores: Stores, *, dry_run: bool) -> str | N
     return None if stops_something else "a provider has got, or may have got, each of its messages"
 
 
+def carries_cancelled_item(message: str, digest: str, stores: Stores) -> bool:
+    """Whether a digest's message was rendered with an item that a cancellation covers now."""
+    items = items_in(digest, stores)
+    covering = zip(items, covering_each(items, stores), strict=True)
+    if not (cancelled := [each.accepted.id for each, found in covering if found]):
+        return False
+    history, _ = _history_and_state(digest, stores.ledger.record(digest), stores)
+    return any(message not in messages_without(id, history) for id in cancelled)
+
+
 def _between_steps(digest: str, stores: Stores) -> LedgerEntry | None:
     deadline = time.monotonic() + _PATIENCE
     while (record := stores.ledger.record(digest)) and record.state == State.SENDING:

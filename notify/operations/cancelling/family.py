@@ -11,8 +11,8 @@ from notify.archive import DeadLetterFilter, RecordFilter
 from notify.core.kinds import Kind
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
 from notify.core.record import State
-from notify.core.status import CLOSED_STATES, PENDING_STATES, dead_state
-from notify.errors import NotFound
+from notify.core.status import CLOSED_STATES, PENDING_STATES, SENT_STATES, dead_state
+from notify.errors import NotFound, StoreUnavailable
 from notify.operations.broadcasts import fans_out
 from notify.operations.cancelling.by_id import cancel_id, cancel_one, is_stopped
 from notify.operations.cancelling.digest_item import digest_of, stop_item
@@ -31,7 +31,26 @@ def cancel_family(
     """Cancels a notification and its descendants.
 
     Returns None if that has taken effect, or else a sentence that says why it came too late.
+    A message that was sent can then no longer be resent.
     """
+    too_late = _cancel(id, stores, schedules, by, dry_run)
+    if too_late and not dry_run and _may_be_resent(id, stores, schedules):
+        cancel_id(id, stores.ledger, stores.settings, by=by)
+    return too_late
+
+
+def _may_be_resent(id: str, stores: Stores, schedules: Schedules) -> bool:
+    if not any(each.content.keep for each in stores.settings.channels.values()):
+        return False
+    try:
+        story = look_up(id, stores, schedules)
+    except StoreUnavailable:  # A cancellation also works without the archive.
+        record = stores.ledger.record(id)
+        return record is not None and record.state == State.SENT
+    return story.state in SENT_STATES and story.kind in (Kind.PLAIN, Kind.MESSAGE)
+
+
+def _cancel(id: str, stores: Stores, schedules: Schedules, by: str, dry_run: bool) -> str | None:
     if _stops_further_recipients(id, stores, by, dry_run):
         return None
     with suppress(NotFound):

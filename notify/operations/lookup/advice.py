@@ -11,6 +11,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.family import ancestor_ids, digest_in_family, parent_id
 from notify.core.history import Cause, failure_cause
 from notify.core.kinds import PARENT_KINDS, WORKFLOW_KINDS, Kind
+from notify.core.labels import InternalLabels
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.record import Result, State
 from notify.core.runs import joined_a_digest
@@ -27,6 +28,7 @@ from notify.operations.lookup.run_outcome import (
     concerning_failures,
     failures,
     needs_action,
+    resent_message,
     unconfirmed,
 )
 from notify.operations.lookup.story import Advice, Descendant, Story
@@ -87,6 +89,8 @@ def _advise_family(story: Story, now: datetime) -> Advice:
         return _advise_broadcast(*story.descendants.attention)
     if advice := _advise_failures(story, now) or _advise_gaps(story) or _advise_given_up(story):
         return advice
+    if resent := resent_message(story):
+        return _nothing(f"{_name(resent)} {_resent(resent)}")
     if story.judgment.result is Result.REACHED and (failed := failures(story)):
         last = f"{_name(failed[-1])} {_failure(failed[-1].state)}"
         return _nothing(f"{last}, but the person was reached")
@@ -172,6 +176,8 @@ def _advise_gaps(run: Story) -> Advice | None:
         text = f"its {channel_name(event.channel or '')} message could not be built"
         text += ": fix the cause that the timeline names. Only a new run can send it then"
         return Advice(text, "notify config check", UNRENDERABLE.runbook)
+    if resent_message(run):
+        return None
     if messages := unconfirmed(run):
         text = f"{_name(messages[-1])} was not confirmed in time, and no later step could be used"
         text += ": ask the person whether it arrived, and check their addresses and preferences"
@@ -184,6 +190,18 @@ def _name(story: Story) -> str:
     channel = story.details.channel
     what = f"{channel_name(channel)} " if channel and story.kind is Kind.MESSAGE else ""
     return f"the {what}{story.kind} {story.id}"
+
+
+def _resent(story: Story) -> str:
+    id = story.resent_as or ""
+    return f"was sent again as {id}, whose state is {story.resends[id]}"
+
+
+def _resend_command(story: Story) -> str:
+    """Only an original can be resent, and only that knows about all its resends."""
+    if original := InternalLabels(story.details.labels).resend_of:
+        return f"notify status {original}"
+    return f"notify resend {story.id}{' --again' if story.resends else ''}"
 
 
 def _advise_own(story: Story, now: datetime) -> Advice:
@@ -222,6 +240,8 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         return Advice(f"fix the cause. {_NO_CONTENT}", runbook=runbook)
     if state is State.UNDELIVERED and story.awaits_second_try:
         return _nothing("Notify sends it through another provider, unless it is stopped first")
+    if story.resent_as:
+        return _nothing(f"it {_resent(story)}", f"notify status {story.resent_as}")
     again = _KEPT_CONTENT if story.may_have_content else _NO_CONTENT
     if state is State.UNDELIVERED and record and _blames_us(record.reason):
         text = f"fix the account or the sender at {record.provider}, which its receipt blames"
@@ -230,7 +250,7 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         text = f"ask an operator to check the provider ({story.provider_trouble})"
         return Advice(f"{text}. {again}", "notify providers", "provider-down")
     if state is State.UNDELIVERED:
-        command = f"notify resend {story.id}" if story.may_have_content else ""
+        command = _resend_command(story) if story.may_have_content else ""
         return Advice(f"{undelivered_remedy(story.reason)}. {again}", command, runbook)
     if story.in_sandbox:
         return _advise_sandbox(story)

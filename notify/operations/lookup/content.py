@@ -16,12 +16,14 @@ from notify.core.clock import site_now
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.exact_json import readable_json
 from notify.core.kept_content import KeptContent, unpack
+from notify.core.labels import InternalLabels
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.push import PUSH_FIELDS
 from notify.core.record import NotificationRecord
 from notify.core.status import SENT_STATES
 from notify.mail.content import content_of
 from notify.operations.lookup.dead_letters import readable_content
+from notify.operations.lookup.secrecy import exclusion_of, is_code, is_secret
 from notify.operations.lookup.story import Story
 from notify.stores import Stores
 from notify.stores.erased_content import are_erased
@@ -34,6 +36,7 @@ _ON_ITS_WAY: Final = timedelta(minutes=1)
 _EXCLUDED: Final = {
     Exclusion.OFF: "this channel keeps no content; an operator can set content.keep",
     Exclusion.KIND: "this kind of notification has no content to keep",
+    Exclusion.SECRET: "its template is secret, so its content is never kept or resent",
     Exclusion.URGENT: "the content of an urgent message is never kept, because it may be a code",
     Exclusion.UNTEMPLATED: "messages without a template are not kept (content.untemplated)",
     Exclusion.TEMPLATE: "its template is not among those that are kept (content.templates)",
@@ -83,21 +86,35 @@ def sent_content(story: Story, stores: Stores) -> SentContent:
 
 
 def content_of_record(record: NotificationRecord, stores: Stores) -> KeptContent | None:
-    """Returns the content, unless it has expired, or an erasure that has begun covers it."""
-    found = stores.content.get(record, site_now())
-    return unpack(found[1]) if found and not any(are_erased([found[0]], stores)) else None
+    """Returns the content, unless it has expired, is secret, or an erasure has begun for it.
+
+    Secret content was kept if that was before its template was marked, or by an earlier release.
+    """
+    found, settings = stores.content.get(record, site_now()), stores.settings
+    if not found or any(are_erased([found[0]], stores)):
+        return None
+    labels = InternalLabels(record.labels)
+    if labels.was_urgent or is_secret(record.template, record.labels, settings):
+        return None
+    content = unpack(found[1])
+    return None if content is None or is_code(content.notification, settings) else content
 
 
 def _why_missing(record: NotificationRecord, settings: Settings, now: datetime) -> str:
     channel = settings.channels.get(record.channel)
     rules = channel.content if channel else ContentSettings()
-    if exclusion := rules.excludes(record):
+    if exclusion := exclusion_of(record, settings):
         return _EXCLUDED[exclusion]
     age = now - (record.sent_at or record.changed_at)
     if age.total_seconds() >= (rules.keep or 0):
         return "it was sent longer ago than content is kept (content.keep)"
     if any(not each.recipient_key for each in record.copies):
         return "somebody who got a copy of it was erased"
+    if channel and any(each.has_code_templates for each in channel.providers):
+        return (
+            "messages with a provider's authentication template are never kept. If it had none,"
+            " its content has not been stored yet, or was deleted early"
+        )
     if age < _ON_ITS_WAY:
         return "it has only just been sent, and its content has not been stored yet"
     return (

@@ -331,7 +331,7 @@ def _without_run_messages(
 def _sent_to_person(key: str, records: _Records, base: RecordFilter) -> RecordPage:
     """Returns a person's plain messages and runs, with each run followed by its messages.
 
-    ``base`` selects and pages all but the runs' messages.
+    Those include their resends. ``base`` selects and pages all but the runs' messages.
     """
     wanted = replace(base, recipient_key=key)
     page = _without_run_messages(records, wanted, [key], base.with_addresses)
@@ -339,9 +339,10 @@ def _sent_to_person(key: str, records: _Records, base: RecordFilter) -> RecordPa
         return page
     since = page.records[-1].created_at - _CLOCK_DIFFERENCE
     wanted = RecordFilter(labels={PERSON_LABEL: key}, since=since, limit=_MAX_MESSAGES)
-    messages = defaultdict(list)
-    for each in reversed(records.find(wanted).records):
-        messages[InternalLabels(each.labels).run].append(each)
+    messages, found = defaultdict(list), records.find(wanted).records
+    runs = {each.id: InternalLabels(each.labels).run for each in found}
+    for each in reversed(found):
+        messages[runs.get(InternalLabels(each.labels).resend_of or each.id)].append(each)
     return replace(page, records=[x for run in page.records for x in (run, *messages[run.id])])
 
 

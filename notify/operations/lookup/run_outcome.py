@@ -6,6 +6,7 @@ The state ``routed`` says only that the router is done with it.
 from collections.abc import Iterator
 from typing import Final
 
+from notify.core.history import ALWAYS
 from notify.core.kinds import Kind
 from notify.core.labels import InternalLabels
 from notify.core.record import Result, State
@@ -149,11 +150,18 @@ def wanted_failures(run: Story) -> list[Story]:
 def concerning_failures(parent: Story) -> list[Story]:
     """Those ``wanted_failures`` that no other message has made up for."""
     found = wanted_failures(parent)
-    return (
-        found
-        if parent.kind is Kind.EVENT
-        else [e for e in found if e.id in parent.judgment.concerns]
-    )
+    if parent.kind is Kind.EVENT:
+        return found
+    if resent_message(parent):  # It stands for all steps, but not for ``always``.
+        always = {each.id for each in parent.run if each.step == ALWAYS}
+        found = [each for each in found if each.id in always and each.letter]
+    return [each for each in found if each.id in parent.judgment.concerns]
+
+
+def resent_message(run: Story) -> Story | None:
+    """Returns a failed or unconfirmed message that a resend has made up for, or is about to."""
+    failed = (each for each in failures(run) if each.id in run.judgment.concerns)
+    return next((each for each in (*failed, *unconfirmed(run)) if each.resent_as), None)
 
 
 def needs_action(failure: Story) -> bool:

@@ -17,6 +17,7 @@ from notify.core.runs import EVENT, PERSON, left_its_digest
 from notify.core.status import (
     DEAD_STATES,
     PENDING_STATES,
+    SENT_STATES,
     StatusEvidence,
     derive_state,
     may_have_arrived,
@@ -30,8 +31,10 @@ from notify.operations.lookup.dead_letters import examine_letter, explain_attemp
 from notify.operations.lookup.descendants import with_descendants
 from notify.operations.lookup.family import digest_items, kind_of_routed, with_children
 from notify.operations.lookup.provider_waits import provider_trouble, provider_wait
+from notify.operations.lookup.resends import recorded_resends
 from notify.operations.lookup.run_result import judge_story
 from notify.operations.lookup.second_tries import remark_on_tries, without_stopped_try
+from notify.operations.lookup.secrecy import exclusion_of
 from notify.operations.lookup.states import (
     first_covering,
     known_acceptance,
@@ -225,6 +228,11 @@ def _collect(
     entries = merged_attempts(ledger, [*earlier, record] if record else earlier)
     kind = kind_from_labels(id, details.channel, details.labels or {})
     explained = explain_attempts(entries, details.channel, stores.settings, kind)
+    channel = stores.settings.channels.get(details.channel or "")
+    # A channel may have kept content earlier, which matters only for a message that has failed.
+    may_be_resent = state is State.UNDELIVERED or (
+        state in SENT_STATES and channel and channel.content.keep
+    )
     story = Story(
         id=id,
         state=state,
@@ -249,8 +257,9 @@ def _collect(
         schedule_problem=_schedule_problem(row) if row and replayable else "",
         scheduled=scheduled,
         cancellation=cancellation,
-        sandboxes=sandbox_names(channel := stores.settings.channels.get(details.channel or "")),
-        may_have_content=bool(record and channel and not channel.content.excludes(record)),
+        sandboxes=sandbox_names(channel),
+        may_have_content=bool(record and not exclusion_of(record, stores.settings)),
+        resends=recorded_resends(record, stores) if record and may_be_resent else {},
     )
     story, now = without_stopped_try(story), datetime.now(UTC)
     headline = _headline(story, stores.settings, now) + remark_on_tries(story)

@@ -213,6 +213,8 @@ class Story:
     """The providers of its channel that point at the sandbox now."""
     may_have_content: bool = False
     """Whether its channel's settings keep the content of such a message."""
+    resends: Mapping[str, State] = field(default_factory=dict)
+    """The states of its recorded resends by id, oldest first."""
     id_is_taken: bool = False
     """Whether it is a child that has failed because an unrelated notification has its id."""
     unwanted: str = ""
@@ -347,10 +349,16 @@ class Story:
 
     @property
     def is_dealt_with(self) -> bool:
-        """Whether its dead letter was dismissed, replayed, cancelled or erased."""
+        """Whether it was resent, or its letter was dismissed, replayed, cancelled or erased."""
         if self.letter:
             return bool(self.letter["state"] != OPEN or self.letter["cancelled"])
-        return self.letter_is_erased
+        return self.letter_is_erased or self.resent_as is not None
+
+    @property
+    def resent_as(self) -> str | None:
+        """The id of a resend that has arrived, or else of one that is still expected to."""
+        hopeful = (State.DELIVERED, State.SENT, State.WAITING)
+        return next((id for s in hopeful for id, state in self.resends.items() if state is s), None)
 
     @property
     def letter_is_erased(self) -> bool:

@@ -9,8 +9,9 @@ from notify.core.kinds import Kind
 from notify.core.notification import ID_PATTERN
 from notify.errors import NotFound, UsageError
 from notify.operations.lookup.content import SentContent, sent_content, shown_content
+from notify.operations.lookup.resends import MAX_RESENDS
 from notify.operations.lookup.status import look_up
-from notify.operations.sending_again import MAX_RESENDS, plan_resend, send_again
+from notify.operations.sending_again import plan_resend, send_again
 from notify.schedules.schedule import Schedule
 from notify.web.console.access import Support
 from notify.web.console.email_frames import framed_html, inline_images
@@ -19,6 +20,7 @@ from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/notifications/{id}")
 
+_NOT_SECRET: Final = ("recipient", "cc", "bcc", "labels")
 # A frame with its document in an attribute inherits the page's policy, and then adds its own.
 _HEADERS: Final = {
     "Content-Security-Policy": (
@@ -50,8 +52,11 @@ def revealed(
     *,
     can_resend: bool = False,
     schedule: Schedule | None = None,
+    is_secret: bool = False,
 ) -> Response:
     """Answers a POST with the page itself, so that no address shows it again off the record."""
+    if is_secret:
+        content = KeptContent({name: content.notification.get(name) for name in _NOT_SECRET})
     shown, frame = shown_content(content), None
     if isinstance(html := shown.get("html"), str):
         frame = framed_html(html, inline_images(content.notification))
@@ -67,6 +72,7 @@ def revealed(
         command=command,
         can_resend=can_resend,
         schedule=schedule,
+        is_secret=is_secret,
     )
     response.headers.update(_HEADERS if frame else {})
     return response

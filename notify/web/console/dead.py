@@ -24,6 +24,7 @@ from notify.operations.lookup.dead_letters import (
     letter_history,
 )
 from notify.operations.lookup.letter_recipients import letter_recipient
+from notify.operations.lookup.secrecy import is_secret_letter
 from notify.operations.lookup.timeline import letter_timeline
 from notify.recipients.pasted import pasted_label, unwrapped
 from notify.web.console.access import Support, User, Viewer
@@ -259,5 +260,10 @@ def _letter_page(request: Request, services: ServicesDep, number: int, *, reveal
     if reveal:
         record_reveal(request, f"dead show {number}")
     letter = letter_history(found[0], services.stores, reveal)
+    is_secret = reveal and is_secret_letter(found[0].letter, services.settings)
+    if is_secret:
+        letter |= dict.fromkeys(("notification", "headers", "raw"))
     values: dict[str, Any] = {"history": format_history(letter), "events": letter_timeline(letter)}
-    return render(request, "letter.html", letter=letter, revealed=reveal, **values)
+    return render(
+        request, "letter.html", letter=letter, revealed=reveal, is_secret=is_secret, **values
+    )

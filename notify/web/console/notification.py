@@ -35,6 +35,7 @@ from notify.operations.lookup.run_outcome import (
     fan_out_remarks,
     unwanted_remarks,
 )
+from notify.operations.lookup.secrecy import is_secret_letter
 from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.operations.lookup.standstills import Standstills
 from notify.operations.lookup.status import look_up
@@ -138,7 +139,8 @@ def reveal(request: Request, services: ServicesDep, user: Support, id: str, seq:
     record_reveal(request, f"{id}, dead letter {seq}")
     values = {**(letter.notification or {}), "recipient": letter.recipient, "labels": letter.labels}
     command = f"notify dead show {id} --reveal"
-    return revealed(request, id, letter.kind, KeptContent(values), command)
+    is_secret = is_secret_letter(letter, services.settings)
+    return revealed(request, id, letter.kind, KeptContent(values), command, is_secret=is_secret)
 
 
 @router.get("/letters/{seq}")
@@ -159,7 +161,7 @@ def ask_to_send_again(
     form: Annotated[SendAgainForm, Form()],
 ) -> Response:
     """The dry run. Answers with the question, or with the form and what stands in the way."""
-    row, errors, is_rendered = _letter(services, id, seq), {}, False
+    row, errors, is_rendered, forecast = _letter(services, id, seq), {}, False, None
     try:
         if form.recipient.strip():
             form.recipient = read_recipient(
@@ -167,13 +169,14 @@ def ask_to_send_again(
             )
         plan = services.replays.plan(form.replay(seq, user))
         (_, left_out, note), is_rendered = plan.verdicts[seq], bool(plan.rendered)
+        forecast = plan.forecasts.get(seq)
         if left_out:
             field, problem = _PROBLEMS.get(left_out, ("", f"It cannot be sent again: {note}"))
             errors[field] = problem
     except InvalidNotification as error:
         errors["recipient"] = f"The {error.field} {error.problem}"
     values: dict[str, Any] = {"id": id, "row": row, "form": form, "errors": errors}
-    values["is_rendered"] = is_rendered
+    values |= {"is_rendered": is_rendered, "forecast": forecast}
     status = 400 if errors else 200
     return render(request, "send_again.html", status=status, ready=not errors, **values)
 

@@ -15,7 +15,7 @@ from pydantic import Field
 from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.archive.browsing import freeze, last_number
 from notify.batches.replay import new_replay_name
-from notify.batches.replay_rules import ReplayEdits, ReplayRequest
+from notify.batches.replay_rules import OWN, ReplayEdits, ReplayRequest
 from notify.web.console.access import Operator, User
 from notify.web.console.dead import MAX_COUNTED, LetterSelection
 from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
@@ -39,6 +39,7 @@ class _Order(LetterSelection):
     rate: float = Field(default=0, ge=0, le=100_000)
     with_provider: str = ""
     unknown: bool = False
+    own_priority: bool = False
     thorough: bool = False
 
     def to_request(self, archive: DeadLetterStore, user: User) -> ReplayRequest:
@@ -48,6 +49,7 @@ class _Order(LetterSelection):
             actor=user.name,
             edits=ReplayEdits(provider=self.with_provider),
             unknown=self.unknown,
+            priority=OWN if self.own_priority else "normal",
             rate=self.rate,
             at_most=self.at_most,
         )

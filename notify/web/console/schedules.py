@@ -10,6 +10,7 @@ from notify.core.runs import PERSON
 from notify.errors import NotFound
 from notify.ledger.cancellations import ID, SCHEDULE
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
+from notify.operations.lookup.secrecy import is_secret
 from notify.schedules.notices import begun_notices, with_suppressions
 from notify.schedules.planning import preview_from
 from notify.schedules.storage.recipient_index import recipient_key
@@ -76,7 +77,10 @@ def reveal(request: Request, services: ServicesDep, user: Support, name: str) ->
     recipient = None if schedule.broadcast else schedule.recipient
     content = KeptContent(schedule.to_dict() | {"recipient": recipient or schedule.audience})
     command = f"notify schedule show {name} --reveal"
-    return revealed(request, name, Kind.PLAIN, content, command, schedule=schedule)
+    secret = is_secret(schedule.template, schedule.labels, services.settings)
+    return revealed(
+        request, name, Kind.PLAIN, content, command, schedule=schedule, is_secret=secret
+    )
 
 
 @router.post("/{name}/pause")

@@ -1,0 +1,97 @@
+"""Asks ``verdict`` what a worker would decide about a recipient now, before anything is queued.
+
+Replays and resends share this. The worker judges again when it sends.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from notify.core.channels import PERSON_ID, recipient_kind
+from notify.core.clock import site_now
+from notify.core.conditions import Conditions
+from notify.core.kinds import Kind
+from notify.core.message import Envelope
+from notify.core.notification import Notification
+from notify.core.outcomes import PermanentFailure
+from notify.delivery.preferences import QuietWait
+from notify.delivery.reads import message_reads
+from notify.delivery.verdict import ClaimFacts, NewSender, judge
+from notify.recipients import hash_recipient
+from notify.stores import Stores
+
+QUIET_HOURS: Final = "it will wait until the person's quiet hours end"
+NOT_STORED: Final = "its address was given with the request, and is not one that the person has now"
+
+
+class Forecast(NamedTuple):
+    """Either why a worker would stop a notification, or what to know before sending it."""
+
+    reason: str = ""
+    """The ``Reason`` with which it would end unsent."""
+    detail: str = ""
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def remarks(self) -> tuple[str, ...]:
+        """The forecast as clauses for people."""
+        stopped = f"it would be stopped as {self.reason}: {self.detail}"
+        return (stopped,) if self.reason else self.warnings
+
+
+def forecasts(notifications: Sequence[Notification], stores: Stores) -> list[Forecast]:
+    """Judges each one's recipient, in one round trip. Raises ``LedgerUnavailable``.
+
+    A parent has an empty forecast, because its addresses are chosen when it is routed.
+    """
+    judged = {
+        index: (
+            each,
+            stores.suppressions.status_command(each.recipient, each),
+            message_reads(each, stores),
+        )
+        for index, each in enumerate(notifications)
+        if each.kind in (Kind.PLAIN, Kind.MESSAGE)
+    }
+    found = [Forecast()] * len(notifications)
+    if not judged:
+        return found
+    commands = [each for _, own, reads in judged.values() for each in (own, *reads.commands)]
+    # A restore may bring back what is missing, and a worker waits for that.
+    now, restoring = site_now(), stores.ledger.restore.check(*commands)
+    retentions = stores.settings.retentions()
+    for index, (notification, status, reads) in judged.items():
+        facts = ClaimFacts(
+            envelope=Envelope(notification=notification, first_queued=now),
+            now=now,
+            retentions=retentions,
+            recipient=status.reply,
+            restoring=restoring,
+            person=reads.person.reply if reads.person else None,
+            tenant=reads.tenant.reply if reads.tenant else None,
+            category=stores.categories.get(reads.category) if reads.category else None,
+            subscriptions=reads.subscriptions.reply if reads.subscriptions else None,
+        )
+        found[index] = _forecast(facts)
+    return found
+
+
+def _forecast(facts: ClaimFacts) -> Forecast:
+    verdict = judge(facts)
+    if isinstance(verdict, NewSender):
+        verdict = judge(replace(facts, envelope=verdict.envelope))
+    if isinstance(verdict, PermanentFailure):
+        return Forecast(str(verdict.reason), verdict.detail)
+    applies = {NOT_STORED: _is_not_stored(facts), QUIET_HOURS: isinstance(verdict, QuietWait)}
+    return Forecast(warnings=tuple(filter(applies.get, applies)))
+
+
+def _is_not_stored(facts: ClaimFacts) -> bool:
+    """Whether a stored person lacks the address from a run's ``to``, which no worker checks."""
+    message, person = facts.envelope.notification, facts.person
+    channel = message.channel
+    if not (person and person.stored) or recipient_kind(channel) is PERSON_ID:
+        return False
+    own = {hash_recipient(channel, each) for each in person.recipients(channel)}
+    is_given = not Conditions.of(message.labels).stored
+    return is_given and hash_recipient(channel, message.recipient) not in own

@@ -1,0 +1,37 @@
+"""The ids of a sent message's resends. They derive from its own, so no search is needed."""
+
+import hashlib
+from typing import Final
+
+from notify.archive.ids import latest_states
+from notify.core.message import check_id
+from notify.core.notification import MAX_ID
+from notify.core.record import NotificationRecord, State
+from notify.core.times import micros
+from notify.errors import InvalidNotification
+from notify.stores import Stores
+
+MAX_RESENDS: Final = 20
+
+
+def resend_ids(record: NotificationRecord) -> list[str]:
+    """Returns all ids that its resends can have, in their order."""
+    identity = f"{record.id} {record.generation} {micros(record.created_at) // 1_000_000}"
+    start = f"resend-{hashlib.sha256(identity.encode()).hexdigest()[:16]}"
+    return [_prefixed(f"{start}-{n}", record.id) for n in range(1, MAX_RESENDS + 1)]
+
+
+def _prefixed(own: str, original: str) -> str:
+    """The id keeps the original's prefix, which is its application."""
+    application, colon, _ = original.partition(":")
+    try:
+        check_id(id := f"{application}:{own}")
+    except InvalidNotification:  # one of Notify's own prefixes, as of an operator's schedule
+        return own
+    return id if colon and len(id) <= MAX_ID else own
+
+
+def recorded_resends(record: NotificationRecord, stores: Stores) -> dict[str, State]:
+    """Returns the archived resends' states by id, oldest first. Raises ``StoreUnavailable``."""
+    found = latest_states(stores.database, ids := resend_ids(record))
+    return {id: found[id].state for id in ids if id in found}

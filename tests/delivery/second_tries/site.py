@@ -111,21 +111,28 @@ class Site:
 
 
 @contextmanager
-def second_try_site(directory, servers):
-    """Starts the API, but no worker and no archiver."""
+def second_try_site(directory, servers, more="", meta="", console=False):
+    """Starts the API, but no worker and no archiver.
+
+    ``more`` is added to both channels' settings, and ``meta`` to that provider's.
+    """
     (directory / "token").write_text(TOKEN)
     with closing(Vendors()) as vendors:
         values = {"url": vendors.url, "directory": directory}
         sms = (TWILIO.format(name=each, profile="twilio", **values) for each in ("acme", "backup"))
         twilio = TWILIO.format(name="direct", profile="twilio-whatsapp", **values) + TEMPLATES
         channels = {
-            "sms": _shipped("sms.toml") + "".join(sms),
-            "whatsapp": _shipped("optional/whatsapp.toml") + twilio + META.format(**values),
+            "sms": _shipped("sms.toml") + more + "".join(sms),
+            "whatsapp": _shipped("optional/whatsapp.toml")
+            + more
+            + twilio
+            + META.format(**values)
+            + meta,
         }
         with people_site(directory, servers, channels, providers={}) as people:
             callback = CALLBACK.format(url=people.sandbox.http_url, directory=directory)
             (people.config / "callbacks.toml").write_text(callback)
             people.reload()
             site = Site(people, vendors)
-            site.deployment.api()
+            site.deployment.api(console=console)
             yield site

@@ -122,12 +122,11 @@ def test_a_runs_email_is_revealed_without_its_link_and_resent_with_it(site):
     assert f"send its original again, {id}" in refusal(site, until_kept(site, again.id))
 
     site.people.set_preferences(who.id, {"news": {"email": False}})
-    assert site.until_archived(resend(site, id, "--again"), "skipped").reason == "opted_out"
+    assert "would be stopped as opted_out" in refusal(site, id)
     site.people.set_preferences(who.id, {"news": {"email": True}})
     site.people.put(who.id, email=f"new-{who.email}")
-    moved = site.until_archived(resend(site, id, "--again"), "failed")
-    assert (moved.reason, len(site.accepted(who.email))) == ("unreachable", 2)
-    assert site.cli("status", moved.id).returncode == 0
+    assert "would be stopped as unreachable" in refusal(site, id)
+    assert len(site.accepted(who.email)) == 2
 
 
 def test_a_resend_has_the_expiry_of_the_run_and_not_of_its_step(site):
@@ -149,7 +148,7 @@ def test_a_broadcasts_resend_keeps_its_tenant_and_needs_the_subscription(site):
     again = site.until_archived(resend(site, id), "sent")
     assert (again.labels["notify.tenant"], again.labels.get("notify.broadcast")) == ("acme", None)
     site.stores.topics.change([("offers", who.id, False)], by="test")
-    assert site.until_archived(resend(site, id, "--again"), "skipped").reason == "left_topic"
+    assert "would be stopped as left_topic" in refusal(site, id)
 
 
 def test_a_resent_email_goes_to_its_recipient_alone_with_a_new_message_id(site):

@@ -99,7 +99,7 @@ def _to_row(letter: DeadLetter) -> dict[str, Any]:
         None if data is None else readable_json(data),
         letter.detail,
     ]
-    if InternalLabels(letter.labels).is_secret:  # A search would reveal it, digit by digit.
+    if letter.is_secret:  # A search would reveal it, digit by digit.
         texts = [letter.detail]
     words = "\n".join(text for text in texts if isinstance(text, str) and text)
     recipient = letter.recipient

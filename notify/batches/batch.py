@@ -12,7 +12,7 @@ from typing import Any, Final, Self
 
 from notify.config.api_keys import ApiKey
 from notify.core.clock import site_now
-from notify.core.labels import SECRET_LABEL, without_template_category
+from notify.core.labels import count_besides_secrecy, without_template_category
 from notify.core.message import check_id
 from notify.core.notification import MAX_LABELS, Notification
 from notify.errors import InvalidInput, InvalidNotification, NotifyError, UsageError
@@ -158,7 +158,7 @@ def labelled(notification: Notification, name: str, value: str) -> Notification:
     """Adds a label by which the archive and a cancellation find the notification, unless it already
     has as many labels as are allowed."""
     labels = {**notification.labels, name: value}
-    has_room = len(without_template_category(labels).keys() - {SECRET_LABEL}) <= MAX_LABELS
+    has_room = count_besides_secrecy(without_template_category(labels)) <= MAX_LABELS
     return notification.evolve(labels=labels) if has_room else notification
 
 

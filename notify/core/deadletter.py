@@ -22,6 +22,7 @@ from notify.core.conditions import without_conditions
 from notify.core.exact_json import ascii_json
 from notify.core.heartbeats import is_heartbeat
 from notify.core.kinds import Kind, kind_from_labels
+from notify.core.labels import InternalLabels
 from notify.core.message import EXCHANGE, Envelope, Message, check_id, publishers_headers
 from notify.core.notification import ID_PATTERN, PRIORITIES, parse_instant
 from notify.core.outcomes import Reason
@@ -82,6 +83,12 @@ class DeadLetter:
         """The earliest time at which the notification is known to have existed."""
         created = read_time((self.notification or {}).get("created_at"))
         return min(filter(None, (created, self.first_queued, self.dead_at)))
+
+    @property
+    def is_secret(self) -> bool:
+        """Whether its template was marked as secret. Only its notification has that label."""
+        labels = (self.notification or {}).get("labels")
+        return isinstance(labels, Mapping) and InternalLabels(labels).is_secret
 
     def evolve(self, **changes: Any) -> Self:
         return replace(self, **changes)

@@ -23,7 +23,12 @@ from notify.core.clock import site_now
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
 from notify.core.exact_json import json_writer, readable_size
 from notify.core.kinds import Kind, kind_from_fields
-from notify.core.labels import SECRET_LABEL, LabelRule, labels_with, without_template_category
+from notify.core.labels import (
+    LabelRule,
+    count_besides_secrecy,
+    labels_with,
+    without_template_category,
+)
 from notify.core.lines import as_one_line
 from notify.core.local_time import Lateness, read_local_time
 from notify.core.mime import check_mime
@@ -237,9 +242,7 @@ class Notification:
         if any(optional := _optional_values(self)):
             object.__setattr__(self, "_set_fields", tuple(compress(_OPTIONAL_FIELDS, optional)))
         if self.labels != {}:
-            if isinstance(self.labels, Mapping) and (
-                len(self.labels) - (SECRET_LABEL in self.labels) > MAX_LABELS
-            ):
+            if isinstance(self.labels, Mapping) and count_besides_secrecy(self.labels) > MAX_LABELS:
                 object.__setattr__(self, "labels", without_template_category(self.labels))
             _check_labels(self.labels)
         if self.callback is not None and not CALLBACK_NAME.fullmatch(self.callback):

@@ -16,6 +16,7 @@ from notify.core.clock import site_now
 from notify.core.kinds import WORKFLOW_KINDS, Kind
 from notify.core.labels import (
     APPLICATION_LABEL,
+    SECRET_LABEL,
     TEMPLATE_CATEGORY_LABEL,
     InternalLabels,
     without_labels,
@@ -187,7 +188,9 @@ def submit(
     admission = replace(
         admission,
         content_hash=notification.content_hash,
-        labels=without_labels(notification.labels, APPLICATION_LABEL, TEMPLATE_CATEGORY_LABEL),
+        labels=without_labels(
+            notification.labels, APPLICATION_LABEL, SECRET_LABEL, TEMPLATE_CATEGORY_LABEL
+        ),
         recipient_key=hash_recipient(notification.channel, notification.recipient),
         callback=notification.callback,
         kept=_TEST_RETENTION if key.test else seconds,

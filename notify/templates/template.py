@@ -111,7 +111,6 @@ class RenderedContent:
 
     name: str
     version: str
-    secret: bool = False
     subject: str | None = None
     body: str | None = None
     html: str | None = None
@@ -335,8 +334,7 @@ class Template:
         except ValueError as error:
             problem, too_large = f"{self.name}: {error}", isinstance(error, OutputTooLong)
             raise InvalidNotification("template", problem, too_large=too_large) from None
-        secret = bool(self.secret)
-        return RenderedContent(name=self.name, version=self.version, secret=secret, **content)
+        return RenderedContent(name=self.name, version=self.version, **content)
 
     def preview(
         self,

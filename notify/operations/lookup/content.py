@@ -16,14 +16,13 @@ from notify.core.clock import site_now
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.exact_json import readable_json
 from notify.core.kept_content import KeptContent, unpack
-from notify.core.labels import InternalLabels
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.push import PUSH_FIELDS
 from notify.core.record import NotificationRecord
 from notify.core.status import SENT_STATES
 from notify.mail.content import content_of
 from notify.operations.lookup.dead_letters import readable_content
-from notify.operations.lookup.secrecy import exclusion_of, is_code, is_secret
+from notify.operations.lookup.secrecy import exclusion_of, is_secret_copy
 from notify.operations.lookup.story import Story
 from notify.stores import Stores
 from notify.stores.erased_content import are_erased
@@ -93,11 +92,8 @@ def content_of_record(record: NotificationRecord, stores: Stores) -> KeptContent
     found, settings = stores.content.get(record, site_now()), stores.settings
     if not found or any(are_erased([found[0]], stores)):
         return None
-    labels = InternalLabels(record.labels)
-    if labels.was_urgent or is_secret(record.template, record.labels, settings):
-        return None
     content = unpack(found[1])
-    return None if content is None or is_code(content.notification, settings) else content
+    return None if content is None or is_secret_copy(content.notification, settings) else content
 
 
 def _why_missing(record: NotificationRecord, settings: Settings, now: datetime) -> str:
@@ -119,7 +115,8 @@ def _why_missing(record: NotificationRecord, settings: Settings, now: datetime) 
         return "it has only just been sent, and its content has not been stored yet"
     return (
         "its content was not stored, or was deleted early. Possible causes are an earlier setting,"
-        " an urgent broadcast, an erasure, a restore, a stopped archiver or a lack of room"
+        " a secret template, an urgent broadcast, an erasure, a restore, a stopped archiver or a"
+        " lack of room"
     )
 
 

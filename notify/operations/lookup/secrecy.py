@@ -20,11 +20,16 @@ def is_secret(template: object, labels: Mapping[str, str] | None, settings: Sett
 
 
 def is_secret_letter(letter: DeadLetter, settings: Settings) -> bool:
-    return is_secret((letter.notification or {}).get("template"), letter.labels, settings)
+    template = (letter.notification or {}).get("template")
+    return letter.is_secret or is_marked_secret(settings.templates, template)
 
 
-def is_code(notification: Mapping[str, Any], settings: Settings) -> bool:
-    """Whether a provider now has an ``authentication`` template for this JSON form."""
+def is_secret_copy(notification: Mapping[str, Any], settings: Settings) -> bool:
+    """Whether kept content is secret by its labels, its current template or a provider's."""
+    if InternalLabels(notification.get("labels")).is_never_kept or is_marked_secret(
+        settings.templates, notification.get("template")
+    ):
+        return True
     channel = settings.channels.get(notification.get("channel", ""))
     with suppress(InvalidNotification):  # it was not kept whole
         return bool(channel and channel.is_code(Notification.from_dict(notification)))

@@ -12,6 +12,7 @@ from typing import Any, Final, Self
 
 from notify.core.labels import (
     CONDITIONS_LABEL,
+    SECRET_LABEL,
     InternalLabels,
     without_labels,
     without_template_category,
@@ -120,11 +121,13 @@ def for_any_recipient(labels: Mapping[str, str]) -> Mapping[str, str]:
 def without_conditions(labels: Mapping[str, str]) -> Mapping[str, str]:
     """Returns the labels as lookups, callbacks and cancellations need them.
 
-    They lack what only a worker reads: the conditions, and the template's category.
+    They lack what only a worker reads: the conditions, and the template's category and secrecy.
     """
     if not labels:
         return labels
     labels = without_template_category(labels)
+    if InternalLabels(labels).is_secret:
+        labels = without_labels(labels, SECRET_LABEL)
     if InternalLabels(labels).person is None:
         return labels
     return without_labels(labels, CONDITIONS_LABEL)

@@ -11,7 +11,7 @@ from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from typing import Any, Final, NamedTuple, Self
 
-from notify.core.labels import SECRET_LABEL
+from notify.core.labels import InternalLabels
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.person import person_key
@@ -66,7 +66,7 @@ class DigestItem(NamedTuple):
     version: str | None
     """The version of the template against which the item was checked, if known."""
     is_secret: bool = False
-    """Whether it has the ``SECRET_LABEL``, as after a replay that has lowered its priority."""
+    """Whether its content must not be kept, as after a replay that has lowered its priority."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -183,7 +183,7 @@ class DigestStore:
                 item,
                 json.loads(variables),
                 member.version if member else None,
-                member is not None and SECRET_LABEL in member.labels,
+                member is not None and InternalLabels(member.labels).is_never_kept,
             )
             for (item, variables), member in zip(items.items(), members, strict=True)
         ]

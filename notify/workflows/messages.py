@@ -103,7 +103,7 @@ class MessageBuilder:
             template=content.name,
             template_version=content.version,
             expires_at=_expiry(run, step),
-            labels=self._labels(channel, content),
+            labels=self._labels(channel),
             # A cancellation compares this time for a message, and ``first_queued`` for its run.
             created_at=self._evaluation.envelope.first_queued,
         )
@@ -148,7 +148,7 @@ class MessageBuilder:
             0, len(body), lambda n: self.address(id, replace(content, body=shortened(body, n)))
         )
 
-    def _labels(self, channel: str, content: RenderedContent) -> Mapping[str, str]:
+    def _labels(self, channel: str) -> Mapping[str, str]:
         run = self._evaluation.run
         labels = {
             **without_labels(run.labels, UNTIL_LABEL, APPLICATION_LABEL),
@@ -161,7 +161,7 @@ class MessageBuilder:
             labels[TENANT_LABEL] = run.tenant
         if self._step.until:
             labels[UNTIL_LABEL] = self._step.until
-        if content.secret or self._evaluation.template.secret:
+        if self._evaluation.template.secret:
             return as_secret(labels)
         return as_formerly_urgent(labels) if self._evaluation.has_secret_item else labels
 

@@ -14,7 +14,7 @@ import pytest
 from notify import Notification
 from notify.core.person import person_key
 from notify.core.replies import Reply
-from tests.delivery.content.keeping_site import CODE, keeping_site
+from tests.delivery.second_tries.keeping_site import CODE, keeping_site
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import Someone
 

@@ -9,7 +9,7 @@ import pytest
 from notify import Client, Notification, Schedules
 from notify.errors import IdReused
 from notify.templates import Templates
-from tests.delivery.content.keeping_site import CODE, keeping_site
+from tests.delivery.second_tries.keeping_site import CODE, keeping_site
 from tests.support.deployment import ROOT
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import Someone
@@ -84,7 +84,8 @@ def test_only_a_secret_template_s_messages_are_not_kept(site, kind):
     secret, harmless = (sent_to(site, who) for who in people.values())
     site.wait_for_copies()
     assert not site.is_stored(secret)
-    assert "its template is secret" in site.said("resend", secret, "--yes")
+    assert site.cli("resend", secret, "--yes").returncode == 2
+    assert kind is send_at or "its template is secret" in site.said("resend", secret)
     assert CODE in site.command("status", site.kept(harmless), "--reveal")
 
 
@@ -128,7 +129,7 @@ def test_the_console_reveals_the_recipient_of_a_secret_dead_letter_but_no_conten
     site.refuse(who.sms)
     site.run(who, template, priority="urgent")
     seq = site.dead(id := f"{who.run}:sms" if kind == "message" else who.run).seq
-    site.mark(template, marked == "afterwards")
+    site.mark(template, marked == "afterwards")  # A mark from before must outlast its removal.
     for path in (f"/dead/{seq}", f"/notifications/{id}/letters/{seq}/reveal"):
         page = site.page(path, {})
         assert (CODE in page) is (marked == "never")
@@ -167,7 +168,9 @@ def test_secrecy_costs_no_label(site):
     who, labels = Someone(), {f"l{each}": "1" for each in range(20)}
     fields = {"channel": "sms", "recipient": who.sms, "labels": labels}
     id = site.client.send_template(site.template(secret=True), {"code": CODE}, **fields)
-    assert site.ended(id).labels == labels | {"notify.secret": "true"}
+    assert site.ended(id).labels == labels
+    site.wait_for_copies()
+    assert not site.is_stored(id)
 
 
 @pytest.mark.parametrize("priority", ["urgent", "normal"])

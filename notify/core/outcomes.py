@@ -66,6 +66,7 @@ class Reason(StrEnum):
     TENANT_DELETED = "tenant_deleted"
     LEFT_TOPIC = "left_topic"
     ALREADY_READ = "already_read"
+    ALREADY_DELIVERED = "already_delivered"
     EXCLUDED = "excluded"
     # Why a tenant's event, or its delivery, was skipped.
     NO_ENDPOINT = "no_endpoint"

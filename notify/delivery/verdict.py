@@ -78,6 +78,8 @@ class ClaimFacts:
     history: Sequence[Mapping[str, Any]] = ()
     emptied: Reason | None = None
     """Why no item of a message's digest remains."""
+    needless: Skipped | None = None
+    """How a fallback ends whose run has meanwhile reached the person."""
     interrupted: bool = False
     """Whether a worker has had this message before, and did not acknowledge it."""
     may_resend: bool = False
@@ -177,6 +179,8 @@ def _judge_message(facts: ClaimFacts) -> Verdict:
     is_erased = facts.recipient.erased and not person.has(message.channel, message.recipient)
     if is_erased or person.erased_since(message.created_at):
         return _ERASED
+    if facts.needless and not facts.cancelled:
+        return facts.needless
     failure = objection(message, person, tenant, facts.category) or _stopped(facts)
     if tenant and isinstance(failure, CannotSend | None):
         current = with_tenants_sender(facts.envelope, tenant)

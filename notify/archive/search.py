@@ -74,7 +74,8 @@ class DeadLetterFilter:
     must have all ``labels``. ``text`` is a case-insensitive substring of subject, body, data or
     detail; it has no index, so every letter that matches the rest is read. ``up_to`` is a letter's
     number, and leaves out those archived after it. ``needs_attention`` selects the open letters
-    except cancelled and suppressed ones.
+    except cancelled and suppressed ones. ``except_codes`` leaves out the letters with one of these
+    codes from that time on, which is in epoch seconds.
 
     The remaining fields are for paging: ``limit`` with either ``offset`` or ``after``, the number
     of the previous page's last letter. The newest letters come first unless ``oldest`` is set.
@@ -100,6 +101,7 @@ class DeadLetterFilter:
     offset: int = 0
     after: int | None = None
     oldest: bool = False
+    except_codes: tuple[tuple[str, ...], float] | None = None
 
 
 class Search:
@@ -204,6 +206,10 @@ class Search:
             # Like this, they fit no index, and so cannot replace the chosen one.
             found.append(letters.state + "" == OPEN)
             found.append((letters.reason + "").not_in([*map(str, INTENDED_REASONS)]))
+        if wanted.except_codes:
+            codes, since = wanted.except_codes
+            is_earlier = letters.dead_at + 0 < round(since * 1e6)
+            found.append(func.coalesce(letters.code, "").not_in(codes) | is_earlier)
         if wanted.up_to is not None:
             found.append(letters.seq + 0 <= wanted.up_to)
         if wanted.text:

@@ -110,6 +110,7 @@ class LeftOutReason(StrEnum):
         "its schedule was deleted (name the letter to send it anyway)",
     )
     EXCLUDED = "day excluded", "its schedule now excludes that day"
+    RESCHEDULED = "moved", "its schedule was moved to later that day, which takes its place"
     READDRESSED = "other recipient", "its schedule now has another recipient, topic or tenant"
     PURGED = "purged", "it is no longer in the archive"
     CANCELLED = "cancelled", "the replay was cancelled before its turn"
@@ -117,7 +118,7 @@ class LeftOutReason(StrEnum):
 
 _BY_SCHEDULE: Final = (
     *(LeftOutReason.SCHEDULE_PAUSED, LeftOutReason.SCHEDULE_DELETED),
-    *(LeftOutReason.EXCLUDED, LeftOutReason.READDRESSED),
+    *(LeftOutReason.EXCLUDED, LeftOutReason.READDRESSED, LeftOutReason.RESCHEDULED),
 )
 STORED_EXPLANATIONS: Final = {
     str(LeftOutReason.UNWANTED): "it was cancelled, or its schedule no longer sends it"
@@ -275,7 +276,7 @@ class ReplayRequest:
             # Stored fingerprints include this former field of the filter.
             values["wanted"]["begin"] = None
             # They lack these later ones.
-            for name in ("up_to", "needs_attention"):
+            for name in ("up_to", "needs_attention", "except_codes"):
                 if values["wanted"][name] is None:
                     del values["wanted"][name]
         text = json.dumps(values, sort_keys=True, default=str)

@@ -157,7 +157,8 @@ class Cancellation:
         # A firing that had begun goes on publishing for a moment. Its label is in UTC, too.
         before = self.before.astimezone(UTC).isoformat()
         is_firing = self.kind == SCHEDULE and InternalLabels(labels).run is None
-        return is_firing and labels.get("planned", before) < before
+        planned = InternalLabels(labels).replanned or labels.get("planned", before)
+        return is_firing and planned < before
 
     @property
     def _scheduled_limit(self) -> datetime | None:

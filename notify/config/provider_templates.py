@@ -65,11 +65,11 @@ class TemplateSpec(Strict):
         return None
 
     def check_size(self, part: _LimitedPart, *values: str) -> None:
-        """Raises ``CannotSend`` if the values are too long for that part of a template."""
+        """Raises ``ValuesTooLong`` if the values are too long for that part of a template."""
         size, limit = sum(map(len, values)), self.max_characters.get(part)
         if limit is not None and size > limit:
             problem = f"takes {limit} characters for a template's {part}, not {size}"
-            raise CannotSend(Reason.UNSUPPORTED, problem)
+            raise ValuesTooLong(Reason.UNSUPPORTED, problem)
 
     def cleaned(self, values: Mapping[str, str]) -> Mapping[str, str]:
         """The values as the provider takes them. Raises ``EmptyValues``."""
@@ -103,6 +103,10 @@ def _on_one_line(space: re.Match[str]) -> str:
     if not _NOT_ON_ONE_LINE.search(space[0]):
         return space[0]
     return "" if space.start() == 0 or space.end() == len(space.string) else " "
+
+
+class ValuesTooLong(CannotSend):
+    """The values for a part of the template have more characters than the provider takes."""
 
 
 class EmptyValues(CannotSend):

@@ -231,6 +231,14 @@ class AnyProvider(Strict):
                 return "does not list this sender"
         return None
 
+    def refuses_length(self, notification: Notification) -> bool:
+        """Whether the body alone has more characters than the provider takes."""
+        return False
+
+    def template_refusal(self, notification: Notification) -> CannotSend | None:
+        """Returns why it refuses the provider's template or its values, if that is all it does."""
+        return None
+
     def lacks_template_entry(self, notification: Notification) -> bool:
         """Whether it would ask its vendor for a template that its ``templates`` do not list."""
         return False
@@ -546,6 +554,26 @@ class ProfileProvider(AnyProvider):
         return self.sandbox is not None and {*self.profile.channels} <= {*SANDBOX_SERVICES}
 
     def cannot_send(self, notification: Notification) -> str | None:
+        if cause := self._cannot_carry(notification):
+            return cause
+        try:
+            self.template_for(notification)
+        except CannotSend as failure:
+            return failure.detail
+        return None
+
+    def template_refusal(self, notification: Notification) -> CannotSend | None:
+        try:
+            self.template_for(notification)
+        except CannotSend as failure:
+            return None if self._cannot_carry(notification) else failure.with_traceback(None)
+        return None
+
+    def refuses_length(self, notification: Notification) -> bool:
+        limit = self.profile.text.max_characters
+        return bool(limit and not self.truncates and len(notification.body or "") > limit)
+
+    def _cannot_carry(self, notification: Notification) -> str | None:
         for code in () if self.countries else self.profile.ambiguous_countries:
             if notification.recipient.startswith(code):
                 return f"could misread a {code} number, unless countries lists {code}"
@@ -561,13 +589,7 @@ class ProfileProvider(AnyProvider):
             each.size == 0 for each in notification.attachments
         ):
             return "cannot carry an empty attachment"
-        if cause := self.email_size_problem(notification) or super().cannot_send(notification):
-            return cause
-        try:
-            self.template_for(notification)
-        except CannotSend as failure:
-            return failure.detail
-        return None
+        return self.email_size_problem(notification) or super().cannot_send(notification)
 
     def email_size_problem(self, notification: Notification) -> str | None:
         """Why an email is certainly too large for the vendor's API, judged without building it."""
@@ -740,10 +762,12 @@ class EndpointProvider(ProfileProvider):
         first = next((each for each in like if not each.matches), None)
         return cls._like(first, "plain", match=[{"host": ENDPOINT_HOST}], sandbox=sandbox)
 
-    def with_profile(self, name: str) -> Self:
+    def with_profile(self, name: str, success_codes: Sequence[int] = ()) -> Self:
         """The settings for the requests to one kind of endpoint. Each brings its own secret."""
         unused = {"secret_file": SecretStr(new_secret())} if name == SIGNED else {}
-        return self._like(self, name, secrets=unused, text={"truncate": True})
+        codes = [{"status": status, "outcome": "sent"} for status in success_codes]
+        answers = {"answers": {"codes": codes}} if codes else {}
+        return self._like(self, name, secrets=unused, text={"truncate": True}, **answers)
 
     @classmethod
     def _like(cls, other: ProfileProvider | None, profile: str, **values: Any) -> Self:

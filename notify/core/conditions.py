@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any, Final, Self
+from typing import Any, ClassVar, Final, Self
 
 from notify.core.labels import (
     CONDITIONS_LABEL,
@@ -23,6 +23,8 @@ _MAX_LABEL_VALUE: Final = 256
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Conditions:
+    READ: ClassVar = "read"
+
     stored: tuple[str, ...] = ()
     """The channels of the message's step. Set only if the recipient must still be among the
     person's stored addresses or devices."""
@@ -45,6 +47,9 @@ class Conditions:
     its run does not watch it, or an earlier release has made it."""
     run_expiry: int | None = None
     """The run's own ``expires_at`` in epoch seconds, if the message expires with its step."""
+    unless: tuple[str, ...] = ()
+    """What makes a fallback needless: a delivery on one of these channels of earlier steps, or
+    with ``READ``, that the run's inbox item is read."""
 
     def to_label(self) -> str:
         """Encodes the conditions as a label, such as "stored=sms|waits|quiet=22:00-07:00".
@@ -55,6 +60,7 @@ class Conditions:
         values["of_tenant"] = ",".join(self.of_tenant)
         values["with_step"] = "" if self.with_step is None else str(int(self.with_step))
         values["run_expiry"] = str(self.run_expiry or "")
+        values["unless"] = ",".join(self.unless)
         flags = [name for name in ("waits", "own_quiet", "optional") if getattr(self, name)]
         flags += ["after_whatsapp"] if self.after_whatsapp else []
         text = "|".join([*flags, *(f"{name}={value}" for name, value in values.items() if value)])
@@ -80,7 +86,14 @@ class Conditions:
             optional="optional" in found,
             after_whatsapp="after_whatsapp" in found,
             of_tenant=tuple(filter(None, found.get("of_tenant", "").split(","))),
+            unless=tuple(filter(None, found.get("unless", "").split(","))),
         )
+
+    @classmethod
+    def unless_of(cls, labels: Mapping[str, str]) -> tuple[str, ...]:
+        """Returns ``unless``, without parsing the label of a message that is no fallback."""
+        is_fallback = "unless=" in (InternalLabels(labels).conditions or "")
+        return cls.of(labels).unless if is_fallback else ()
 
 
 def ends_with_step(labels: Mapping[str, str]) -> bool:

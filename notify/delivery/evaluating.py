@@ -94,6 +94,8 @@ class EvaluatingPipeline(BasePipeline):
         outcome: Routed | Skipped,
         history: Sequence[HistoryEntry],
         messages: Sequence[str],
+        *,
+        has_fallback: bool = False,
     ) -> Handled:
         """Records that the run has ended, and deletes its steps."""
         id = envelope.notification.id
@@ -104,7 +106,7 @@ class EvaluatingPipeline(BasePipeline):
                 retention=self.terms.retention,
                 envelope=envelope,
                 messages=messages,
-                commands=[self.ledger.runs.delete_command(id)],
+                commands=[self.ledger.runs.delete_command(id, keep_marks=has_fallback)],
             )
         ):
             raise Requeue("the lease ended before the outcome was written")

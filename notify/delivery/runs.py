@@ -118,7 +118,11 @@ class RunPipeline(EvaluatingPipeline):
             messages = message_ids(reads.history)
             messages += [each.code for each in events if each.reason == HistoryKind.MESSAGE]
             history = [*events, failed] if failed else events
-            return self.close(envelope, claim, outcome, history, messages)
+            kinds = {each.get("reason") for each in reads.history} | {e.reason for e in events}
+            has_fallback = isinstance(outcome, Routed) and HistoryKind.FALLBACK in kinds
+            return self.close(
+                envelope, claim, outcome, history, messages, has_fallback=has_fallback
+            )
         return self.record_step(envelope, claim, self.next_step(envelope, outcome), events, failed)
 
     def _without_sending(self, envelope: Envelope, claim: Claim) -> Handled:

@@ -7,6 +7,10 @@ A run has one hash, which is deleted when the run ends as routed or skipped, and
     s0, s1, …    the steps in the order in which they were fixed, as JSON
     r:MESSAGE    "1" if a receipt says that this message was delivered, "0" if it was not
     read         "1" if the person has read the run's inbox item
+    ended        "1" if the run has ended after a fallback
+
+That fallback may still wait, and is dropped if an earlier step reaches the person meanwhile. So
+such a run keeps the hash for up to a day, without its steps and their addresses.
 
 A step is fixed before its messages are published, and never changes. An evaluation that is repeated
 after a crash therefore publishes the same messages. If Redis loses a step, it is worked out again.
@@ -29,9 +33,10 @@ _ALWAYS: Final = "always"
 _DIGEST: Final = "digest"
 _READ: Final = "read"
 _RECEIPT: Final = "r:"
+_MARKS_KEPT: Final = 86400
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
-# Fixes steps, unless the step before them has reached the person. Returns the whole hash, or
+# Fixes steps, unless an earlier step has reached the person. Returns the whole hash, or
 # nothing if the claim has ended. KEYS: the hash and the record. ARGV: seconds to keep the hash; the
 # claim; the number of marks; the marks that mean "reached"; fields and values
 _FIX: Final = Script("""
@@ -55,7 +60,21 @@ _DELETE_ENDED: Final = Script("""
 return redis.call('TYPE', KEYS[2])['ok'] == 'string' and redis.call('DEL', KEYS[1]) or 0
 """)
 
-# Writes one mark to each run that is in progress.
+# Leaves only the marks in a run's hash if its record has ended. KEYS: the hash and the record
+_KEEP_MARKS: Final = Script(f"""
+local key = KEYS[1]
+if redis.call('TYPE', KEYS[2])['ok'] ~= 'string' or redis.call('EXISTS', key) == 0 then return 0 end
+for _, name in ipairs(redis.call('HKEYS', key)) do
+  if name ~= 'ended' and name ~= '{_READ}' and name:sub(1, {len(_RECEIPT)}) ~= '{_RECEIPT}' then
+    redis.call('HSET', key, 'ended', 1)
+    redis.call('HDEL', key, name)
+  end
+end
+if redis.call('TTL', key) > {_MARKS_KEPT} then redis.call('EXPIRE', key, {_MARKS_KEPT}) end
+return 1
+""")
+
+# Writes one mark to each run that has a hash.
 # KEYS: the runs' hashes, and the marker. ARGV: a field and a value for each run
 _MARK: Final = Script(
     TOMBSTONE_FUNCTIONS
@@ -186,7 +205,7 @@ class Runs:
         """Stores a run's ``always`` messages, choice of ``digest`` or next ``step`` as final.
 
         The step follows those in ``seen``. Returns the run's stored progress. What is stored
-        already stays. Nothing is stored if a receipt or a read has meanwhile shown that the current
+        already stays. Nothing is stored if a receipt or a read has meanwhile shown that a
         step of ``seen`` reached the person. ``keep`` is in seconds.
 
         ``claim`` is the caller's generation and attempt. Raises ``ClaimEnded`` if the run has gone
@@ -198,7 +217,7 @@ class Runs:
         if digest:
             values += _DIGEST, digest
         written = {text: new[name] for name, text in texts.items()}
-        marks = _marks_of_success(seen.current) if seen.current else []
+        marks = [mark for each in seen.steps for mark in _marks_of_success(each)]
         arguments = int(keep), ".".join(map(str, claim or ())), len(marks), *marks, *values
         partition = self._partitions.of(run_id)
         keys = _key(partition, run_id), partition.key(run_id)
@@ -213,14 +232,18 @@ class Runs:
         self._mark([(run, _RECEIPT + id, int(delivered)) for run, id, delivered in receipts])
 
     def mark_read(self, run_ids: Iterable[str]) -> None:
-        """Notes that the inbox items of these runs were read. A run that has ended is ignored."""
+        """Notes that the inbox items of these runs were read. A run without a hash is ignored."""
         self._mark([(run, _READ, 1) for run in run_ids])
 
-    def delete_command(self, run_id: str) -> Command[int]:
-        """Deletes a run's hash, in the round trip that ends the run, and only if it has ended."""
+    def delete_command(self, run_id: str, *, keep_marks: bool = False) -> Command[int]:
+        """Deletes a run's hash, in the round trip that ends the run, and only if it has ended.
+
+        With ``keep_marks``, the hash loses its steps, and goes on taking receipts and reads.
+        """
         partition = self._partitions.of(run_id)
         keys = _key(partition, run_id), partition.key(run_id)
-        return partition.own(_DELETE_ENDED.command(keys, read_only=True))  # it is safe to repeat
+        script = _KEEP_MARKS if keep_marks else _DELETE_ENDED
+        return partition.own(script.command(keys, read_only=True))  # it is safe to repeat
 
     def erase(self, run_ids: Iterable[str]) -> int:
         """Deletes the steps of these runs, which hold addresses. Returns how many runs had any."""

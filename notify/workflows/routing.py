@@ -100,6 +100,8 @@ def route(situation: Situation) -> RoutingDecision:
     if _has_reached(step.until, states, situation.state):
         reached = HistoryEvent(HistoryKind.REACHED, step.until, ids, Cause(step.until), step.number)
         return RoutingDecision(Routed(), [reached])
+    if late := _reached_late(situation.state):
+        return RoutingDecision(Routed(), [late])
     if situation.flooded:  # a fallback would only move the flood to another channel
         return RoutingDecision(Routed(), [_CAPPED])
 
@@ -173,6 +175,17 @@ def _has_reached(until: str, states: Sequence[State], run: RunState) -> bool:
     if until == "read":
         return run.read
     return State.DELIVERED in states or (until == "sent" and State.SENT in states)
+
+
+def _reached_late(run: RunState) -> HistoryEvent | None:
+    """Returns the event of an earlier step that has reached the person after its end."""
+    for step in run.steps[:-1]:
+        is_delivered = step.until == "delivered" and any(map(run.receipts.get, step.messages))
+        if step.until and (is_delivered or (step.until == "read" and run.read)):
+            ids = ",".join(step.messages or _inbox_ids(run))
+            cause = Cause(step.until)
+            return HistoryEvent(HistoryKind.REACHED, step.until, ids, cause, step.number)
+    return None
 
 
 def _next_step(situation: Situation, events: list[HistoryEvent]) -> RoutingDecision:

@@ -31,7 +31,9 @@ def candidates(
 ) -> list[_Settings]:
     """Returns the providers for the notification's recipient and purpose.
 
-    The ``pinned`` provider is never left out because of the purpose.
+    The ``pinned`` provider is never left out because of the purpose. A category that was only
+    inferred from the template does not count if none of its providers could ever send the
+    notification. That depends on settings alone, so an outage never changes the result.
     """
     found = _for_recipient(providers, notification)
     if not any(each.is_dedicated for each in found):
@@ -39,8 +41,20 @@ def candidates(
     is_heartbeat = notification.recipient in NULL_RECIPIENTS.values()
     if is_heartbeat or not has_purpose(notification.channel, notification.kind):
         return found
-    chosen = {each.name for each in Purpose.of(notification.id, notification.labels).choose(found)}
-    return [each for each in found if each.name in chosen or each.name == pinned]
+    purpose = Purpose.of(notification.id, notification.labels)
+    chosen = purpose.choose(found)
+    is_inferred = purpose.category and not InternalLabels(notification.labels).category
+    if is_inferred and not _any_could_send(chosen, notification):
+        general = purpose._replace(category="").choose(found)
+        chosen = general if _any_could_send(general, notification) else chosen
+    names = {pinned, *(each.name for each in chosen)}
+    return [each for each in found if each.name in names]
+
+
+def _any_could_send(providers: Sequence[AnyProvider], notification: Notification) -> bool:
+    return not all(
+        each.cannot_send(notification) or each.refuses_length(notification) for each in providers
+    )
 
 
 def _for_recipient(providers: Sequence[_Settings], notification: Notification) -> list[_Settings]:

@@ -11,6 +11,7 @@ from notify.config import AnyProvider, Settings
 from notify.config.providers import CallbackProvider, EndpointProvider
 from notify.config.purposes import Purpose, has_purpose
 from notify.core.kinds import Kind
+from notify.core.labels import InternalLabels
 from notify.core.record import State
 from notify.core.times import utc
 from notify.intake.template_category import with_template_category
@@ -88,8 +89,19 @@ def _possible_providers(story: Story, settings: Settings) -> list[AnyProvider]:
     if any(each.categories for each in found):  # only its message has its template's category
         templates = Templates(settings.templates)
         labels = with_template_category(labels, channel, details.template, templates)
-    choose = Purpose.of(story.id, labels).choose
+    purpose = Purpose.of(story.id, labels)
+    is_inferred = purpose.category and not InternalLabels(labels).category
+    if is_inferred and all(_excludes_country(e, details.recipient) for e in purpose.choose(found)):
+        purpose = purpose._replace(category="")
+    choose = purpose.choose
     return [e for e in found if e in choose([each for each in found if each.matches == e.matches])]
+
+
+def _excludes_country(provider: AnyProvider, masked: str | None) -> bool:
+    """Whether the start of a masked number shows that the provider does not send to it."""
+    start = (masked or "").partition("*")[0]
+    matching = (e for e in provider.countries or () if e.startswith(start) or start.startswith(e))
+    return bool(provider.countries) and not any(matching)
 
 
 def _obstacles(

@@ -2,7 +2,11 @@
 
 import pytest
 
+from notify.config import candidates
+from notify.core.clock import site_now
 from notify.core.message import Envelope
+from notify.core.suppression_causes import OPTED_OUT, new_cause
+from notify.directory.stop_replies import covers_own_message
 from notify.operations.doctor import providers as doctor
 from tests.delivery.isolation.site import CLOSED_PORT, NEWS, provider
 from tests.support.deployment import sms
@@ -87,3 +91,88 @@ def test_a_message_without_a_provider_fails_with_the_cause(site):
     (attempt,) = site.stores.ledger.attempts("code")
     assert attempt["reason"] == "unsupported"
     assert "a: only for the category news of the application shop or crm" in attempt["detail"]
+
+
+INFERRED = {"notify.template_category": "news"}
+FOR_AMERICA = 'countries = ["+1"]'
+GERMAN, AMERICAN = "+491701234567", "+12025550123"
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("id", "labels", "recipient", "asked"),
+    [
+        ("1", INFERRED, GERMAN, ["general", "standby"]),
+        ("2", INFERRED, AMERICAN, ["news"]),
+        ("3", NEWS, GERMAN, []),
+        ("4", INFERRED | NEWS, GERMAN, []),
+        ("shop:1", INFERRED, GERMAN, ["shop"]),
+        ("crm:1", INFERRED, GERMAN, []),
+    ],
+)
+def test_an_inferred_category_gives_way_only_if_its_providers_could_never_send(
+    site, id, labels, recipient, asked
+):
+    site.start(
+        provider("general"),
+        provider("standby"),
+        provider("news", FOR_NEWS, FOR_AMERICA),
+        provider("shop", 'applications = ["shop"]'),
+        provider("crm", 'applications = ["crm"]', FOR_AMERICA),
+    )
+    down = dict.fromkeys(("general", "standby", "news", "shop"), CLOSED_PORT)
+    result = site.send(id=id, labels=labels, recipient=recipient, fails=down)
+    assert (result, site.calls) == ("temporary" if asked else "permanent", asked)
+
+
+@pytest.mark.parametrize("trouble", ["breaker", "disabled"])
+def test_an_inferred_category_waits_for_its_provider_in_an_outage(site, trouble):
+    site.start(provider("a", FOR_NEWS, FOR_AMERICA), provider("b"))
+    if trouble == "breaker":
+        site.open_breaker(CLOSED_PORT, labels=INFERRED, recipient=AMERICAN)
+    else:
+        site.set_mode("a", "disabled")
+    assert (site.send(labels=INFERRED, recipient=AMERICAN), site.calls) == ("no provider", [])
+    assert (site.send(labels=INFERRED, recipient=GERMAN), site.calls) == ("sent", ["b"])
+
+
+@pytest.mark.parametrize(("recipient", "expected"), [(GERMAN, ["c"]), (AMERICAN, [])])
+def test_a_second_try_has_the_providers_of_the_first(site, recipient, expected):
+    site.start(provider("a", FOR_NEWS, FOR_AMERICA), provider("b"), provider("c"))
+    message = sms(labels=INFERRED, recipient=recipient)
+    site.deliver(Envelope(notification=message))
+    assert site.workers["urgent"].providers.untried(message, site.calls) == expected
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("source", "recipient", "is_stopped"),
+    [("a", AMERICAN, True), ("b", AMERICAN, False), ("a", GERMAN, False), ("b", GERMAN, True)],
+)
+def test_a_stop_counts_at_the_provider_that_would_send(site, source, recipient, is_stopped):
+    optional = 'stop_scope = "optional"'
+    site.start(provider("a", FOR_NEWS, FOR_AMERICA, optional), provider("b"))
+    stop = new_cause(
+        "sms", reason=OPTED_OUT, source=source, comment="", scope="optional", since=site_now()
+    )
+    message = sms(labels=INFERRED, recipient=recipient, priority="urgent")
+    assert covers_own_message([stop], message, site.settings.channel("sms").providers) is is_stopped
+
+
+@pytest.mark.parametrize(("length", "expected"), [(1600, "twilio"), (1601, "general")])
+def test_an_inferred_category_gives_way_to_a_text_that_is_too_long(
+    site, tmp_path, length, expected
+):
+    (tmp_path / "token").write_text("k" * 32)
+    twilio = f"""[[providers]]
+        name = "twilio"
+        type = "profile"
+        profile = "twilio"
+        values = {{ account = "AC1", sender = "+15005550006" }}
+        secrets.auth_token_file = "{tmp_path}/token"
+        {FOR_NEWS}
+    """
+    site.start(provider("general"), twilio)
+    message = sms(labels=INFERRED, body="a" * length)
+    found = candidates(site.settings.channel("sms").providers, message)
+    assert [each.name for each in found] == [expected]

@@ -18,6 +18,7 @@ from notify.core.notification import Notification
 from notify.core.segments import count
 from notify.errors import InvalidNotification
 from notify.intake import prepare
+from notify.providers.http.content import check_template_values
 from notify.recipients import normalise_phone
 
 _DAY: Final = 86400
@@ -94,6 +95,8 @@ class BatchPreview:
     rows: int = 0
     rejected: int = 0
     first_rejected: Row | None = None
+    first_unsendable: Row | None = None
+    """The first row that is published although its providers refuse its template's values."""
     repeated: int = 0
     """Rows with the channel and recipient of an earlier row."""
     same_id: int = 0
@@ -139,14 +142,24 @@ def preview(
     *,
     rejected: Callable[[Row], None] = lambda _: None,
     watch: Callable[[BatchPreview], None] = lambda _: None,
+    strict: bool = False,
 ) -> BatchPreview:
     """Checks all rows in bounded memory. Calls ``rejected`` with each invalid row, and ``watch``
-    after every row."""
+    after every row.
+
+    A row whose template values no provider takes is invalid only if ``strict``. Sending publishes
+    it, so that it stops no other row, and becomes a dead letter.
+    """
     summary, now = BatchPreview(), datetime.now(UTC)
     with closing(DuplicateDetector()) as seen:
         for row in rows:
             summary.rows += 1
             row = prepare_row(row, settings, now)
+            if (strict or not summary.first_unsendable) and (refused := _refused(row, settings)):
+                if strict:
+                    row = refused
+                else:
+                    summary.first_unsendable = refused
             notification = row.notification
             if notification is None:
                 summary.rejected += 1
@@ -170,6 +183,16 @@ def prepare_row(row: Row, settings: Settings, now: datetime) -> Row:
         return replace(row, notification=prepare(row.notification, settings, now))
     except InvalidNotification as error:
         return Row.invalid(row.number, error)
+
+
+def _refused(row: Row, settings: Settings) -> Row | None:
+    """Returns the row with its problem, if a worker would refuse its template's values."""
+    try:
+        if message := row.notification:
+            check_template_values(settings.channel(message.channel).providers, message)
+    except InvalidNotification as error:
+        return Row(number=row.number, problem=error.problem)
+    return None
 
 
 def estimate(loads: Mapping[str, ChannelLoad], settings: Settings) -> dict[str, float | None]:

@@ -44,6 +44,9 @@ def send_file(
             name = _names(file, given)[0]
             summary = _check_rows(context, file, name, given)
             _report_invalid(summary, file, given)
+            if summary.first_unsendable:
+                problem = file.error(summary.first_unsendable)
+                warn(f"{problem}; such rows become dead letters, and --preview finds them all")
             if not _confirm(context, summary, file, given, as_json=as_json):
                 echo("nothing was published")
                 return FAILED
@@ -77,7 +80,7 @@ def preview_file(
 ) -> int:
     """Shows what would be sent, and needs no server. Invalid rows give the exit code of sending."""
     with _open(context, file_format, given) as file:
-        summary = _check_rows(context, file, _names(file, given)[0], given)
+        summary = _check_rows(context, file, _names(file, given)[0], given, strict=True)
     facts = preview_facts(summary, file.layout, context.settings, given.rate)
     show(facts, f"{preview_text(facts)}\nnothing was published", as_json=as_json)
     _report_invalid(summary, file, given)
@@ -121,7 +124,7 @@ def _find_batch(
 
 
 def _check_rows(
-    context: Context, file: RecipientFile, name: str, given: FileOptions
+    context: Context, file: RecipientFile, name: str, given: FileOptions, *, strict: bool = False
 ) -> BatchPreview:
     with (
         _rejects_writer(context.caller, given.rejects) as rejected,
@@ -131,7 +134,9 @@ def _check_rows(
         def watch(summary: BatchPreview) -> None:
             update(summary.rows, f"{summary.rejected} invalid" if summary.rejected else "")
 
-        summary = preview(file.rows(name), context.settings, rejected=rejected, watch=watch)
+        summary = preview(
+            file.rows(name), context.settings, rejected=rejected, watch=watch, strict=strict
+        )
     if not summary.rows:
         echo(f"notify: warning: {file.name}: has no rows, so there is nothing to send", err=True)
     return summary

@@ -200,8 +200,8 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         _NOT_DELIVERED,
     ),
     Reason.UNSUPPORTED: Explanation(
-        "the provider cannot send this notification, for example for its country or content",
-        "enable or add a provider that can send it, then replay it",
+        "no provider can send it, for example for its country, its size or a template's value",
+        "send it again with content that fits, or add a provider that takes it and replay it",
         _NOT_DELIVERED,
     ),
     Reason.CONNECTION_LOST: Explanation(
@@ -323,12 +323,17 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         _NOT_DELIVERED,
     ),
     Reason.ALREADY_READ: Explanation(
-        "the person had already read the digest's items in the inbox",
+        "the person had already read it in the inbox, or all of its digest's items",
+        "nothing",
+        _NOT_DELIVERED,
+    ),
+    Reason.ALREADY_DELIVERED: Explanation(
+        "a message of an earlier step was delivered while this fallback waited",
         "nothing",
         _NOT_DELIVERED,
     ),
     Reason.EXCLUDED: Explanation(
-        "the workflow's conditions or the run's channels left nothing to send",
+        "the workflow's conditions, the run's channels or its schedule left nothing to send",
         "nothing",
         _NOT_DELIVERED,
     ),

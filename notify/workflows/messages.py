@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import takewhile
 from typing import Any, NamedTuple
 
 from notify.config import Settings
@@ -32,7 +33,7 @@ from notify.core.tenant import SENDER_FIELDS
 from notify.errors import InvalidNotification
 from notify.intake import prepare
 from notify.ledger.runs import FixedStep
-from notify.providers.http.content import check_fits
+from notify.providers.http.content import check_fits, check_template_fits, check_template_values
 from notify.templates import RenderedContent, Template
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.phones import sms_follows_marketing
@@ -69,9 +70,13 @@ class MessageBuilder:
 
         def showing(items: int) -> Rendered:
             rendered = self.address(id, self._content(channel, template, items))
+            providers = self._settings.channel(channel).providers
             if items > 1:  # fewer items are better than a cut text, or than having no failover
-                providers = self._settings.channel(channel).providers
                 check_fits(providers, rendered.message, whole=True)
+            if digest:
+                check_template_fits(providers, rendered.message, whole=items > 1)
+            if not items:  # a value may be empty now, and the size is the true cause
+                check_template_values(providers, rendered.message)
             return rendered
 
         try:
@@ -177,6 +182,7 @@ class MessageBuilder:
             of_tenant=self._of_tenant(channel),
             with_step=step.expires if step.until else None,
             run_expiry=int(run.expires_at.timestamp()) if step.expires and run.expires_at else None,
+            unless=() if step.number == ALWAYS else self._awaited_earlier(),
         )
         if step.number == ALWAYS or run.is_urgent:
             return conditions
@@ -187,6 +193,16 @@ class MessageBuilder:
             own_quiet="quiet" in run.to,
             zone=person.zone or "" if "zone" in run.to else "",
         )
+
+    def _awaited_earlier(self) -> tuple[str, ...]:
+        """What the run's earlier steps have waited for, and may yet happen."""
+        awaited: list[str] = []
+        for step in takewhile(lambda each: each != self._step, self._evaluation.state.steps):
+            if step.until == "delivered":
+                awaited += (channel for channel, _ in step.messages.values())
+            elif step.until == "read":
+                awaited.append(Conditions.READ)
+        return tuple(dict.fromkeys(awaited))
 
 
 def _expiry(run: Notification, step: FixedStep) -> datetime | None:

@@ -10,12 +10,14 @@ from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
 from notify.config.profiles import OF_RECIPIENT, RequestSpec, TextSpec
+from notify.config.provider_templates import ValuesTooLong
 from notify.config.providers import AnyProvider, ProfileProvider
 from notify.config.routing import candidates
 from notify.core.fitting import ELLIPSIS, largest_fitting, shortened
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.core.number_forms import with_mexican_prefix
+from notify.core.outcomes import no_provider_can_send
 from notify.core.segments import count
 from notify.errors import InvalidNotification
 from notify.providers.http.placeholders import Placeholders, as_text, encode_body, encode_json
@@ -43,6 +45,35 @@ def check_fits(
     refusals = [error for each in capable if (error := errors[each.name])]
     if refusals and (whole or len(refusals) == len(capable)):
         raise refusals[0]
+
+
+def check_template_fits(
+    providers: Sequence[AnyProvider], notification: Notification, *, whole: bool = False
+) -> None:
+    """Like ``check_fits``, for the values of a provider's template."""
+    found = candidates(providers, notification) if _any_takes_templates(providers) else []
+    refusals = {each.name: each.template_refusal(notification) for each in found}
+    problems = {name: e.detail for name, e in refusals.items() if isinstance(e, ValuesTooLong)}
+    others = (each for each in found if each.name not in problems)
+    if problems and (whole or all(each.cannot_send(notification) for each in others)):
+        problem = "; ".join(f"{name} {text}" for name, text in problems.items())
+        raise InvalidNotification("provider_variables", problem, too_large=True)
+
+
+def check_template_values(providers: Sequence[AnyProvider], notification: Notification) -> None:
+    """Raises ``InvalidNotification`` if a worker would find no provider, because of the provider's
+    template or its values."""
+    if notification.provider_template is None or not _any_takes_templates(providers):
+        return
+    found = candidates(providers, notification)
+    if all(each.cannot_send(notification) for each in found):
+        causes = {e.name: no.detail for e in found if (no := e.template_refusal(notification))}
+        if causes:
+            raise InvalidNotification("provider_template", no_provider_can_send(causes).detail)
+
+
+def _any_takes_templates(providers: Sequence[AnyProvider]) -> bool:
+    return any(each.takes_templates for each in providers)
 
 
 def size_error(

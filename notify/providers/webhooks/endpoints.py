@@ -37,17 +37,18 @@ class BoundEndpoint:
 
 
 class EndpointSender:
-    """Has one HTTP client for each profile, which all endpoints share. Thread-safe."""
+    """Has one HTTP client for each profile and list of success codes. Thread-safe."""
 
     def __init__(self, settings: EndpointProvider) -> None:
         self._settings = settings
-        self._clients: dict[str, RotatingProvider] = {}
+        self._clients: dict[tuple[str, tuple[int, ...]], RotatingProvider] = {}
 
-    def bind(self, profile: str, credentials: Credentials) -> BoundEndpoint:
-        if profile not in self._clients:
-            settings = self._settings.with_profile(profile)
-            self._clients[profile] = RotatingProvider(settings, HttpProvider)
-        client = self._clients[profile]
+    def bind(
+        self, profile: str, credentials: Credentials, success_codes: tuple[int, ...] = ()
+    ) -> BoundEndpoint:
+        if (key := (profile, success_codes)) not in self._clients:
+            self._clients[key] = RotatingProvider(self._settings.with_profile(*key), HttpProvider)
+        client = self._clients[key]
         return BoundEndpoint(self._settings.name, client, profile != SIGNED, credentials)
 
 

@@ -33,22 +33,26 @@ def read_local_time(value: Any, field: str = "local_time") -> str:
 
 
 class Lateness(NamedTuple):
-    """The parsed field ``late``, which the beat sets if it publishes later than the grace."""
+    """The parsed field ``late``, which the beat sets if an occurrence is not for every zone."""
 
     before: datetime
     """A person whose time came before this instant does not get the notification."""
     is_unknown: bool = False
     """Whether they may have got it already, before a restore."""
+    excused: datetime | None = None
+    """A person whose time came before this instant is skipped, instead of missed. It is never
+    after ``before``, so a worker that ignores it sends them nothing either."""
 
     def to_dict(self) -> dict[str, Any]:
-        return {"before": self.before.isoformat(), "unknown": self.is_unknown}
+        excused = {"excused": self.excused.isoformat()} if self.excused else {}
+        return {"before": self.before.isoformat(), "unknown": self.is_unknown, **excused}
 
     @classmethod
     def from_dict(cls, values: Any) -> Self:
         """Raises ``InvalidNotification``."""
         if not isinstance(values, Mapping) or not (before := read_time(values.get("before"))):
             raise InvalidNotification("late", "is not as Notify writes it")
-        return cls(before, values.get("unknown") is True)
+        return cls(before, values.get("unknown") is True, read_time(values.get("excused")))
 
 
 def instant_in(local_time: str, zone: tzinfo) -> datetime:

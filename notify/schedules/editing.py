@@ -2,19 +2,22 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import datetime, time
+from datetime import UTC, datetime, time, timedelta
 from itertools import islice
+from typing import Final
 
 from notify.config.cron import first_instant
 from notify.config.zone_rules import offset_at
 from notify.core.local_time import ALL_ZONES
-from notify.schedules.begun import after_begun
+from notify.schedules.begun import after_begun, is_daily, replacements, with_stops
 from notify.schedules.failed.giving_up import after_passing
 from notify.schedules.planning import MOST_COUNTED, MOST_EXAMINED, Backlog
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import Schedule
 from notify.schedules.storage.entry import Position
 from notify.schedules.storage.recipient_index import recipient_key, recipient_keys
+
+_MOST_RESCHEDULED: Final = 10
 
 
 def after_edit(
@@ -25,6 +28,46 @@ def after_edit(
     Unless only the content changes, the watermark moves to ``now``. So the new rules add nothing in
     the past, and no earlier erasure, removal or revocation covers the schedule.
     """
+    edited = _moved(position, old, new, now, anew=anew)
+    if old is None or new.origin == "once":
+        return edited
+    if not anew and (old.times(), old.paused) == (new.times(), new.paused):
+        return edited
+    if edited.begun:
+        edited = _with_replacements(edited, old, new, now)
+    # What was still to take a failed occurrence's place is judged again.
+    pending = position.pending(old)
+    settled = (
+        e for e in position.rescheduled if e[1] <= position.watermark and e[1] not in pending
+    )
+    rescheduled = (*settled, *_rescheduled(edited, old, new))
+    return replace(edited, rescheduled=rescheduled[-_MOST_RESCHEDULED:])
+
+
+def _with_replacements(position: Position, old: Schedule, new: Schedule, now: datetime) -> Position:
+    """Notes the begun occurrences that the edit stops, and plans what replaces stopped ones."""
+    begun, kept = with_stops(position.begun or (), old, new, now), dict(position.kept)
+    if new.spans_zones and not new.paused:
+        kept |= {each.astimezone(new.tz): each for each in replacements(begun, old, new, now)}
+    return replace(position, begun=begun, kept=tuple(kept.items()))
+
+
+def _rescheduled(
+    position: Position, old: Schedule, new: Schedule
+) -> Iterator[tuple[datetime, datetime]]:
+    """Yields the latest occurrence if it has failed, with the one that now follows on its date."""
+    last = next((each for each in position.history if not each.is_extra), None)
+    if last is None or last.at or new.paused or addressee(old) != addressee(new):
+        return
+    if is_daily(old) and is_daily(new) and (upcoming := position.upcoming(new)):
+        local = last.planned.astimezone(UTC) + timedelta(seconds=position.offset or 0)
+        if new.local(upcoming).date() == local.date():
+            yield last.planned, upcoming
+
+
+def _moved(
+    position: Position, old: Schedule | None, new: Schedule, now: datetime, *, anew: bool
+) -> Position:
     is_retimed = old is None or old.times() != new.times()
     was_invalid = bool(position.error) and not position.recoverable
     if old and (anew or is_retimed or new.paused or was_invalid):

@@ -2,7 +2,7 @@
 
 from notify.core.history import Cause, HistoryEvent
 from notify.core.local_time import Lateness, instant_in
-from notify.core.outcomes import PermanentFailure, Reason, Waiting
+from notify.core.outcomes import PermanentFailure, Reason, Skipped, Waiting
 from notify.core.runs import HistoryKind, joined_a_digest
 from notify.workflows.evaluation import Evaluation
 
@@ -30,8 +30,11 @@ def too_late(evaluation: Evaluation) -> PermanentFailure | None:
     if not run.late or run.local_time is None or _has_begun(evaluation):
         return None
     late = Lateness.from_dict(run.late)
-    if instant_in(run.local_time, evaluation.zone) >= late.before:
+    if (due := instant_in(run.local_time, evaluation.zone)) >= late.before:
         return None
+    if late.excused and due < late.excused:
+        detail = "it replaces a cancelled occurrence only for people whose time was still ahead"
+        return Skipped(Reason.EXCLUDED, detail)
     if late.is_unknown:
         detail = "its time has passed, and it may have been sent before the stores were restored"
         return PermanentFailure(Reason.UNKNOWN_OUTCOME, detail)

@@ -264,7 +264,7 @@ SCHEDULE_MUTANTS = {
     ),
     "an-error-is-superseded-silently": Mutant("notify.schedules.planning", "(had_error or ", "("),
     "a-date-begins-twice": Mutant(
-        "notify.schedules.begun", "if each.is_daily and _is_daily(rule):", "if False:"
+        "notify.schedules.begun", "if each.is_daily and is_daily(rule):", "if False:"
     ),
     "a-paused-schedule-is-replayed": Mutant(
         "notify.schedules.failed.replaying", "elif schedule.paused:", "elif False:"

@@ -12,6 +12,7 @@ from dateutil import rrule, tz
 
 FIRST_ZONE, LAST_ZONE = "Etc/GMT-14", "Etc/GMT+12"
 QUIET = "22:00-07:00"
+SECOND = timedelta(seconds=1)
 
 
 @cache
@@ -57,21 +58,36 @@ class ScheduleModel:
         self.is_deleted = False
         self._kept = {}
         """The occurrences that were pending at an edit, and until when they had waited."""
+        self._last, self._moved = None, {}
+        """The latest occurrence if it was not sent, and what has taken the place of such ones."""
 
     def edit(self, now, zone=None, **changes):
         self._give_up(now)
         pending = {each: min(now, self._due(each)) for each in self._pending(now)}
+        was_daily = len(self.rules.hours) == 1
         self.rules, self.zone = replace(self.rules, **changes), zone or self.zone
         planned = [each for each in self.rules.occurrences if self._instant(each) <= now]
         self._kept, self._since = {e: pending[e] for e in planned if e in pending}, now
+        self._note_move(now, was_daily)
+
+    def _note_move(self, now, was_daily=True):
+        """A daily occurrence that has failed gives way to a later one on its date."""
+        self._moved = {old: new for old, new in self._moved.items() if new in self._ended}
+        if self._last and was_daily and len(self.rules.hours) == 1:
+            local, planned = self._last
+            following = min(self._pending(now + timedelta(days=2)), default=None)
+            if following and following.date() == local.date() and planned not in self.replayed:
+                self._moved[planned] = following
 
     def pause(self, now):
         self._give_up(now)
         self.skipped += ["paused"] * len(self._pending(now))
         self.is_paused, self._kept, self._tried = True, {}, set()
+        self._note_move(now)
 
     def resume(self, now):
         self.is_paused, self._since = False, now
+        self._note_move(now)
 
     def delete(self, now):
         self.pause(now)
@@ -82,6 +98,7 @@ class ScheduleModel:
         for planned, recipient in reported:
             day = planned.astimezone(tz.gettz(self.zone)).date()
             is_wanted = not self.is_paused and day not in self.rules.exclude
+            is_wanted &= planned not in self._moved
             if is_wanted and has_template and recipient == self.recipient:
                 if planned not in self.replayed:
                     self.sent[planned, recipient], self.codes[planned] = now, self.code
@@ -89,6 +106,7 @@ class ScheduleModel:
 
     def readdress(self, now, recipient):
         self.pause(now)
+        self._last = None
         self.resume(now)
         self.recipient = recipient
 
@@ -114,6 +132,9 @@ class ScheduleModel:
             elif not must_wait:
                 self._tried.add(self._instant(local))
             newer.append(self._due(local))
+        if ended := [each for each in due if each in self._ended]:
+            planned = self._instant(ended[-1])
+            self._last = None if planned in self.codes else (ended[-1], planned)
 
     def has_unseen_failure(self, now):
         trial = deepcopy(self)
@@ -172,6 +193,8 @@ class TopicModel(ScheduleModel):
         super().__init__(rules, FIRST_ZONE, None, now)
         self._subscribers, self._begun = subscribers, {}
         """The occurrences that are published, and whether their rules had one a day."""
+        self._stopped, self._replacements = {}, {}
+        """When occurrences were cancelled, and when their pending replacements were planned."""
 
     def edit(self, now, zone=None, **changes):
         old = self.rules
@@ -179,10 +202,57 @@ class TopicModel(ScheduleModel):
         for local in self._begun:
             if _rules_out(self.rules, local) and not _rules_out(old, local):
                 self._cancel(now, "ruled out", self._instant(local))
+                self._stop(now, local)
+        self._replace(now, old)
 
     def pause(self, now):
         super().pause(now)
         self._cancel(now, "paused")
+        self._replacements = {}
+        for local in self._begun:
+            self._stop(now, local)
+
+    def resume(self, now):
+        super().resume(now)
+        self._replace(now, self.rules)
+
+    def _stop(self, now, local):
+        if now < instant(local, LAST_ZONE):
+            self._stopped.setdefault(local, now)
+
+    def _replace(self, now, old):
+        """A stopped occurrence returns at a daily schedule's new time, or if that is undone."""
+        for local in () if self.is_paused else self._stopped:
+            own = [each for each in self.rules.occurrences if each.date() == local.date()]
+            is_daily = self._begun[local] and len(self.rules.hours) == 1
+            if local + SECOND in self._begun or (is_daily and self._is_taken(local.date())):
+                continue
+            if is_daily and own and own[0] not in self._begun:
+                if self._instant(own[0]) <= now < instant(own[0], LAST_ZONE):
+                    self._replacements[own[0]] = now
+            elif _rules_out(old, local) and now < instant(local + SECOND, LAST_ZONE):
+                self._replacements[local + SECOND] = now
+        self._replacements = {
+            local: now
+            for local in self._replacements
+            if local.replace(second=0) in self.rules.occurrences
+        }
+
+    def _is_taken(self, day):
+        return any(each.date() == day for each in self._begun.keys() - self._stopped.keys())
+
+    def _is_excused(self, local, zone):
+        """Whether somebody's time came before the edit, or they have had what this replaces."""
+        is_daily = len(self.rules.hours) == 1
+        limits = [
+            (old, at)
+            for old, at in self._stopped.items()
+            if old + SECOND == local
+            or (is_daily and self._begun[old] and old.date() == local.date())
+        ]
+        if limits and (local in self._replacements or local in self._kept):
+            limits.append((local, self._replacements.get(local, self._since)))
+        return any(instant(each, zone) < at for each, at in limits)
 
     def _cancel(self, now, rule, planned=None):
         for key in [key for key, at in self.sent.items() if at > now and planned in (None, key[0])]:
@@ -191,10 +261,11 @@ class TopicModel(ScheduleModel):
 
     def _pending(self, now):
         """One occurrence a day stays one, although its time has changed."""
-        pending, last = super()._pending(now), max(self._begun, default=None)
+        pending = super()._pending(now)
+        last = max(self._begun.keys() - self._stopped.keys(), default=None)
         if last and self._begun[last] and len(self.rules.hours) == 1:
-            return [each for each in pending if each.date() > last.date()]
-        return pending
+            pending = [each for each in pending if each.date() > last.date()]
+        return sorted({*pending, *(self._replacements.keys() - self._ended)})
 
     def tick(self, now, has_template):
         had_error = {*filter(self._had_error, self._pending(now))}
@@ -207,10 +278,13 @@ class TopicModel(ScheduleModel):
                 self.failed.add(self._end(local))
 
     def _publish(self, local, now):
+        excused = {to for to, zone in self._subscribers.items() if self._is_excused(local, zone)}
         planned = self._end(local)
         self._begun[local], self.codes[planned] = len(self.rules.hours) == 1, self.code
         for recipient, zone in self._subscribers.items():
-            if now - (own := instant(local, zone)) > self.rules.grace:
+            if recipient in excused:
+                self.skipped.append("replacement")
+            elif now - (own := instant(local, zone)) > self.rules.grace:
                 self.missed_people.add((planned, recipient))
             else:
                 self.sent[planned, recipient] = max(now, own)

@@ -13,10 +13,12 @@ from itertools import takewhile
 from typing import Final
 
 from notify.client import InternalClient
+from notify.core.labels import REPLANNED_LABEL
 from notify.core.local_time import Lateness
 from notify.core.notification import Notification
 from notify.core.times import EPOCH
 from notify.errors import ConfigError, InvalidNotification, NotifyError, Unavailable, Unconfirmed
+from notify.schedules.begun import reached_until
 from notify.schedules.editing import addressee
 from notify.schedules.failed.failures import without_directories
 from notify.schedules.failed.giving_up import after_invalid, after_passing
@@ -186,9 +188,8 @@ def publish(
                     built = built.evolve(created_at=firing.entry.position.watermark)
                 if firing.schedule.spans_zones:
                     built = _for_subscribers_at_edit(built, firing, planned)
-                if before := firing.plan.late.get(planned):
-                    is_unknown = firing.schedule.due(planned) <= firing.uncovered_until
-                    built = built.evolve(late=Lateness(before, is_unknown).to_dict())
+                if lateness := _lateness(firing, planned):
+                    built = built.evolve(late=lateness.to_dict())
                 waiting[built.id] = firing, planned
                 yield built
 
@@ -205,6 +206,18 @@ def publish(
         raise outages[0]
 
 
+def _lateness(firing: Firing, planned: datetime) -> Lateness | None:
+    """Says which zones an occurrence leaves out, because it is late or replaces a stopped one."""
+    schedule, position, excused = firing.schedule, firing.entry.position, None
+    if schedule.spans_zones and not firing.is_extra:
+        excused = reached_until(planned, position.begun or (), schedule)
+    if excused and planned in position.pending(schedule):  # Nothing was planned until the edit.
+        excused = max(excused, position.watermark)
+    if before := max(filter(None, (firing.plan.late.get(planned), excused)), default=None):
+        return Lateness(before, schedule.due(planned) <= firing.uncovered_until, excused)
+    return None
+
+
 def _for_subscribers_at_edit(
     built: Notification, firing: Firing, planned: datetime
 ) -> Notification:
@@ -216,7 +229,11 @@ def _for_subscribers_at_edit(
     if not (built.via and planned in position.pending(firing.schedule)):
         return built
     via = replace(built.origin, due=position.watermark).to_dict()
-    return built.evolve(via=via).for_request(built.request_hash)
+    labels = dict(built.labels)
+    if reached_until(planned, position.begun or (), firing.schedule):
+        # The cancellation of a pause covers whatever was planned before it.
+        labels[REPLANNED_LABEL] = position.watermark.astimezone(UTC).isoformat()
+    return built.evolve(via=via, labels=labels).for_request(built.request_hash)
 
 
 def end_batch(schedules: Schedules, name: str, planned: datetime, error: str = "") -> None:

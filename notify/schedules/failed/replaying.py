@@ -112,6 +112,8 @@ class StoredSchedules:
             return CurrentOccurrence(left_out=LeftOutReason.SCHEDULE_PAUSED)
         elif _day_of(firing, schedule) in schedule.exclude:
             return CurrentOccurrence(left_out=LeftOutReason.EXCLUDED)
+        elif planned in dict(entry.position.rescheduled):
+            return CurrentOccurrence(left_out=LeftOutReason.RESCHEDULED)
         elif schedule.for_many:
             return CurrentOccurrence(left_out=LeftOutReason.READDRESSED)
         try:

@@ -17,7 +17,7 @@ from notify.config.zone_rules import offset_at, same_local_time
 from notify.core.local_time import FIRST_ZONE
 from notify.core.message import TASK
 from notify.schedules import once
-from notify.schedules.begun import BegunOccurrence, after_begun
+from notify.schedules.begun import BegunOccurrence, after_begun, is_planned
 from notify.schedules.failed.failures import FailedOccurrences
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import Schedule, validation_problems
@@ -85,6 +85,9 @@ class Position:
     begun: tuple[BegunOccurrence, ...] | None = None
     """A topic's recent occurrences that were published early, oldest first. Release 0.7 drops
     this field, so read it through ``begun_under``."""
+    rescheduled: tuple[tuple[datetime, datetime], ...] = ()
+    """Failed occurrences of a daily schedule that was then moved to later on their date. Each has
+    its planned instant, and the one that takes its place."""
 
     def begun_under(self, schedule: Schedule) -> tuple[BegunOccurrence, ...]:
         """Returns ``begun`` or, without that, what the history shows of it."""
@@ -130,7 +133,7 @@ class Position:
         return {
             planned: max(schedule.due(planned), waited)
             for planned, waited in moved
-            if planned <= self.watermark and schedule.plans(planned)
+            if planned <= self.watermark and is_planned(planned, self.begun or (), schedule)
             if all(each.planned != planned for each in self.history)
         }
 
@@ -168,6 +171,7 @@ class Position:
             "running": running,
             "history": history,
             "kept": [[time.isoformat() for time in each] for each in self.kept],
+            "rescheduled": [[time.isoformat() for time in each] for each in self.rescheduled],
             "tried": self.tried and self.tried.isoformat(),
             "failures": [each.to_row() for each in self.failures],
             # These are not in the rows, because release 0.7 could not read longer ones.
@@ -199,6 +203,7 @@ class Position:
             recoverable=bool(values.get("recoverable")),
             running=tuple(map(read, values.get("running", ()))),
             kept=tuple((read(planned), read(waited)) for planned, waited in values.get("kept", ())),
+            rescheduled=tuple((read(old), read(new)) for old, new in values.get("rescheduled", ())),
             tried=read(values["tried"]) if "tried" in values else None,
             failures=tuple(map(FailedOccurrences.from_row, rows, sources)),
             begun=tuple(map(BegunOccurrence.from_row, values["begun"]))

@@ -6,16 +6,20 @@ from collections import Counter
 from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 from zoneinfo import ZoneInfo
 
 import httpx
 import pytest
 
 from notify import Topics
+from notify.archive import DeadLetterFilter
 from notify.core.family import run_id
 from notify.core.person import person_key
 from notify.errors import InvalidInput
+from notify.schedules.editing import after_edit
 from notify.schedules.schedule import occurrence_id
+from notify.schedules.storage.entry import Occurrence, Position
 from tests.support.intake.schedule_rig import HOUR, Rig
 from tests.support.workflows.families_site import families_site
 from tests.support.workflows.people_site import write_workflow
@@ -539,3 +543,91 @@ def test_a_topics_schedule_ends_after_the_last_zone(late, hours, state):
     assert (late.schedules.get(late.name).state, len(late.notify.queues.waiting)) == (state, 1)
     late.schedules.remove(late.name)
     assert bool(late.schedules.ledger.cancellation(f"schedule {late.name}")) == (state == "active")
+
+
+def daily_at(time):
+    return {"cron": f"{time:%M %H} * * *"}
+
+
+def daytime():
+    """Returns the time in a zone in which it is hours from midnight."""
+    times = (datetime.now(ZoneInfo(each)) for each in ("UTC", "Etc/GMT-12"))
+    return next(each for each in times if 4 <= each.hour < 20)
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize(
+    ("moves", "is_replayed"), [([1], False), ([2, 1], False), ([-1], True), ([1, -1], True)]
+)
+def test_a_failed_occurrence_gives_way_to_a_later_time_on_its_day(late, kind, moves, is_replayed):
+    now = daytime()
+    late.store(kind, zone=now.tzinfo.key, misfire={"grace": "30m"}, **daily_at(now - 2 * HOUR))
+    late.run()
+    for hours in moves:
+        late.schedules.edit(late.name, daily_at(now + hours * HOUR))
+    replayed = late.command("dead", "replay", late.id, "--yes")
+    assert ("moved to later that day" in replayed.stdout + replayed.stderr) is not is_replayed
+    assert late.arrived.total() == is_replayed
+    assert (late.schedules.get(late.name).next_at < now + 3 * HOUR) is not is_replayed
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("steps", "is_replaced"),
+    [
+        ("pause move resume", True),
+        ("pause resume move", True),
+        ("exclude undo", True),
+        ("exclude move undo", True),
+        ("exclude undo tick exclude undo", True),
+        ("exclude undo tick move", True),
+        ("pause resume", False),
+        ("pause move", False),
+        ("exclude move", False),
+    ],
+)
+def test_a_stopped_occurrence_is_replaced_for_those_who_have_not_had_it(late, steps, is_replaced):
+    now = datetime.now(ZoneInfo("Etc/GMT-14")).replace(second=0, microsecond=0)
+    back = 2 if now.hour < 2 else 0  # so that both times are on one date
+    old, new = now - (back + 1.5) * HOUR, now - (back + 0.1) * HOUR
+    # The old time has passed for this person, and the new one is still ahead.
+    early = late.site.someone(zone=f"Etc/GMT-{13 - back}")
+    late.site.people.update(late.who.id, zone="Etc/GMT+12")
+    late.follow(early)
+    late.store("topic", now - old, zone="person", misfire={"grace": "5h"}, **daily_at(old))
+    late.rig.scheduler.tick()
+    queues = late.notify.queues
+    while due := next((each for each in queues.waiting if each[0] <= queues.time), None):
+        queues.waiting.remove(due)
+        late.arrived.update(recipient for recipient, _ in late.notify.deliver(due[1])[1])
+    assert late.arrived == {early.sms: 1}
+
+    schedules, name = late.schedules, late.name
+    actions = {
+        "pause": lambda: schedules.pause(name),
+        "resume": lambda: schedules.resume(name),
+        "move": lambda: schedules.edit(name, daily_at(new)),
+        "exclude": lambda: schedules.edit(name, {"exclude": [old.date()]}),
+        "undo": lambda: schedules.edit(name, {}, clear=["exclude"]),
+        "tick": late.rig.scheduler.tick,
+    }
+    for step in steps.split():
+        actions[step]()
+    late.run()
+    assert [late.arrived[each.sms] for each in (early, late.who)] == [1, is_replaced]
+    letters = late.site.stores.dead_letters.stream(DeadLetterFilter(labels=(("schedule", name),)))
+    assert {each.letter.reason for each in letters} <= {"cancelled"}
+
+
+def test_a_time_that_is_still_ahead_is_planned_after_a_pause(late):
+    late.store("topic", zone="person", cron="0 8 * * *")
+    first = late.schedules.get(late.name).schedule
+    begun = datetime(2030, 3, 1, 8, tzinfo=ZoneInfo("Etc/GMT-14"))
+    position = Position(watermark=begun).with_begun(first, [Occurrence(planned=begun, at=begun)])
+    paused, moved = first.evolve(paused=True), first.evolve(paused=True, cron="0 18 * * *")
+    for old, new in pairwise([first, paused, moved, resumed := moved.evolve(paused=False)]):
+        stored = after_edit(position, old, new, begun + HOUR, anew=False).encode()
+        position = Position.decode(stored)
+    assert position.upcoming(resumed) == begun + 10 * HOUR
+    assert position.upcoming(resumed.evolve(zone="UTC")).day == 2

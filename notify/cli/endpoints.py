@@ -20,7 +20,7 @@ from notify.cli.context import (
 from notify.cli.send import send_request
 from notify.cli.send_options import TimeOptions
 from notify.cli.tables import show_fields, show_rows
-from notify.core.endpoints import CHAT_PROFILES
+from notify.core.endpoints import CHAT_PROFILES, SUCCESS_REDIRECTS
 from notify.core.times import read_time
 from notify.core.untrusted_json import read_json
 from notify.errors import UsageError
@@ -49,6 +49,13 @@ _headers_option: Any = click.option(
     metavar="'NAME: VALUE'",
     help="Send this header; - reads one on each line of standard input. Repeatable.",
 )
+_success_option: Any = click.option(
+    "--success-code",
+    "codes",
+    multiple=True,
+    type=click.Choice([*map(str, SUCCESS_REDIRECTS)]),
+    help="Count this redirect as success, without following it. Repeatable.",
+)
 
 
 @click.group()
@@ -64,7 +71,8 @@ def _endpoints(context: Context) -> Endpoints:
 def _facts(endpoint: Endpoint) -> dict[str, Any]:
     """A chat's URL is its password, so URLs are masked."""
     lists = {"events": [*endpoint.events], "header_names": [*endpoint.header_names]}
-    return asdict(endpoint) | {"url": mask(endpoint.url)} | lists
+    codes = {"success_codes": [*endpoint.success_codes]}
+    return asdict(endpoint) | {"url": mask(endpoint.url)} | lists | codes
 
 
 def _headers(given: tuple[str, ...]) -> dict[str, str] | None:
@@ -81,6 +89,7 @@ def _headers(given: tuple[str, ...]) -> dict[str, str] | None:
 @_events_option
 @_secret_option
 @_headers_option
+@_success_option
 @click.option("--profile", type=click.Choice(CHAT_PROFILES), help="Post to this chat service.")
 @click.option("--id", help="Use this id (default: a new one).")
 @json_option
@@ -89,6 +98,7 @@ def _headers(given: tuple[str, ...]) -> dict[str, str] | None:
 def add(context: Context, /, tenant: str, url: str, as_json: bool, **given: Any) -> None:
     """Store an endpoint, and print its secret. Without --event, it gets all events."""
     given["headers"] = _headers(given.pop("lines"))
+    given["success_codes"] = [*map(int, given.pop("codes"))]
     show_fields(_facts(_endpoints(context).create(tenant, url, **given)), as_json=as_json)
 
 
@@ -106,7 +116,9 @@ def list_(context: Context, tenant: str, as_json: bool) -> None:
 @click.option("--url", type=PipedText(), help="Send to this URL, also the retries that wait.")
 @_events_option
 @_headers_option
+@_success_option
 @click.option("--no-headers", is_flag=True, help="Remove its headers.")
+@click.option("--no-success-codes", is_flag=True, help="Count every redirect as a failure again.")
 @click.option("--enable/--disable", "enabled", default=None, help="Switch it on or off.")
 @json_option
 @by_option
@@ -116,10 +128,13 @@ def set_(
 ) -> None:
     """Change an endpoint. --event and --header replace its lists, and "*" is every type.
 
-    A URL with a new scheme, host or port drops the headers, unless they are given again.
+    A URL with a new scheme, host or port drops the headers and the success codes, unless they are
+    given again.
     """
     otherwise: dict[str, str] | None = {} if given.pop("no_headers") else None
     given["headers"] = _headers(given.pop("lines")) or otherwise
+    codes, is_cleared = [*map(int, given.pop("codes"))], given.pop("no_success_codes")
+    given["success_codes"] = codes if codes or is_cleared else None
     changed = _endpoints(context).update(tenant, id, events=events or None, **given)
     show_fields(_facts(changed), as_json=as_json)
 

@@ -32,6 +32,8 @@ from notify.errors import InvalidNotification
 ENDPOINTS_PROVIDER: Final = "endpoints"
 SIGNED: Final = "standard-webhooks"
 CHAT_PROFILES: Final = ("discord", "google-chat", "mattermost", "slack", "teams")
+SUCCESS_REDIRECTS: Final = (302, 303)
+"""The redirects that can mean success. The others say that the request was not processed."""
 TEST_EVENT: Final = "endpoint.test"
 MAX_ENDPOINTS: Final = 50
 MAX_PATTERNS: Final = 100
@@ -73,6 +75,8 @@ class StoredEndpoint:
     """A tenant's webhook endpoint, as stored.
 
     ``sealed`` has the encrypted ``Credentials``, and ``url_key`` is the hash of their URL.
+    ``success_codes`` are the redirects that count as success. ``url_changed_at`` is in epoch
+    seconds, and 0 if it has always had this URL.
     """
 
     tenant: str
@@ -82,6 +86,8 @@ class StoredEndpoint:
     created_at: datetime
     url_key: str
     sealed: str = field(repr=False)
+    success_codes: tuple[int, ...] = ()
+    url_changed_at: float = 0.0
 
     @property
     def address(self) -> str:
@@ -118,6 +124,17 @@ def read_patterns(events: Any) -> tuple[str, ...]:
             problem = "must be a type such as invoice.paid, or a group such as invoice.*"
             raise InvalidNotification(f"events.{number}", problem)
     return tuple(dict.fromkeys(events))
+
+
+def read_success_codes(codes: Any, profile: str) -> tuple[int, ...]:
+    """Checks the redirects that an endpoint declares as success. Raises ``InvalidNotification``."""
+    is_list = isinstance(codes, list | tuple)
+    if not is_list or not all(type(each) is int and each in SUCCESS_REDIRECTS for each in codes):
+        problem = "must be a list of the statuses 302 and 303; a 2xx status is always a success"
+        raise InvalidNotification("success_codes", problem)
+    if codes and profile != SIGNED:
+        raise InvalidNotification("success_codes", "is not used with a chat profile")
+    return tuple(sorted({*codes}))
 
 
 def check_event(content: Any) -> None:

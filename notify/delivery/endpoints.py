@@ -75,7 +75,8 @@ class DeliveryPipeline(Pipeline):
             self.release(reservation)
             return PermanentFailure(Reason.INVALID, str(error))
         self._remember(claimed.envelope.notification.recipient, credentials)
-        provider = self._sender.bind(target.endpoint.profile, credentials)
+        endpoint = target.endpoint
+        provider = self._sender.bind(endpoint.profile, credentials, endpoint.success_codes)
         return replace(reservation, name=provider.name, provider=provider)
 
     def _reserve(

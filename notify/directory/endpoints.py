@@ -19,6 +19,8 @@ from notify.errors import LedgerUnavailable
 from notify.redis_client.commands import Command, GroupScript, Script
 from notify.redis_client.connection import Replication, SharedRedis
 
+_OPTIONAL: Final = ("success_codes", "url_changed_at")
+
 # KEYS: the log, its state, the tenant and its endpoints. ARGV: the author, the id, the stored form
 # that the caller has seen, and the new one; "" is none.
 _WRITE: Final = Script(
@@ -105,7 +107,8 @@ class EndpointStore:
         prefix, text = self._prefix, ""
         if new:
             values = asdict(new) | {"created_at": new.created_at.isoformat()}
-            text = json.dumps({name: v for name, v in values.items() if name != "tenant"})
+            unused = {"tenant", *(name for name in _OPTIONAL if not values[name])}
+            text = json.dumps({name: v for name, v in values.items() if name not in unused})
         keys = log_key(prefix), state_key(prefix), f"{prefix}:{TENANTS}{named.tenant}"
         written: Command[str] = _WRITE.command(
             (*keys, self._key(named.tenant)), (by, named.id, seen.sealed if seen else "", text)
@@ -124,4 +127,5 @@ def _read(tenant: str, text: str) -> StoredEndpoint:
     values = json.loads(text) | {"tenant": tenant}
     values["created_at"] = datetime.fromisoformat(values["created_at"])
     values["events"] = tuple(values["events"])
+    values["success_codes"] = tuple(values.get("success_codes", ()))
     return from_known_fields(StoredEndpoint, values)

@@ -21,6 +21,7 @@ ENDPOINT_HEADERS: Final = 2
 CONDITIONS: Final = 3
 FINISHED_EMAIL: Final = 4
 SMTP_RECIPIENTS: Final = 5
+SUCCESS_CODES: Final = 5
 
 # Seconds for which RabbitMQ's answer is used, and for which requests wait for a new one.
 _ASK_AGAIN_AFTER: Final = 10.0

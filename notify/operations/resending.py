@@ -58,6 +58,9 @@ def resend(
 ) -> Resent:
     """Sends now what has failed or was missed since that time, or only the ``delivery``.
 
+    ``since`` leaves out what the endpoint's current URL has answered with a status that now means
+    success, because that has arrived.
+
     Raises ``InvalidNotification``, ``NotFound``, and ``UsageError`` if the endpoint is disabled.
     """
     if (since is None) == (delivery is None):
@@ -71,6 +74,9 @@ def resend(
     )
     if delivery is not None:
         wanted = replace(wanted, id=delivery, state="open")
+    elif endpoint.success_codes:
+        codes = tuple(map(str, endpoint.success_codes))
+        wanted = replace(wanted, except_codes=(codes, endpoint.url_changed_at))
     # First, so that it does not meet the replayed ones that have failed again.
     hastened = _hasten(endpoint, since, delivery, stores)
     replayed, more = _replay(endpoint, wanted, stores, by)

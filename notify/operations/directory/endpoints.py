@@ -24,6 +24,7 @@ from notify.core.endpoints import (
     new_secret,
     read_endpoint_id,
     read_patterns,
+    read_success_codes,
 )
 from notify.core.tenant import read_tenant_id, unknown_tenant_text
 from notify.directory.suppressions import Suppression, stops_endpoints
@@ -37,7 +38,7 @@ from notify.errors import (
 )
 from notify.intake.permissions import checked_recipient
 from notify.operations.directory.editor import DirectoryEditor
-from notify.operations.old_workers import ENDPOINT_HEADERS, old_worker_hosts
+from notify.operations.old_workers import ENDPOINT_HEADERS, SUCCESS_CODES, old_worker_hosts
 from notify.providers.http.addresses import AddressForbidden
 from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
@@ -72,6 +73,7 @@ class Endpoint:
     created_at: datetime
     secret: str | None = field(default=None, repr=False)
     header_names: tuple[str, ...] = ()
+    success_codes: tuple[int, ...] = ()
 
 
 class Endpoints(DirectoryEditor):
@@ -93,11 +95,13 @@ class Endpoints(DirectoryEditor):
         profile: str | None = None,
         id: str | None = None,
         headers: Mapping[str, str] | None = None,
+        success_codes: Sequence[int] | None = None,
     ) -> Endpoint:
         """Stores an endpoint, and returns it with its secret. A chat's endpoint has none.
 
         Each request has the ``headers``, whose values cannot be read again. With an ``id`` and a
-        ``secret`` of your own, the call is safe to repeat.
+        ``secret`` of your own, the call is safe to repeat. ``success_codes`` can have 302 and 303,
+        if the endpoint responds so once it has handled an event. No redirect is followed.
         """
         profile = profile or SIGNED
         if profile not in (SIGNED, *CHAT_PROFILES):
@@ -119,6 +123,7 @@ class Endpoints(DirectoryEditor):
             created_at=site_now(),
             url_key=hash_recipient(_CHANNEL, credentials.url),
             sealed=self._settings.encryption.seal(credentials),
+            success_codes=self._read_success_codes(success_codes, profile) or (),
         )
         if self._dry_run:
             return replace(_describe(new, credentials, None), secret=secret)
@@ -126,8 +131,8 @@ class Endpoints(DirectoryEditor):
             self._stores.suppressions.remove(_CHANNEL, new.address, by=self._by)
             return replace(self._describe_all([new])[0], secret=secret)
         stored = self.stored(new.tenant, new.id)
-        found = stored.events, stored.profile, self._open(stored)
-        if found != (new.events, profile, credentials):
+        found = stored.events, stored.profile, stored.success_codes, self._open(stored)
+        if found != (new.events, profile, new.success_codes, credentials):
             raise IdReused("id: belongs to another endpoint of this tenant")
         return replace(self._describe_all([stored])[0], secret=secret)
 
@@ -152,25 +157,35 @@ class Endpoints(DirectoryEditor):
         events: Sequence[str] | None = None,
         enabled: bool | None = None,
         headers: Mapping[str, str] | None = None,
+        success_codes: Sequence[int] | None = None,
     ) -> Endpoint:
         """Changes what is given. Retries that wait use the new URL, and end if it is disabled.
 
-        ``headers`` replace all that it has. A URL with a new scheme, host or port drops them.
+        ``headers`` and ``success_codes`` replace all that it has. A URL with a new scheme, host or
+        port drops both.
         """
         stored = self.stored(tenant, id)
         patterns = None if events is None else read_patterns(events)
         if url is not None and url == mask(self._open(stored).url):  # as it was shown
             url = None
         given = self._read_headers(headers)
+        codes = self._read_success_codes(success_codes, stored.profile)
         target = None if url is None else self._read_url(url, stored.profile)
 
         def change(old: StoredEndpoint, held: Credentials) -> tuple[StoredEndpoint, Credentials]:
-            kept = held.headers if origin_of(target or held.url) == origin_of(held.url) else {}
-            held = replace(held, url=target or held.url, headers=kept if given is None else given)
-            wanted = old.events if patterns is None else patterns
-            return replace(old, events=wanted, url_key=hash_recipient(_CHANNEL, held.url)), held
+            if target is not None and target != held.url:
+                if origin_of(target) != origin_of(held.url):
+                    old, held = replace(old, success_codes=()), replace(held, headers={})
+                key, now = hash_recipient(_CHANNEL, target), site_now().timestamp()
+                old, held = replace(old, url_key=key, url_changed_at=now), replace(held, url=target)
+            new = replace(
+                old,
+                events=old.events if patterns is None else patterns,
+                success_codes=old.success_codes if codes is None else codes,
+            )
+            return new, held if given is None else replace(held, headers=given)
 
-        if target is not None or patterns is not None or given is not None:
+        if any(each is not None for each in (target, patterns, given, codes)):
             self._change(tenant, id, change)
         suppressions, by = self._stores.suppressions, self._by
         if enabled:
@@ -325,6 +340,13 @@ class Endpoints(DirectoryEditor):
             raise InvalidNotification("headers", problem)
         return checked
 
+    def _read_success_codes(self, codes: Any, profile: str) -> tuple[int, ...] | None:
+        checked = None if codes is None else read_success_codes(codes, profile)
+        if checked and not self._dry_run and old_worker_hosts(self._settings, SUCCESS_CODES):
+            problem = "cannot be set while a worker of an earlier release runs, which ignores them"
+            raise InvalidNotification("success_codes", problem)
+        return checked
+
     def _read_url(self, url: Any, profile: str) -> str:
         # Imported late, because it brings in libcurl.
         from notify.providers.webhooks.endpoints import check_address
@@ -390,4 +412,5 @@ def _describe(stored: StoredEndpoint, held: Credentials, off: Suppression | None
         disabled_at=off.since if off else None,
         created_at=stored.created_at,
         header_names=tuple(held.headers),
+        success_codes=stored.success_codes,
     )

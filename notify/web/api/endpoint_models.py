@@ -12,6 +12,7 @@ from notify.web.api.models import LabelsField, Priority, _Answer, _at_most, _Req
 
 _Patterns = Annotated[list[str], BeforeValidator(as_list), _at_most(MAX_PATTERNS, "types")]
 _Headers = Annotated[dict[str, str], BeforeValidator(empty_as_map)]
+_SuccessCodes = Annotated[list[int], BeforeValidator(as_list), _at_most(2, "statuses")]
 _Profile = Literal["discord", "google-chat", "mattermost", "slack", "teams"]
 
 
@@ -30,6 +31,9 @@ class NewEndpoint(_Request):
     to repeat."""
     headers: _Headers | None = Field(default=None, examples=[{"Authorization": "Bearer TOKEN"}])
     """Sent with each request. The values are stored encrypted, and never returned."""
+    success_codes: _SuccessCodes | None = Field(default=None, examples=[[302]])
+    """302, 303 or both, if the endpoint responds so once it has handled an event. Such a response
+    then counts as success, like a 2xx. The redirect is not followed."""
 
 
 class EndpointChanges(_Request):
@@ -40,6 +44,8 @@ class EndpointChanges(_Request):
     enabled: bool | None = None
     headers: _Headers | None = None
     """Replaces all headers. Without this, a `url` with a new scheme, host or port drops them."""
+    success_codes: _SuccessCodes | None = None
+    """Replaces them. Without this, a `url` with a new scheme, host or port drops them."""
 
 
 class Rotation(_Request):
@@ -67,6 +73,8 @@ class EndpointSummary(_Answer):
     secret: str | None
     """Returned only when the secret is created or rotated."""
     header_names: list[str]
+    success_codes: list[int]
+    """The redirects that count as success."""
 
 
 class EndpointList(_Answer):

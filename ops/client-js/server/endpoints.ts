@@ -37,7 +37,7 @@ export class Endpoints {
     return (await this.#transport.call<Schemas["EndpointList"]>("GET", all(tenant))).endpoints;
   }
 
-  /** Changes the given fields. Retries that wait use the new URL. A new scheme, host or port drops the headers. */
+  /** Changes the given fields. Retries that wait use the new URL. A new scheme, host or port drops headers and success codes. */
   async update(tenant: Id, id: string, changes: Schemas["EndpointChanges"]): Promise<Endpoint> {
     return this.#transport.call("PATCH", one(tenant, id), { body: changes });
   }

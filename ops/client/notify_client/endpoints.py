@@ -38,6 +38,7 @@ class Endpoint(JsonValue):
     created_at: datetime | None = None
     secret: str | None = field(default=None, repr=False)
     header_names: Sequence[str] = ()
+    success_codes: Sequence[int] = ()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -95,9 +96,14 @@ class Endpoints:
         profile: str | None = None,
         id: str | None = None,
         headers: Mapping[str, str] | None = None,
+        success_codes: Sequence[int] | None = None,
     ) -> Endpoint:
-        """Stores an endpoint, and returns it with its secret. ``profile`` names a chat service."""
-        new = {"url": url, "events": as_list(events), "profile": profile, **_headers(headers)}
+        """Stores an endpoint, and returns it with its secret. ``profile`` names a chat service.
+
+        ``success_codes`` can have 302 and 303, if it responds so once it has handled an event.
+        """
+        new = {"url": url, "events": as_list(events), "profile": profile}
+        new |= _later_fields(headers, success_codes)
         new["id"] = f"ep_{secrets.token_hex(10)}" if id is None else id
         new["secret"] = _new_secret() if secret is None and profile is None else secret
         return Endpoint.from_json(self._transport.call("POST", _path(tenant), new))
@@ -119,13 +125,15 @@ class Endpoints:
         events: Sequence[str] | None = None,
         enabled: bool | None = None,
         headers: Mapping[str, str] | None = None,
+        success_codes: Sequence[int] | None = None,
     ) -> Endpoint:
         """Changes the given fields of an endpoint. Retries that wait use the new URL.
 
-        ``headers`` replace all that it has. A URL with a new scheme, host or port drops them.
+        ``headers`` and ``success_codes`` replace all that it has. A URL with a new scheme, host or
+        port drops both.
         """
         changes = {"url": url, "events": events and as_list(events), "enabled": enabled}
-        changes |= _headers(headers)
+        changes |= _later_fields(headers, success_codes)
         return Endpoint.from_json(self._transport.call("PATCH", _path(tenant, id), changes))
 
     def delete(self, tenant: str | int | UUID, id: str) -> None:
@@ -178,9 +186,10 @@ class Endpoints:
         return self._transport.call("POST", f"{_path(tenant, id)}/{action}", content)
 
 
-def _headers(headers: Mapping[str, str] | None) -> dict[str, Any]:
-    """An earlier server refuses the field, even as null."""
-    return {} if headers is None else {"headers": dict(headers)}
+def _later_fields(headers: Mapping[str, str] | None, codes: Sequence[int] | None) -> dict[str, Any]:
+    """An earlier server refuses these fields, even as null."""
+    fields: dict[str, Any] = {} if headers is None else {"headers": dict(headers)}
+    return fields if codes is None else fields | {"success_codes": codes}
 
 
 def _new_secret() -> str:

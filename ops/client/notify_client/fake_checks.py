@@ -133,6 +133,10 @@ def check_endpoint(fields: Mapping[str, Any]) -> None:
     rule = "24 to 64 bytes in base64, with or without whsec_ in front"
     _match("secret", "(whsec_)?[A-Za-z0-9+/]{32,86}={0,2}", fields.get("secret"), rule)
     require(not (fields.get("profile") and fields.get("secret")), "secret", "is not used by a chat")
+    codes = fields.get("success_codes") or []
+    is_valid = isinstance(codes, list) and all(each in (302, 303) for each in codes)
+    require(is_valid, "success_codes", "must be a list of the statuses 302 and 303")
+    require(not (fields.get("profile") and codes), "success_codes", "is not used by a chat")
     events = fields.get("events") or ()
     require(len(events) <= 100, "events", "must be at most 100 types")
     for number, each in enumerate(events):

@@ -62,8 +62,9 @@ class FakeEndpoints:
     def _act(self, endpoint: dict[str, Any], action: str, content: Mapping[str, Any]) -> Any:
         match action:
             case "PATCH":
+                check_endpoint({**content, "profile": endpoint["profile"]})
                 if _origin(content.get("url") or endpoint["url"]) != _origin(endpoint["url"]):
-                    endpoint["headers"] = {}
+                    endpoint |= {"headers": {}, "success_codes": []}
                 endpoint |= {name: value for name, value in content.items() if value is not None}
                 endpoint["header_names"] = [*endpoint.get("headers", ())]
                 off = not endpoint["enabled"]

@@ -271,3 +271,77 @@ def test_nothing_advises_a_replay_to_a_deleted_endpoint(site, customer):
     shown = site.deployment.cli("status", id).stdout
     assert "an operator has dismissed it" in shown
     assert "dead replay" not in shown
+
+
+def answer_with(site, customer, status, name="main"):
+    headers = {"Location": customer.url("elsewhere")}
+    site.sandbox.script(customer.path(name), then=Answer(status=status, headers=headers))
+
+
+@pytest.mark.parametrize(
+    ("declared", "status", "state"),
+    [
+        ([302], 302, "sent"),
+        ([302, 303], 303, "sent"),
+        ([302], 200, "sent"),
+        ([302], 303, "failed"),
+        ([302, 303], 301, "failed"),
+        ([302, 303], 307, "failed"),
+        ([], 302, "failed"),
+    ],
+)
+def test_a_declared_redirect_is_a_success_and_is_not_followed(
+    site, customer, declared, status, state
+):
+    made = site.light.endpoints.create(
+        customer.id, customer.url(), id="main", success_codes=declared
+    )
+    assert [*made.success_codes] == declared
+    answer_with(site, customer, status)
+    site.until_archived(f"{customer.send()}:main", state)
+    assert len(site.sandbox.received(customer.path())) == 1
+    assert not site.sandbox.received(customer.path("elsewhere"))
+
+
+@pytest.mark.promise
+def test_a_resend_leaves_out_what_has_arrived_with_a_declared_redirect(site, customer):
+    def failed(status, name="main"):
+        answer_with(site, customer, status, name)
+        id = f"{customer.send()}:main"
+        eventually(lambda: site.stores.dead_letters.get(id), "its dead letter", 60)
+        return id
+
+    customer.endpoints.create(customer.id, customer.url("former"), id="main")
+    at_former_url = failed(302, "former")
+    command(customer, "set", "main", "--url", customer.url())
+    arrived, moved = failed(302), failed(301)
+    command(customer, "set", "main", "--disable")
+    missed = failed(302)
+    command(customer, "set", "main", "--success-code", "302", "--enable")
+    assert command(customer, "resend", "main", "--since", LONG_AGO.isoformat()) == "3 resent"
+    for id in (at_former_url, moved, missed):
+        site.until_archived(id, "sent")
+    assert command(customer, "resend", "main", "--delivery", arrived) == "1 resent"
+
+
+def test_success_codes_stay_until_they_are_replaced_or_the_server_changes(site, customer):
+    def after(*arguments):
+        return json.loads(command(customer, "set", "main", "--json", *arguments))["success_codes"]
+
+    command(customer, "add", customer.url(), "--id", "main", "--success-code", "303")
+    assert after("--url", customer.url("other"), "--event", "a") == [303]
+    assert after("--no-success-codes") == []
+    assert after("--success-code", "303", "--success-code", "302") == [302, 303]
+    assert after("--url", customer.url().replace("127.0.0.1", "localhost")) == []
+
+
+@pytest.mark.parametrize("codes", [[301], [307], [200], [404], ["302"], [302.0], 302, "302"])
+def test_only_302_and_303_can_be_declared(customer, codes):
+    with pytest.raises(InvalidNotification, match="success_codes: must be a list of the statuses"):
+        customer.add(success_codes=codes)
+
+
+def test_success_codes_are_refused_while_a_worker_would_ignore_them(customer, monkeypatch):
+    monkeypatch.setattr("notify.operations.old_workers.worker_revisions", lambda _: {"host": 4})
+    with pytest.raises(InvalidNotification, match="earlier release"):
+        customer.add(success_codes=[302])

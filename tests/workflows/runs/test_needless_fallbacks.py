@@ -8,6 +8,7 @@ import pytest
 from notify import Inbox
 from notify.archiver.settling import ReceiptArchive
 from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.delivery.fallbacks import needless_fallback
 from notify.errors import LedgerUnavailable
 from notify.ledger.runs import Runs
 from notify.operations.lookup.status import look_up
@@ -152,6 +153,22 @@ def test_a_replay_is_sent(notify):
     replayed = run.site.deployment.cli("dead", "replay", run.sms, "--yes")
     assert replayed.returncode == 0, replayed.stderr
     assert run.gets_sms()
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_dropped"),
+    [
+        ({"generation": 2, "undelivered_by": "first"}, True),
+        ({"provider": "first"}, False),
+        ({"redelivered": True}, False),
+    ],
+    ids=["second try", "unknown outcome", "redelivered"],
+)
+def test_only_what_certainly_has_not_arrived_is_dropped(notify, changes, is_dropped):
+    run = Run(notify, TWO_STEPS)
+    run.report("email")
+    ((_, retry),) = notify.queues.waiting
+    assert bool(needless_fallback(retry.evolve(**changes), notify.stores.runs)) is is_dropped
 
 
 def test_a_fallback_is_sent_if_its_run_cannot_be_read(notify, monkeypatch):

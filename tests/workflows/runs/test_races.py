@@ -107,7 +107,7 @@ def test_a_receipt_that_is_in_redis_before_the_next_step_is_fixed_ends_the_run(s
     assert len(site.stores.runs.get(who.run).steps) == 1
 
 
-def test_a_receipt_that_comes_after_the_next_step_is_fixed_changes_nothing(site):
+def test_a_receipt_that_comes_after_the_next_step_is_fixed_drops_its_message(site):
     who = site.someone()
     site.sandbox.script(who.sms, Answer(receipts="none"))
     run = new_run(site, who, site.workflow(sms_then_email("delivered")))
@@ -118,8 +118,8 @@ def test_a_receipt_that_comes_after_the_next_step_is_fixed_changes_nothing(site)
     site.stores.runs.note_receipts([(who.run, f"{who.run}:sms", True)])
 
     assert evaluate(site, run, later=timedelta(hours=2)) == (Routed(), ["sms", "email"])
-    site.until_state(f"{who.run}:email", "sent")
-    assert (len(site.accepted(who.sms)), len(site.accepted(who.email))) == (1, 1)
+    assert site.until_archived(f"{who.run}:email", "skipped").reason == "already_delivered"
+    assert (len(site.accepted(who.sms)), len(site.accepted(who.email))) == (1, 0)
 
 
 def test_of_two_evaluations_that_choose_different_steps_only_one_fixes_its_own(site):

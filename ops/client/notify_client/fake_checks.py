@@ -19,7 +19,7 @@ _TYPE: Final = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
 _RESERVED_LABEL: Final = (
     r"batch|replay|schedule|planned|callback"
     r"|notify\.(batch|run|person|until|application|tenant|broadcast|reply_from|resend_of"
-    r"|required_always)"
+    r"|required_always|replanned)"
 )
 _RESERVED_HEADER: Final = (
     "(webhook|content|proxy)-.*|accept(-encoding)?|connection|expect|host|http2-settings|te"

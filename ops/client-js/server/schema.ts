@@ -1756,6 +1756,11 @@ export interface components {
             headers?: {
                 [key: string]: string;
             } | null;
+            /**
+             * Success Codes
+             * @description Replaces them. Without this, a `url` with a new scheme, host or port drops them.
+             */
+            success_codes?: number[] | null;
         };
         /** EndpointList */
         EndpointList: {
@@ -1810,6 +1815,11 @@ export interface components {
             secret: string | null;
             /** Header Names */
             header_names: string[];
+            /**
+             * Success Codes
+             * @description The redirects that count as success.
+             */
+            success_codes: number[];
         };
         /**
          * FieldError
@@ -2204,6 +2214,15 @@ export interface components {
             headers?: {
                 [key: string]: string;
             } | null;
+            /**
+             * Success Codes
+             * @description 302, 303 or both, if the endpoint responds so once it has handled an event. Such a response
+             *     then counts as success, like a 2xx. The redirect is not followed.
+             * @example [
+             *       302
+             *     ]
+             */
+            success_codes?: number[] | null;
         };
         /**
          * NewEvent
@@ -3187,7 +3206,8 @@ export interface components {
         };
         /**
          * PersonChanges
-         * @description A field or a property that is null or empty is removed. Those that are left out stay.
+         * @description A field or a property that is null or empty is removed. Those that are left out stay. But if
+         *     `whatsapp` is the same number as `sms`, another number for `sms` removes it.
          */
         PersonChanges: {
             /**
@@ -3255,7 +3275,8 @@ export interface components {
         /**
          * PersonFields
          * @description A field that is null or empty is removed. So is one that is left out, except for `name`,
-         *     `properties` and `whatsapp`.
+         *     `properties` and `whatsapp`. If `whatsapp` is the same number as `sms` and is left out, another
+         *     number for `sms` removes it.
          */
         PersonFields: {
             /**
@@ -3856,6 +3877,12 @@ export interface components {
             preferences: components["schemas"]["StoredPreference"][];
             /** Tenant Preferences */
             tenant_preferences: components["schemas"]["StoredTenantPreference"][];
+            /**
+             * Whatsapp Removed
+             * @description Whether this request has removed `whatsapp`, because that was also the former `sms`.
+             * @default false
+             */
+            whatsapp_removed?: boolean;
         };
         /** StoredPreference */
         StoredPreference: {

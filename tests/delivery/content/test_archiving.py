@@ -28,7 +28,7 @@ from notify.operations.lookup.content import content_of_record
 from notify.operations.recovery.archive import reconcile_archive
 from notify.stores import Stores
 from notify.telemetry.metrics import ArchiverMetrics
-from tests.delivery.content.copies import copies_of, dropped, finished, sent, stored_form
+from tests.support.archive.content_copies import copies_of, dropped, finished, sent, stored_form
 from tests.support.archive.databases import on_postgresql, on_sqlite
 from tests.support.configs import load
 from tests.support.directory.erasing import EMAIL, NUMBER, OTHER, erase, record

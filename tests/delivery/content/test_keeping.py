@@ -18,7 +18,7 @@ from notify.errors import MessageError, QueueFull
 from notify.operations.lookup.content import shown_content
 from notify.stores.provision import wanted
 from notify.telemetry.metrics import WorkerMetrics
-from tests.delivery.content.copies import (
+from tests.support.archive.content_copies import (
     EVERYTHING,
     CollectingPublisher,
     copies_of,

@@ -24,7 +24,7 @@ from notify.operations.downgrade import delete_content
 from notify.operations.lookup.content import content_of_record
 from notify.stores import Stores
 from notify.testing.sandbox import Answer
-from tests.delivery.content.copies import copies_of, finished, sent
+from tests.support.archive.content_copies import copies_of, finished, sent
 from tests.support.deployment import PROVIDERS, sms
 from tests.support.waiting import eventually
 from tests.support.web.browser import browser, watched_page

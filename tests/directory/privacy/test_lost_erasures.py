@@ -19,10 +19,10 @@ from notify.errors import StoreUnavailable
 from notify.operations.directory.consent import erase_history
 from notify.recipients import hash_recipient
 from notify.telemetry.metrics import ArchiverMetrics
-from tests.delivery.content.copies import copies_of, sent
+from tests.support.archive.content_copies import copies_of, sent
 from tests.support.archive.databases import on_sqlite
+from tests.support.archive.inbox_items import new_item
 from tests.support.directory.erasing import NUMBER, OTHER, people, stores
-from tests.workflows.inbox.items import new_item
 
 __all__ = ["people", "stores"]
 pytestmark = [pytest.mark.redis, on_sqlite]

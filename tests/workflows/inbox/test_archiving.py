@@ -14,8 +14,8 @@ from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.local.servers.ports import choose
 from notify.stores import Stores
 from notify.telemetry.metrics import ArchiverMetrics
+from tests.support.archive.inbox_items import ids, new_item
 from tests.support.deployment import new_archive
-from tests.workflows.inbox.items import ids, new_item
 
 pytestmark = pytest.mark.redis
 ADA = person_key("ada")

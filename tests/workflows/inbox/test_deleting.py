@@ -12,9 +12,9 @@ from notify_client.testing import FakeClient
 from notify.broker import Publisher
 from notify.broker.topology import INBOX
 from notify.core.inbox import encode_item
+from tests.support.archive.inbox_items import fill, ids, new_item
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application, problem
-from tests.workflows.inbox.items import fill, ids, new_item
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 

@@ -15,6 +15,7 @@ from notify.core.person import person_key
 from notify.stores import Stores
 from notify.testing.sandbox.push import example_device
 from notify.web.api.browser_scripts import SCRIPTS
+from tests.support.archive.inbox_items import fill, ids, new_item
 from tests.support.manual import MANUAL, fenced
 from tests.support.waiting import eventually
 from tests.support.web.browser import browser as browser
@@ -23,7 +24,6 @@ from tests.support.web.inbox_application import origin as origin
 from tests.support.web.inbox_application import strict_policy, watched_context
 from tests.support.web.nginx import documented_proxy
 from tests.support.web.page_checks import DESK, PHONE, check_page
-from tests.workflows.inbox.items import fill, ids, new_item
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 GUIDE = MANUAL.with_name("inbox-element.md")

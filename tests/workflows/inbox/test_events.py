@@ -22,11 +22,11 @@ from notify.web.api.inbox_events import HeldStreams
 from notify.web.monitoring import RequestMonitor
 from notify.web.services import open_services
 from notify.web.uvicorn_internals import WebServer
+from tests.support.archive.inbox_items import fill
 from tests.support.link_settings import links_environ
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application, problem
 from tests.support.web.nginx import documented_proxy
-from tests.workflows.inbox.items import fill
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 CHANGED = "data: changed"

@@ -12,7 +12,7 @@ from notify.archive.inbox import InboxStore
 from notify.core.inbox import InboxPart
 from notify.core.person import person_key
 from notify.errors import InvalidInput
-from tests.workflows.inbox.items import NOW, ids, new_item
+from tests.support.archive.inbox_items import NOW, ids, new_item
 
 ADA, BO = person_key("ada"), person_key("bo")
 

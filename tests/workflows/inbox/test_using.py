@@ -19,9 +19,9 @@ from notify.core.person import person_key
 from notify.errors import InvalidInput
 from notify.operations.exporter import Sampler
 from notify.telemetry.metrics import ExporterMetrics
+from tests.support.archive.inbox_items import fill, ids, new_item
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application, problem
-from tests.workflows.inbox.items import fill, ids, new_item
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 MARKUP = '<img src=x onerror="alert(1)"> &amp; Grüße 😎'

@@ -9,7 +9,7 @@ from notify.broker import topology
 from notify.core.inbox import decode_item, encode_item
 from notify.errors import MessageError
 from notify.stores import provision
-from tests.workflows.inbox.items import new_item
+from tests.support.archive.inbox_items import new_item
 
 
 def settings_with(directory, **channels):

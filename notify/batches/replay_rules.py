@@ -22,6 +22,7 @@ from notify.core.endpoints import is_probe
 from notify.core.exact_json import readable_json
 from notify.core.kinds import CALLBACK_PREFIX, Kind
 from notify.core.labels import as_formerly_urgent
+from notify.core.local_time import Lateness
 from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
@@ -181,8 +182,9 @@ class ReplayEdits:
             # Never sooner than it was.
             later = now + timedelta(seconds=self.expires_in)
             changes["expires_at"] = max(later, notification.expires_at)
-        if notification.late:
-            changes["late"] = {}
+        if notification.late:  # A replay makes up for lateness, but repeats nobody's day.
+            until = Lateness.from_dict(notification.late).excused
+            changes["late"] = Lateness(until, excused=until).to_dict() if until else {}
         changed = notification.evolve(**changes) if changes else notification
         return prepare(changed, settings, now) if self.corrections else changed
 

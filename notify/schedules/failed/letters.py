@@ -1,15 +1,17 @@
 """Builds the dead letter of an occurrence that never reached its queue. Needs no server."""
 
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import NamedTuple
 
 from notify.core.deadletter import DeadLetter, fingerprint, from_envelope
-from notify.core.labels import BROADCAST_LABEL, TENANT_LABEL
+from notify.core.labels import BROADCAST_LABEL, REPLANNED_LABEL, TENANT_LABEL
+from notify.core.local_time import Lateness
 from notify.core.message import Envelope
 from notify.core.placeholders import AUDIENCE_RECIPIENT
 from notify.errors import InvalidNotification
 from notify.ledger.scripts import ANY_CONTENT
+from notify.schedules.begun import reached_until
 from notify.schedules.publishing import prepare_accepted
 from notify.schedules.schedule import Schedule, firing_id, firing_labels, notification
 from notify.schedules.storage.entry import Entry
@@ -27,14 +29,23 @@ class UnqueuedOccurrence(NamedTuple):
 def unqueued(
     schedules: Schedules, entry: Entry, planned: datetime, reason: str, detail: str, now: datetime
 ) -> UnqueuedOccurrence:
-    """Builds an occurrence's dead letter, which holds the schedule if rendering fails."""
-    schedule = entry.schedule
+    """Builds an occurrence's dead letter, which holds the schedule if rendering fails.
+
+    Either way, a replacement's letter has the field ``late`` and the label that a replay needs.
+    """
+    schedule, position = entry.schedule, entry.position
     assert schedule is not None
     is_once = schedule.origin == "once"
     # A cancellation after this time keeps the letter from being sent.
-    accepted, request_hash = entry.position.watermark if is_once else min(planned, now), ""
+    accepted, request_hash = position.watermark if is_once else min(planned, now), ""
+    labels, limit = {}, {}
+    if schedule.spans_zones and (until := reached_until(planned, position.begun or (), schedule)):
+        accepted = min(position.watermark, now)  # after the pause that it has outlived
+        labels = {REPLANNED_LABEL: accepted.astimezone(UTC).isoformat()}
+        limit = {"late": Lateness(until, excused=until).to_dict()}
     try:
-        built = notification(schedule, planned, schedules.templates).evolve(created_at=accepted)
+        built = notification(schedule, planned, schedules.templates)
+        built = built.evolve(created_at=accepted, labels={**built.labels, **labels}, **limit)
         with suppress(InvalidNotification):
             built = prepare_accepted(built, schedules.settings)
     except Exception:  # Also a bug, which may be the very cause that is being reported.
@@ -47,8 +58,8 @@ def unqueued(
             channel=schedule.channel,
             priority=schedule.priority,
             recipient=schedule.recipient or AUDIENCE_RECIPIENT,
-            notification=schedule.to_dict(),
-            labels=_labels(schedule, planned),
+            notification=schedule.to_dict() | limit,
+            labels=_labels(schedule, planned) | labels,
             first_queued=accepted,
         )
     else:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from pydantic import ValidationError
 
@@ -19,7 +19,7 @@ from notify.config import Settings
 from notify.core.clock import site_now
 from notify.core.deadletter import DeadLetter
 from notify.core.exact_json import compact_json
-from notify.core.labels import InternalLabels
+from notify.core.labels import REPLANNED_LABEL, InternalLabels
 from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
@@ -31,6 +31,10 @@ from notify.schedules.storage.entry import Entry
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.templates import Templates
+
+_FOR_SOME_ZONES: Final = (
+    "it replaces a cancelled occurrence only in some zones, and its schedule now has a fixed zone"
+)
 
 
 def replays_on(stores: Stores, *, renews_expiry: bool = False) -> Replays:
@@ -116,8 +120,11 @@ class StoredSchedules:
             return CurrentOccurrence(left_out=LeftOutReason.RESCHEDULED)
         elif schedule.for_many:
             return CurrentOccurrence(left_out=LeftOutReason.READDRESSED)
+        if InternalLabels(letter.labels).replanned and not schedule.spans_zones:
+            return CurrentOccurrence(problem=_FOR_SOME_ZONES)
         try:
             built = notification(_as_planned(firing, schedule), planned, templates)
+            built = _as_replacement(built, letter)
             built = prepare_accepted(built, self.settings)
         except (InvalidNotification, ConfigError) as error:
             return CurrentOccurrence(problem=without_directories(str(error).partition("\n")[0]))
@@ -137,6 +144,14 @@ def _as_planned(firing: _Firing, schedule: Schedule) -> Schedule:
     return schedule.evolve(person_zone="UTC") if is_rezoned else schedule
 
 
+def _as_replacement(built: Notification, letter: DeadLetter) -> Notification:
+    """A replacement still leaves out those who may have had the occurrence that it replaces."""
+    if not (replanned := InternalLabels(letter.labels).replanned):
+        return built
+    late = (letter.notification or {}).get("late", {})
+    return built.evolve(late=late, labels={**built.labels, REPLANNED_LABEL: replanned})
+
+
 def _day_of(firing: _Firing, schedule: Schedule) -> date:
     tz = FIRST_ZONE if firing.spans_zones else _as_planned(firing, schedule).tz
     return firing.planned.astimezone(tz).date()
@@ -144,8 +159,9 @@ def _day_of(firing: _Firing, schedule: Schedule) -> date:
 
 def _schedule_in(letter: DeadLetter) -> Schedule | None:
     """Returns the schedule that a letter holds in place of a notification, if it does."""
+    values = {name: each for name, each in (letter.notification or {}).items() if name != "late"}
     try:
-        return Schedule.from_json(compact_json(letter.notification))
+        return Schedule.from_json(compact_json(values))
     except ValidationError:
         return None
 

@@ -145,13 +145,15 @@ class Position:
 
     def past(self, schedule: Schedule, planned: datetime) -> Self:
         """Returns the position once everything up to a planned instant is dealt with."""
+        # The record of a failed replacement needs the occurrence that it replaces.
+        oldest = min([planned, *(each.planned for each in self.failures if each.count)])
         return replace(
             self,
             watermark=max(planned, self.watermark),
             offset=self.offset if schedule.at else offset_at(planned, schedule.tz),
             kept=tuple(each for each in self.kept if _in_zone_of(schedule, each[0]) > planned),
             tried=self.tried if self.tried and self.tried > planned else None,
-            begun=self.begun and tuple(each for each in self.begun if each.matters_at(planned)),
+            begun=self.begun and tuple(each for each in self.begun if each.matters_at(oldest)),
         )
 
     @property
@@ -166,11 +168,17 @@ class Position:
         ]
         values = {"last_run_at": self.watermark.isoformat(), "total_run_count": self.runs}
         running = [each.isoformat() for each in self.running[-_HISTORY:]]
+        # Release 0.8 would send a replacement to every zone, so it must not find one in "kept".
+        stopped = {each.day for each in self.begun or () if each.stopped_at and each.is_daily}
+        waiting: dict[str, list[list[str]]] = {"kept": [], "replacing": []}
+        for planned, waited in self.kept:
+            name = "replacing" if planned.date() in stopped else "kept"
+            waiting[name].append([planned.isoformat(), waited.isoformat()])
         others = {
             "error": self.error,
             "running": running,
             "history": history,
-            "kept": [[time.isoformat() for time in each] for each in self.kept],
+            **waiting,
             "rescheduled": [[time.isoformat() for time in each] for each in self.rescheduled],
             "tried": self.tried and self.tried.isoformat(),
             "failures": [each.to_row() for each in self.failures],
@@ -193,6 +201,7 @@ class Position:
         values = json.loads(text)
         read = datetime.fromisoformat
         rows, sources = values.get("failures", ()), chain(values.get("sources", ()), repeat(""))
+        kept = *values.get("kept", ()), *values.get("replacing", ())
         return cls(
             watermark=read(values["last_run_at"]),
             runs=int(values["total_run_count"]),
@@ -202,7 +211,7 @@ class Position:
             error_source=str(values.get("error_source", "")),
             recoverable=bool(values.get("recoverable")),
             running=tuple(map(read, values.get("running", ()))),
-            kept=tuple((read(planned), read(waited)) for planned, waited in values.get("kept", ())),
+            kept=tuple((read(planned), read(waited)) for planned, waited in kept),
             rescheduled=tuple((read(old), read(new)) for old, new in values.get("rescheduled", ())),
             tried=read(values["tried"]) if "tried" in values else None,
             failures=tuple(map(FailedOccurrences.from_row, rows, sources)),

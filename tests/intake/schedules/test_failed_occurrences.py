@@ -16,8 +16,9 @@ from notify import Topics
 from notify.archive import DeadLetterFilter
 from notify.core.family import run_id
 from notify.core.person import person_key
-from notify.errors import InvalidInput
+from notify.errors import InvalidInput, InvalidNotification
 from notify.schedules.editing import after_edit
+from notify.schedules.failed.giving_up import after_invalid
 from notify.schedules.schedule import occurrence_id
 from notify.schedules.storage.entry import Occurrence, Position
 from tests.support.intake.schedule_rig import HOUR, Rig
@@ -572,22 +573,8 @@ def test_a_failed_occurrence_gives_way_to_a_later_time_on_its_day(late, kind, mo
     assert (late.schedules.get(late.name).next_at < now + 3 * HOUR) is not is_replayed
 
 
-@pytest.mark.promise
-@pytest.mark.parametrize(
-    ("steps", "is_replaced"),
-    [
-        ("pause move resume", True),
-        ("pause resume move", True),
-        ("exclude undo", True),
-        ("exclude move undo", True),
-        ("exclude undo tick exclude undo", True),
-        ("exclude undo tick move", True),
-        ("pause resume", False),
-        ("pause move", False),
-        ("exclude move", False),
-    ],
-)
-def test_a_stopped_occurrence_is_replaced_for_those_who_have_not_had_it(late, steps, is_replaced):
+def edit_after_the_first_zone(late, steps):
+    """Edits a topic's schedule, and returns the person who has had its occurrence by then."""
     now = datetime.now(ZoneInfo("Etc/GMT-14")).replace(second=0, microsecond=0)
     back = 2 if now.hour < 2 else 0  # so that both times are on one date
     old, new = now - (back + 1.5) * HOUR, now - (back + 0.1) * HOUR
@@ -614,10 +601,94 @@ def test_a_stopped_occurrence_is_replaced_for_those_who_have_not_had_it(late, st
     }
     for step in steps.split():
         actions[step]()
+    return early
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("steps", "is_replaced"),
+    [
+        ("pause move resume", True),
+        ("pause resume move", True),
+        ("exclude undo", True),
+        ("exclude move undo", True),
+        ("exclude undo tick exclude undo", True),
+        ("exclude undo tick move", True),
+        ("pause resume", False),
+        ("pause move", False),
+        ("exclude move", False),
+    ],
+)
+def test_a_stopped_occurrence_is_replaced_for_those_who_have_not_had_it(late, steps, is_replaced):
+    early = edit_after_the_first_zone(late, steps)
     late.run()
     assert [late.arrived[each.sms] for each in (early, late.who)] == [1, is_replaced]
-    letters = late.site.stores.dead_letters.stream(DeadLetterFilter(labels=(("schedule", name),)))
+    labels = (("schedule", late.name),)
+    letters = late.site.stores.dead_letters.stream(DeadLetterFilter(labels=labels))
     assert {each.letter.reason for each in letters} <= {"cancelled"}
+
+
+def fail_replacement(late, monkeypatch, *, is_rendered):
+    """Returns the id of a failed replacement, whose letter has its content or its schedule."""
+
+    def refuse(*_):
+        raise InvalidNotification("body", "is refused")
+
+    entry = late.schedules.get(late.name)
+    planned = entry.position.upcoming(entry.schedule)
+    with monkeypatch.context() as patched:
+        if is_rendered:
+            patched.setattr("notify.schedules.beat.firing.notification", refuse)
+        else:
+            declared = 'description = "x"\n[variables.code]\ntype = "date"\nsample = 2020-01-01\n'
+            late.write_template(**{"template.toml": declared})
+        late.run()
+    late.write_template()
+    late.planned = planned
+    id = occurrence_id(late.name, planned)
+    assert late.status(id, "state") == ["failed"]
+    return id
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("is_rendered", [True, False])
+@pytest.mark.parametrize(
+    ("steps", "way"),
+    [("pause move resume", "fire"), ("exclude undo", "replay"), ("exclude move undo", "replay")],
+)
+def test_a_failed_replacement_is_replayed_for_those_who_have_not_had_the_day(
+    late, monkeypatch, steps, way, is_rendered
+):
+    early = edit_after_the_first_zone(late, steps)
+    id = fail_replacement(late, monkeypatch, is_rendered=is_rendered)
+    assert late.arrived == {early.sms: 1}
+    done = late.fire() if way == "fire" else late.command("dead", "replay", id, "--yes")
+    assert late.arrived == {early.sms: 1, late.who.sms: 1}, done.stdout + done.stderr
+
+
+def test_a_failed_replacement_is_not_replayed_in_a_fixed_zone(late, monkeypatch):
+    early = edit_after_the_first_zone(late, "exclude undo")
+    id = fail_replacement(late, monkeypatch, is_rendered=False)
+    late.schedules.edit(late.name, {"zone": "Etc/GMT-14"})
+    done = late.command("dead", "replay", id, "--yes")
+    assert "fixed zone" in done.stdout + done.stderr
+    assert late.arrived == {early.sms: 1}
+
+
+def test_a_stopped_occurrence_is_remembered_until_its_failed_replacement_is_recorded(late):
+    edit_after_the_first_zone(late, "exclude undo")
+    entry = late.schedules.get(late.name)
+    planned = entry.position.upcoming(entry.schedule)
+    failed = after_invalid(entry.position, entry.schedule, planned, planned)
+    assert failed.past(entry.schedule, planned + 72 * HOUR).begun == entry.position.begun
+    assert not replace(failed, failures=()).past(entry.schedule, planned + 72 * HOUR).begun
+
+
+def test_a_beat_of_0_8_does_not_see_a_replacement_which_it_would_send_to_every_zone(late):
+    edit_after_the_first_zone(late, "exclude move undo")
+    entry = late.schedules.get(late.name)
+    assert entry.position.pending(entry.schedule)
+    assert "kept" not in json.loads(entry.position.encode())
 
 
 def test_a_time_that_is_still_ahead_is_planned_after_a_pause(late):

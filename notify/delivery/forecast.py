@@ -14,6 +14,7 @@ from notify.core.kinds import Kind
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure
+from notify.delivery.allowlist import may_reach
 from notify.delivery.preferences import QuietWait
 from notify.delivery.reads import message_reads
 from notify.delivery.verdict import ClaimFacts, NewSender, judge
@@ -59,13 +60,15 @@ def forecasts(notifications: Sequence[Notification], stores: Stores) -> list[For
     commands = [each for _, own, reads in judged.values() for each in (own, *reads.commands)]
     # A restore may bring back what is missing, and a worker waits for that.
     now, restoring = site_now(), stores.ledger.restore.check(*commands)
-    retentions = stores.settings.retentions()
+    retentions, allowlist = stores.settings.retentions(), stores.settings.allowlist.in_force
     for index, (notification, status, reads) in judged.items():
+        channel = stores.settings.channel(notification.channel)
         facts = ClaimFacts(
             envelope=Envelope(notification=notification, first_queued=now),
             now=now,
             retentions=retentions,
             recipient=status.reply,
+            allowed=not allowlist or may_reach(notification, allowlist, channel),
             restoring=restoring,
             person=reads.person.reply if reads.person else None,
             tenant=reads.tenant.reply if reads.tenant else None,

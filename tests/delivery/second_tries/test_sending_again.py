@@ -229,6 +229,19 @@ def test_the_console_shows_the_judgement_before_anything_is_queued(site):
     assert (site.arrivals(who.sms), site.arrivals(new)) == (1, 1)
 
 
+def test_the_dry_runs_know_the_allowlist(site, monkeypatch):
+    who, template = site.someone(), site.template()
+    site.run(who, template)
+    sent = site.kept(f"{who.run}:sms")
+    site.refuse(who.sms)
+    site.run(who, template, id=who.id)
+    site.dead(dead := f"{who.id}:sms")
+    for allowed in (who.sms, Someone().sms):
+        monkeypatch.setitem(site.people.deployment.environ, "NOTIFY_ALLOWLIST_RECIPIENTS", allowed)
+        for said in (site.said("resend", sent), site.said("dead", "replay", dead)):
+            assert ("stopped as not_on_allowlist" in said) is (allowed != who.sms), said
+
+
 def test_a_resend_is_possible_again_once_the_opt_out_is_lifted(site):
     who = site.someone()
     site.run(who, site.template())

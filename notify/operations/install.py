@@ -16,6 +16,7 @@ from notify.broker.queues import reach
 from notify.config import Settings, load_settings
 from notify.core.times import utc
 from notify.errors import NotifyError
+from notify.operations.directory.endpoints import all_endpoints
 from notify.operations.downgrade import (
     delete_content,
     describe_losses,
@@ -65,6 +66,11 @@ def run(options: argparse.Namespace, settings: Settings) -> list[str]:
         return rotation_problems(settings, options.files)
     if options.step == "check-uncompacted":
         return _compaction_problems(settings)
+    if options.step == "list-success-codes":
+        with Stores(settings) as stores:
+            found = (each for each in all_endpoints(stores) if each.success_codes)
+            sys.stdout.writelines(f"{each.tenant} {each.id}\n" for each in found)
+        return []
     if options.step == "delete-content":
         sys.stdout.write(f"deleted copies of kept content: {delete_content(settings)}\n")
         return []
@@ -95,6 +101,7 @@ def main() -> None:
         "back-up-archive",
         "generalise-opt-outs",
         "delete-content",
+        "list-success-codes",
     ):
         steps.add_parser(step)
     for step in ("downgrade-losses", "downgrade-archive"):

@@ -273,6 +273,37 @@ def test_a_compacted_ledger_stops_a_switch_to_a_version_that_cannot_read_it(
     assert subprocess.check_output(command, cwd=ROOT, text=True).strip() == current
 
 
+_SUCCESS_CODES = """
+source ops/installing
+prefix=$1 listed=$3 status=$4
+for version in old new newer; do
+    folder=$prefix/$version/lib/python3.11/site-packages/notify/core
+    mkdir -p "$folder" && touch "$folder/endpoints.py"
+    [[ $version == old ]] || cp notify/core/endpoints.py "$folder"
+done
+step_of() { [[ $* == "newer list-success-codes" ]] && printf %s "$listed" && return "$status"; }
+check_success_codes newer "$2"
+"""
+
+
+@pytest.mark.parametrize(
+    ("wanted", "listed", "status", "is_stopped", "said"),
+    [
+        ("old", "acme billing", "0", True, "acme billing"),
+        ("old", "", "0", False, ""),
+        ("old", "", "1", False, "could not be checked"),
+        ("new", "acme billing", "0", False, ""),
+    ],
+)
+def test_success_codes_stop_a_rollback_to_a_version_that_ignores_them(
+    tmp_path, wanted, listed, status, is_stopped, said
+):
+    command = ["bash", "-c", _SUCCESS_CODES, "codes", str(tmp_path), wanted, listed, status]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert bool(done.returncode) is is_stopped
+    assert said in done.stdout + done.stderr
+
+
 _SOCKETS = """
 source ops/installing
 prefix=$1 enabled=$3

@@ -78,6 +78,10 @@ class InvalidNotification(UsageError):
         self.too_large = too_large
 
 
+class SequenceCancelled(UsageError):
+    """A sequence cannot be acknowledged, because it was cancelled."""
+
+
 class InvalidInput(UsageError):
     """A file, row or option is invalid."""
 

@@ -66,7 +66,7 @@ from notify.core.broadcasts import listed_keys
 from notify.core.changes import ErasureNote
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.kinds import Kind
-from notify.core.labels import PERSON_LABEL, REPLY_FROM_LABEL, InternalLabels
+from notify.core.labels import ABOUT_LABEL, PERSON_LABEL, REPLY_FROM_LABEL, InternalLabels
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON
 from notify.core.times import instant, micros
@@ -155,6 +155,8 @@ class LetterHead:
     person: str | None
     copies: tuple[str, ...]
     listed: tuple[str, ...]
+    about: str | None = None
+    """The first person of its sequence, if it is a step for somebody else."""
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -185,6 +187,16 @@ class PrivacyStore(Database):
             from_row(row._asdict()) for row in self._letter_rows(select(DEAD_LETTERS).where(theirs))
         )
         return (row for row in rows if row.letter.kind is not Kind.BROADCAST)
+
+    def letters_about(self, people: Sequence[str], until: datetime | None = None) -> list[int]:
+        """Returns the numbers of the letters of steps that their sequences have sent to others."""
+        columns = DEAD_LETTERS.c
+        labelled = LABELS.c.name == ABOUT_LABEL, LABELS.c.value.in_(people)
+        query = select(columns.seq).where(
+            columns.seq.in_(select(LABELS.c.dead_seq).where(*labelled))
+        )
+        query = query.where(columns.dead_at <= micros(until)) if until else query
+        return [row.seq for row in self._letter_rows(query)] if people else []
 
     def records(self, keys: Sequence[str], people: Sequence[str] = ()) -> list[NotificationRecord]:
         """Returns the records of what was addressed to the person, oldest first. ``people`` is as
@@ -253,6 +265,7 @@ class PrivacyStore(Database):
                     person=key if channel == PERSON else _as_hash(internal.person),
                     copies=copy_keys(values),
                     listed=listed_keys(values.get("broadcast")),
+                    about=_as_hash(internal.about),
                 )
                 for seq, channel, key, labels, text in rows
                 for values in [json.loads(text or "{}")]

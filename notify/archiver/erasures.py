@@ -44,7 +44,9 @@ class LateLetters:
         if not heads or not redis_has_all_erasures(stores):
             return False
         marks = stores.erasures.times({key for each in heads for key in each.keys})
-        people = stores.people.get_many({each.person for each in heads if each.person})
+        people = stores.people.get_many(
+            {key for each in heads for key in (each.person, each.about) if key}
+        )
         for head in heads:
             person = people.get(head.person or "")
             if (person and person.erased_at) or not marks.keys().isdisjoint(head.keys):
@@ -53,8 +55,17 @@ class LateLetters:
                         self._check(head, row.letter, person, marks)
             if head.listed:
                 self._unlist(head)
+            if head.about and people[head.about].erased_at:
+                self._check_step(head, people[head.about])
         stores.erasures.note_checked(heads[-1].seq)
         return True
+
+    def _check_step(self, head: LetterHead, about: Person) -> None:
+        """Erases somebody else's step, if its sequence is older than its first person's erasure."""
+        for row in self._stores.dead_letters.get(head.seq):
+            if about.erased_since(row.letter.created_at):
+                self._archive.erase([head.seq])
+                log.info("dead letter about an erased person erased", extra=event(seq=head.seq))
 
     def _unlist(self, head: LetterHead) -> None:
         """Takes the people off a broadcast's list who were erased after it was accepted."""

@@ -10,11 +10,13 @@ from notify.config import load_settings, settings_directory
 from notify.config.load import misspelt_variables
 from notify.config.provider_warnings import provider_warnings
 from notify.config.purpose_checks import purpose_problems
+from notify.config.sequences import sequence_names
 from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
 from notify.errors import ConfigError, UsageError
 from notify.operations.libcurl import libcurl_problems
 from notify.operations.push_keys import push_key_problems
+from notify.operations.sequences.checks import check_sequences
 from notify.operations.site_export import export_site
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
@@ -50,6 +52,7 @@ def check(context: Context) -> None:
             schedules, schedule_problems = read_folder(settings, context.templates)
             problems.extend(schedule_problems)
             problems.extend(check_workflows(settings))
+            problems.extend(check_sequences(settings, context.templates))
             problems.extend(purpose_problems(settings))
         settings.console.check_login()
         settings.smtp.check_tls()
@@ -88,6 +91,8 @@ def check(context: Context) -> None:
         echo(f"templates are valid: {', '.join(context.templates.names())}")
     if schedules:
         echo(f"schedules are valid: {', '.join(schedules)}")
+    if sequences := sequence_names(settings.directory):
+        echo(f"sequences are valid: {', '.join(sequences)}")
 
 
 @config.command()

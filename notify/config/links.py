@@ -18,6 +18,7 @@ from notify.config.preference_page import PageTexts
 from notify.config.types import BaseUrl, LanguageKey, RandomSecret, Strict
 from notify.core.person import person_key
 from notify.core.recipient_syntax import unsubscribe_problem
+from notify.core.sequences import PlannedStep, SequencePlan, sequence_key
 from notify.core.tenant import TENANT_ID, check_color, check_logo_url
 from notify.errors import FieldProblem
 
@@ -27,7 +28,7 @@ LINKS_SECRET: Final = "links-secret"
 """The file in the folder ``secrets`` that ``notify init`` and the installer create."""
 TEST_PERSON: Final = person_key("")
 """The person in a test key's links. Nobody has the empty id, and nothing is stored for it."""
-LinkPurpose = Literal["preferences", "inbox", "inbox with general"]
+LinkPurpose = Literal["preferences", "inbox", "acknowledge", "inbox with general"]
 """The last shows a tenant's items and those without a tenant. Earlier releases refuse its token."""
 
 _NO_CATEGORY: Final = "-"
@@ -113,6 +114,16 @@ class LinkSettings(Strict):
         purpose: LinkPurpose = "inbox with general" if tenant and with_general else "inbox"
         url = self._url(purpose, person, str(int(expires_at)), tenant)
         return url and f"{url}/inbox"
+
+    def acknowledge_url(self, plan: SequencePlan, step: PlannedStep) -> str | None:
+        """The URL at which a step's recipient acknowledges its sequence, or None without links.
+
+        Its token has the sequence in place of a person. The start tells it from a later use of the
+        same id.
+        """
+        subject = f"{plan.steps.index(step)}-{round(plan.started_at.timestamp() * 1000)}"
+        url = self._url("acknowledge", sequence_key(plan.id), subject, None)
+        return url and f"{url}/acknowledge"
 
     def read(self, token: str, purpose: LinkPurpose, *, now: float) -> Link | None:
         """Returns None if the token is forged, has expired, or has another purpose."""

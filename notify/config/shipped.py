@@ -22,6 +22,7 @@ _CONTENTS: Final = (
     "examples",
     "providers",
     "schedules",
+    "sequences",
     "templates",
 )
 

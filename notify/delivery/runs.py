@@ -13,9 +13,10 @@ from typing import Any, Final
 
 from notify.config import ChannelSettings
 from notify.core.family import message_ids
-from notify.core.guard_retention import Guard
+from notify.core.guard_retention import GUARDS, Guard
 from notify.core.history import Cause
 from notify.core.kinds import Kind
+from notify.core.labels import InternalLabels
 from notify.core.local_time import ALL_ZONES
 from notify.core.message import Envelope
 from notify.core.notification import Notification
@@ -40,6 +41,7 @@ _WAIT_FOR_SHARD: Final = timedelta(seconds=5)
 _OVERDUE: Final = PermanentFailure(
     Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after", cause=Cause.WAITED_TOO_LONG
 )
+_STEP_EXPIRED: Final = Skipped(Reason.EXPIRED, "the step expired before it was sent")
 
 
 class RunPipeline(EvaluatingPipeline):
@@ -98,6 +100,8 @@ class RunPipeline(EvaluatingPipeline):
             outcome, events = Waiting(started), ()
         if isinstance(outcome, Waiting) and self._is_overdue(envelope, started):
             outcome = _OVERDUE
+        elif isinstance(outcome, PermanentFailure) and _is_unsent_step(envelope, outcome, reads):
+            outcome = _STEP_EXPIRED
         seconds = time.monotonic() - begun
         self.metrics.attempt_seconds.labels(self.name, ROUTER).observe(seconds)
         if span:
@@ -193,6 +197,16 @@ class RunPipeline(EvaluatingPipeline):
         if envelope.notification.local_time:
             horizon += ALL_ZONES.total_seconds()
         return (now - envelope.retrying_since).total_seconds() > horizon
+
+
+def _is_unsent_step(envelope: Envelope, failure: PermanentFailure, reads: Reads) -> bool:
+    """Whether a sequence's step has expired before it could publish anything in its steps."""
+    run = envelope.notification
+    if failure.reason != Reason.EXPIRED or not InternalLabels(run.labels).sequence:
+        return False
+    if envelope.kind is Kind.BROADCAST and run.origin.progress:
+        return False
+    return failure.code not in GUARDS and not any(each.messages for each in reads.state.steps)
 
 
 def _from_the_start(reopened: Envelope) -> Envelope:

@@ -158,6 +158,26 @@ def submit(
     Raises ``NotAllowed``, ``InvalidNotification``, and ``ConfigError`` for a broken channel.
     """
     request, now = authorize(request, key, settings), site_now()
+    return submit_authorized(
+        request, key, settings, templates, scheduler, now=now, trace=trace, written_at=written_at
+    )
+
+
+def submit_authorized(
+    request: SendRequest,
+    key: ApiKey | None,
+    settings: Settings,
+    templates: Templates,
+    scheduler: OnceScheduler,
+    *,
+    now: datetime,
+    trace: str | None = None,
+    written_at: datetime | None = None,
+) -> Submission:
+    """Like ``submit``, for what ``authorize`` has returned, or an operator's normalized request.
+
+    It is accepted as of ``now``.
+    """
     admission = Admission(
         id=request.id,
         content_hash="",
@@ -178,7 +198,7 @@ def submit(
         # The copy has no traceback, which would keep the request's variables in memory.
         return Submission(admission=admission, error=error.with_id(request.id))
 
-    if notification.kind in WORKFLOW_KINDS:
+    if key and notification.kind in WORKFLOW_KINDS:
         notification = mark_application(notification, templates, key.name)
         if notification.kind is Kind.BROADCAST:
             notification = accepted_from(key, notification, now)
@@ -193,7 +213,7 @@ def submit(
         ),
         recipient_key=hash_recipient(notification.channel, notification.recipient),
         callback=notification.callback,
-        kept=_TEST_RETENTION if key.test else seconds,
+        kept=_TEST_RETENTION if key and key.test else seconds,
     )
     submission = Submission(admission=admission, notification=notification)
     if request.send_at and request.zone and not request.local_time:
@@ -223,7 +243,7 @@ def _may_be_late(
 
 def accept(
     submissions: Sequence[Submission],
-    key: ApiKey,
+    key: ApiKey | None,
     admissions: Admissions,
     publish: Publish,
     scheduler: OnceScheduler,
@@ -234,16 +254,16 @@ def accept(
 
     As many are accepted, in order, as the key's rate allows; duplicates do not count. Returns what
     is left of the rate, or None if none applies. A test key's ids are remembered apart from live
-    ones, and nothing else happens for it.
+    ones, and nothing else happens for it. An operator has no key.
     """
-    if key.test:
+    if is_test := key is not None and key.test:
         admissions = admissions.for_test_keys
     new, repeats, followers = _reserve(submissions, admissions)
     allowance = None
-    if rate_limited and (allowance := take_tokens(key, len(new), admissions)):
+    if key and rate_limited and (allowance := take_tokens(key, len(new), admissions)):
         for each in new[allowance.granted :]:
             each.error = rate_exceeded(key, allowance)
-    if not key.test:
+    if not is_test:
         _backdate([each for each in repeats if each.admission.send_at is None], admissions)
         allowed = [each for each in new if each.error is None] + repeats
         _publish([each for each in allowed if each.schedule is None], publish)

@@ -62,7 +62,7 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         recipient = checked_recipient(request.channel, recipient, settings)
     return replace(
         request,
-        id=_checked_id(key, request.id, _longest_id(request)),
+        id=checked_id(key, request.id, _longest_id(request)),
         recipient=recipient,
         priority=priority,
         callback=request.callback or key.callback,
@@ -171,7 +171,8 @@ def _longest_id(request: SendRequest) -> int:
     return MAX_RUN_ID if request.channel == PERSON else MAX_ID
 
 
-def _checked_id(key: ApiKey, text: str, longest: int = MAX_ID) -> str:
+def checked_id(key: ApiKey, text: str, longest: int = MAX_ID) -> str:
+    """Returns the full id. Raises ``InvalidNotification``."""
     if not text:
         raise InvalidNotification("id", "must not be empty")
     id, prefix = full_id(key, text), f"{key.name}:"

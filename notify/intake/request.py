@@ -91,6 +91,8 @@ class SendRequest:
     """A finished email, which only ``finished.requests_of`` sets."""
     mime_hash: str = ""
     """What ``hash`` returns for it."""
+    fixed_hash: str = ""
+    """What ``hash`` returns for a sequence's step, which its sequence's request identifies."""
 
     @classmethod
     def from_dict(cls, values: Mapping[str, Any], **options: bool) -> Self:
@@ -128,18 +130,20 @@ class SendRequest:
         """
         if not self.needs_rendering:
             return self.mime_hash
+        if self.fixed_hash:
+            return self.fixed_hash
         values = {name: value for name in _HASHED if (value := getattr(self, name))}
         if self.channels is not None:
             values["channels"] = read_channels(self.channels)
         try:
-            text = _canonical_json(values | {"recipient": recipient})
+            text = canonical_json(values | {"recipient": recipient})
         except (TypeError, ValueError, RecursionError):
             # A Python caller's variable has no stable JSON form, such as a generator.
             return ""
         return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-_OPTIONS: Final = ("variables_as_text", "prerendered", "mime", "mime_hash")
+_OPTIONS: Final = ("variables_as_text", "prerendered", "mime", "mime_hash", "fixed_hash")
 FIELDS: Final = tuple(each.name for each in fields(SendRequest) if each.name not in _OPTIONS)
 """The fields of a request that a caller can set."""
 TIMING: Final = ("send_at", "zone", "local_time")
@@ -162,6 +166,6 @@ def json_form(value: object) -> Any:
     raise TypeError
 
 
-_canonical_json: Final = json.JSONEncoder(
+canonical_json: Final = json.JSONEncoder(
     sort_keys=True, separators=(",", ":"), default=json_form
 ).encode

@@ -26,12 +26,14 @@ from notify.core.local_time import ALL_ZONES, FIRST_ZONE, PERSONS_ZONE, instant_
 from notify.core.message import check_id
 from notify.core.notification import Notification
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
+from notify.core.sequences import DEFAULT_GRACE
 from notify.errors import ConfigError, FieldProblem, InvalidNotification, InvalidSchedule
 from notify.intake import SendRequest
 from notify.intake.building import occurrence_variables
 from notify.intake.request import JUST_PASSED, RENDERED
 from notify.schedules.recurrence import TICK, Recurrence
 from notify.schedules.schedule import (
+    ON_TIME,
     REQUEST_FIELDS,
     Rendering,
     Schedule,
@@ -89,6 +91,10 @@ def once_values(request: SendRequest, built: Notification) -> dict[str, Any]:
     values["local_time"] = request.local_time or built.local_time
     if built.lifetime and not values["local_time"]:
         values["expires_after"] = built.lifetime.total_seconds()
+    if InternalLabels(built.labels).sequence and request.send_at:
+        # A late step is still wanted until it expires.
+        grace = built.expires_at - request.send_at if built.expires_at else DEFAULT_GRACE
+        values["misfire"] = {"grace": max(ON_TIME, grace.total_seconds())}
     return values | {"at": request.send_at, "rendered": _rendering(built, request)}
 
 

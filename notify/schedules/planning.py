@@ -13,6 +13,8 @@ from itertools import chain, islice
 from typing import Final
 
 from notify.core.local_time import ALL_ZONES
+from notify.core.sequences import DEFAULT_GRACE
+from notify.core.times import EPOCH
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import ON_TIME, Schedule
 from notify.schedules.storage.entry import Position
@@ -47,9 +49,19 @@ class FiringPlan:
 
 
 class Backlog:
-    """The instants up to ``now`` that a schedule has not dealt with."""
+    """The instants up to ``now`` that a schedule has not dealt with.
 
-    def __init__(self, schedule: Schedule, position: Position, now: datetime) -> None:
+    What was due by ``uncovered_until`` may have been fired before a restore.
+    """
+
+    def __init__(
+        self,
+        schedule: Schedule,
+        position: Position,
+        now: datetime,
+        uncovered_until: datetime = EPOCH,
+    ) -> None:
+        self._uncovered_until = uncovered_until
         self._schedule = schedule
         self._now = now
         self._after = position.planned_until(schedule)
@@ -162,6 +174,11 @@ class Backlog:
 
     def _is_too_late(self, planned: datetime) -> bool:
         expires_at = self._schedule.expires_at(planned)
+        if self._schedule.is_step:
+            if planned <= self._uncovered_until:  # Its long grace would send it a second time.
+                return True
+            if expires_at:  # A worker skips an expired step, which gives it a record.
+                return self._now > expires_at + DEFAULT_GRACE
         limit = self._grace + ALL_ZONES if self._is_for_all_zones else self._grace
         expired = expires_at is not None and expires_at <= self._now
         return expired or self._now - self.due(planned) > limit

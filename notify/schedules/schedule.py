@@ -28,6 +28,7 @@ from notify.core.broadcasts import MAX_BROADCAST_ID, read_topic
 from notify.core.channels import ChannelName
 from notify.core.email_fields import COPY_FIELDS, EMAIL_FIELDS, read_email_fields, split_mailboxes
 from notify.core.exact_json import compact_json, has_exact_numbers, parse_json
+from notify.core.labels import InternalLabels
 from notify.core.local_time import ALL_ZONES, PERSONS_ZONE
 from notify.core.notification import MAX_LABELS, Notification, read_channels
 from notify.core.provider_templates import read_provider_template, read_provider_variables
@@ -222,6 +223,11 @@ class Schedule(Recurrence):
     def application(self) -> str:
         """The application that owns a recurring schedule, or an empty text."""
         return application_of(self.name)
+
+    @property
+    def is_step(self) -> bool:
+        """Whether it is a step of a sequence."""
+        return self.origin == "once" and InternalLabels(self.labels).sequence is not None
 
     @property
     def follows_one_person(self) -> bool:

@@ -35,6 +35,7 @@ from notify.stores.inbox_changes import InboxChanges
 from notify.stores.inbox_deletions import InboxDeletions
 from notify.stores.queue_losses import QueueLossNotes
 from notify.stores.retry_copies import RetryCopies
+from notify.stores.sequences import SequencePlans
 from notify.stores.sessions import Sessions
 from notify.stores.template_versions import TemplateVersions
 
@@ -232,6 +233,11 @@ class Stores:
     @_Once
     def queue_losses(self) -> QueueLossNotes:
         return QueueLossNotes(self.redis, prefix=self.settings.redis.prefix)
+
+    @_Once
+    def sequences(self) -> SequencePlans:
+        redis = self.settings.redis
+        return SequencePlans(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def sessions(self) -> Sessions:

@@ -36,7 +36,7 @@ from notify.config.types import Strict, Whole, describe_error
 from notify.core.lines import as_one_line
 from notify.templates.links import contains_link, mark
 
-_NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
+VARIABLE_NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
 # These names have a meaning in Jinja2.
 _RESERVED: Final = frozenset(("loop", "self", "super", "caller", "true", "false", "none"))
 _MAX_LENGTHS: Final = {"text": 10_000, "line": 200, "name": 100, "url": 2048, "list": 100}
@@ -272,7 +272,7 @@ def trusted_texts(items: Mapping[str, VariableType], values: Mapping[str, Any]) 
 def check_names(names: Mapping[str, Any]) -> None:
     """Raises ``ValueError`` for an invalid name of a variable or field."""
     for name in names:
-        if not _NAME.fullmatch(name) or name in _RESERVED or iskeyword(name):
+        if not VARIABLE_NAME.fullmatch(name) or name in _RESERVED or iskeyword(name):
             raise ValueError(
                 f"{name}: must be lower-case letters, digits and '_', and not a keyword"
             )

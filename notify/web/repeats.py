@@ -33,11 +33,12 @@ class Repeats:
         if repeats and self._stores.admissions.available:
             with suppress(Unavailable):
                 ids, ledger = {each.id for each in repeats}, self._stores.ledger
-                states = look_up_states(ids, self._archived, ledger, self._schedules)
+                states = look_up_states(ids, self.archived, ledger, self._schedules)
                 for each in repeats:
                     each.current = states[each.id]
 
-    def _archived(self, ids: Collection[str]) -> list[NotificationRecord]:
+    def archived(self, ids: Collection[str]) -> list[NotificationRecord]:
+        """Returns the latest records of these ids, or none while the archive is slow."""
         if self._overdue is None or self._overdue.done():
             read = self._readers.submit(lambda: self._stores.records.get_many(ids))
             try:

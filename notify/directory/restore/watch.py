@@ -139,6 +139,21 @@ class LossReport:
     reviewed_until: datetime | None = None
 
 
+def _read_state(fields: list[str | None]) -> RestoreState:
+    position, lost, ended, held, restored, snapshot, noticed = fields
+    lost_at = instant_from_ms(since) if (since := lost or held) else None
+    if snapshot is not None and snapshot != noticed:
+        lost_at, ended = site_now(), None
+    return RestoreState(
+        position=int(position or 0),
+        lost_at=lost_at,
+        ended_by=ended,
+        hold=held or "",
+        is_marked=snapshot is not None,
+        is_restored=snapshot is not None or bool(restored),
+    )
+
+
 class RestoreWatch:
     """One process's view of the hash. Thread-safe. Methods raise ``LedgerUnavailable``.
 
@@ -196,21 +211,12 @@ class RestoreWatch:
 
     def state(self) -> RestoreState:
         """Reads the hash, and changes nothing."""
+        self._redis.execute(read := self.state_command())
+        return read.reply
+
+    def state_command(self) -> Command[RestoreState]:
         names = "position", "lost", "ended", "held", "restored", "snapshot", "noticed"
-        read: Command[list[str | None]] = Command("HMGET", self.key, *names, read_only=True)
-        self._redis.execute(read)
-        position, lost, ended, held, restored, snapshot, noticed = read.reply
-        lost_at = instant_from_ms(since) if (since := lost or held) else None
-        if snapshot is not None and snapshot != noticed:
-            lost_at, ended = site_now(), None
-        return RestoreState(
-            position=int(position or 0),
-            lost_at=lost_at,
-            ended_by=ended,
-            hold=held or "",
-            is_marked=snapshot is not None,
-            is_restored=snapshot is not None or bool(restored),
-        )
+        return Command("HMGET", self.key, *names, parse=_read_state, read_only=True)
 
     def hold(self) -> None:
         """Begins a hold, unless there is one."""

@@ -45,6 +45,7 @@ from notify.operations.directory.privacy_schedules import (
     schedule_remark,
     schedules_of,
 )
+from notify.operations.directory.privacy_sequences import stop_steps_about
 from notify.operations.directory.subject import DataSubject
 from notify.operations.lookup.dead_letters import export_facts
 from notify.operations.lookup.find import record_facts
@@ -385,7 +386,9 @@ class PersonalData:
             self._schedules.by_recipient.repair_all()
         person, by_id = self._people.begin_erasure(report.person, report.by_id, actor)
         theirs = {each.seq: each.id for each in report.mentions if each.theirs}
-        others = [each.seq for each in report.mentions if not each.theirs]
+        stop_steps_about(person, self._stores)
+        about = self.archive.letters_about(person.people)
+        others = [each.seq for each in report.mentions if not (each.theirs or each.seq in about)]
         schedules, copies = erase_schedules(person, self._schedules)
         self._erase_suppressions(person, actor)
         # What still waits in Redis would bring the person back, so it is moved first.
@@ -399,7 +402,7 @@ class PersonalData:
             "notifications": notifications,
             "letters": letters,
             "messages": self.archive.erase(list(theirs)),
-            "mentions": self.archive.erase(others) if mentions else 0,
+            "mentions": self.archive.erase([*about, *(others if mentions else ())]),
             "copies": copies + self.archive.erase_copies(person.keys),
             "records": records,
             "suppressions": sum(each.recipient != ERASED for each in report.suppressions),

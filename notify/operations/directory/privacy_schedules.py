@@ -73,6 +73,8 @@ def erase_schedules(person: DataSubject, schedules: Schedules) -> tuple[int, int
 def schedule_remark(person: DataSubject, entry: Entry) -> str:
     """Tells the operator what erasing does with a schedule, or what to do about it."""
     if _is_only_to(person, entry):
+        if entry.schedule and recipient_key(entry.schedule) not in person.keys:
+            return "is a step of their sequence: erasing removes it"
         return "has no other recipient: erasing removes it"
     if _without_copy(person, entry):
         if entry.schedule and entry.schedule.broadcast:

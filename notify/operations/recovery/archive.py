@@ -91,6 +91,7 @@ def _erase_again(note: ErasureNote, archive: PrivacyStore, stores: Stores) -> No
     seqs = [
         row.seq for row in archive.letters(note.keys, note.people) if row.letter.created_at <= at
     ]
+    seqs += archive.letters_about(note.people, at)
     # The restored archive may have given such a number to another letter.
     mentions = (row for seq in note.mentions for row in stores.dead_letters.get(seq))
     archive.erase(seqs + [row.seq for row in mentions if row.archived_at <= at])

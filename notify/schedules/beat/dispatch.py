@@ -11,6 +11,7 @@ from notify.broker.publisher import publish_outcome
 from notify.client import Sent
 from notify.config import Settings
 from notify.core.notification import Notification
+from notify.core.times import EPOCH
 from notify.errors import InvalidNotification, NotifyError, Unavailable, Unconfirmed
 from notify.intake.fairness import Fairness, route_of, sender_name
 from notify.schedules.applications import without_revoked
@@ -62,12 +63,14 @@ class Dispatcher:
     def fire(self, names: Sequence[str], now: datetime) -> None:
         """Fires these entries, as far as they are still due."""
         firings, broken, count = [], [], 0
+        uncovered_until = cache(self._schedules.uncovered_until)
         for entry in self._may_fire(self._schedules.read(names), now):
             if entry.schedule is None:
                 self._report_quarantine(entry.name, entry.problem)
                 broken.append(replace(entry, score=QUARANTINED))
                 continue
-            firing_plan = Backlog(entry.schedule, entry.position, now).plan()
+            uncovered = uncovered_until() if entry.schedule.is_step else EPOCH
+            firing_plan = Backlog(entry.schedule, entry.position, now, uncovered).plan()
             firings.append(Firing(entry=entry, schedule=entry.schedule, plan=firing_plan))
             passed = firing_plan.missed + firing_plan.skipped
             count += len(firing_plan.fire) + passed // _PASSED_PER_FIRING
@@ -75,10 +78,9 @@ class Dispatcher:
                 # The remaining entries are still due in the next round.
                 break
         self._schedules.write(broken)
-        if late := [each for each in firings if each.plan.late]:
-            uncovered_until = self._schedules.uncovered_until()
-            for firing in late:
-                firing.uncovered_until = uncovered_until
+        for firing in firings:
+            if firing.plan.late:
+                firing.uncovered_until = uncovered_until()
         self._fire(firings, now)
 
     def record(self, names: Sequence[str], now: datetime) -> None:

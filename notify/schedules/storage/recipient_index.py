@@ -21,6 +21,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.email_fields import COPY_FIELDS, Mailbox
+from notify.core.labels import InternalLabels
 from notify.core.person import person_key
 from notify.ledger.cancellations import APPLICATION, LABEL, TEMPLATE, selectors
 from notify.recipients import hash_recipient
@@ -196,8 +197,8 @@ def index_keys(schedule: Schedule | None) -> list[str]:
 
 
 def recipient_keys(schedule: Schedule) -> list[str]:
-    """The hashes of a schedule's recipient, copies and listed people."""
-    keys = []
+    """The hashes of a schedule's recipient, copies and listed people, and of whom it is about."""
+    keys = [about] if (about := InternalLabels(schedule.labels).about) and schedule.is_step else []
     for copy in (each for name in COPY_FIELDS for each in getattr(schedule, name)):
         with suppress(ValueError):  # A stored schedule's copies are checked only when it fires.
             keys.append(hash_recipient("email", Mailbox.parse(copy).address))

@@ -14,6 +14,7 @@ from typing import Final, Literal
 from notify.core.broadcasts import without_people
 from notify.core.changes import SCHEDULE_STOPS
 from notify.core.email_fields import COPY_FIELDS
+from notify.core.labels import InternalLabels
 from notify.core.tenant import Tenant
 from notify.core.times import micros
 from notify.directory.changes import CHANGE_FUNCTIONS
@@ -97,6 +98,8 @@ def is_only_to(schedule: Schedule, keys: Collection[str]) -> bool:
     belongs to the file's author, and the next ``schedule apply`` would bring it back."""
     if schedule.recipient is None or schedule.origin == "file":
         return False
+    if schedule.is_step and InternalLabels(schedule.labels).about in keys:
+        return True
     # A broadcast's recipient is a placeholder.
     return (
         not schedule.broadcast

@@ -79,6 +79,22 @@ def accept_all(
     What is not ``rate_limited`` is not moved to the bulk queues either. ``in_order`` means that
     the events of an incident arrive in the order in which they happened.
     """
+    valid = note_refusals(services, key, submissions)
+    publishing = partial(publish, services, key.name if rate_limited else None)
+    admissions = services.stores.admissions
+    allowance = accept(
+        submissions, key, admissions, publishing, services.schedules, rate_limited=rate_limited
+    )
+    for each in valid if in_order else ():
+        if each.error is None and (overtaken := note_event(services, key, each)):
+            cancel_overtaken(services, overtaken, by="a later event of its incident")
+    return allowance
+
+
+def note_refusals(
+    services: Services, key: ApiKey, submissions: Sequence[Submission]
+) -> list[Submission]:
+    """Makes the key's checks that need a server, and returns the checked submissions."""
     valid = [
         (each, each.notification)
         for each in submissions
@@ -87,15 +103,7 @@ def accept_all(
     for number, error in refusals(services, key, [built for _, built in valid]):
         refused, _ = valid[number]
         refused.error = error.with_id(refused.id)
-    publishing = partial(publish, services, key.name if rate_limited else None)
-    admissions = services.stores.admissions
-    allowance = accept(
-        submissions, key, admissions, publishing, services.schedules, rate_limited=rate_limited
-    )
-    for each, _ in valid if in_order else ():
-        if each.error is None and (overtaken := note_event(services, key, each)):
-            cancel_overtaken(services, overtaken, by="a later event of its incident")
-    return allowance
+    return [each for each, _ in valid]
 
 
 def submit_and_accept(

@@ -23,6 +23,7 @@ from notify.web.api import (
     receipts,
     schedules,
     sending,
+    sequences,
     suppressions,
     templates,
     tenants,
@@ -83,6 +84,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(topics.router)
     app.include_router(broadcasts.router)
     app.include_router(schedules.router)
+    app.include_router(sequences.router)
     app.include_router(links.router)
     app.include_router(inbox.router)
     app.include_router(health_router())

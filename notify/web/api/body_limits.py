@@ -15,6 +15,7 @@ from notify.web.api.inbox_models import ItemsToArchive, ItemsToDelete, ItemsToRe
 from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
 from notify.web.api.people_models import PersonFields, PreferenceChanges, TenantFields
 from notify.web.api.schedule_models import NewSchedule
+from notify.web.api.sequence_models import NewSequence
 
 MAX_BODY: Final = 10_000_000
 # Meta posts up to 3 MB.
@@ -33,7 +34,7 @@ _MIN_BASE: Final = 1_048_576
 
 def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
     """Returns the limits of the route whose body is ``model``."""
-    if model in (NewNotification, NewBroadcast, NewEvent, NewSchedule, PreviewRequest):
+    if model in (NewNotification, NewBroadcast, NewEvent, NewSchedule, NewSequence, PreviewRequest):
         return _notification_limits(settings)
     if model is NewBatch:
         rows = RowLimits(

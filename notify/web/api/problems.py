@@ -84,6 +84,11 @@ PROBLEM_TYPES: Final = {
         "It is too late to cancel",
         "Look up the notification to see its state. Retrying will not help.",
     ),
+    "sequence-cancelled": ProblemType(
+        409,
+        "The sequence was cancelled",
+        "Nothing was done: a cancelled sequence cannot be acknowledged. Retrying will not help.",
+    ),
     "changed-since": ProblemType(
         409,
         "The person has changed since the given time",
@@ -149,8 +154,8 @@ PROBLEM_TYPES: Final = {
     "ledger-unavailable": ProblemType(
         503,
         "Redis cannot serve the request",
-        "Retry later with the same id; that is safe. Sending without send_at or a tenant still"
-        " works.",
+        "Retry later with the same id; that is safe. Sending still works, except with send_at, a"
+        " tenant or a sequence.",
         "redis-down",
     ),
     "archive-unavailable": ProblemType(

@@ -1,0 +1,108 @@
+"""Computes when each step of a sequence is due, and when it expires. Pure."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from typing import Final, NamedTuple
+
+from notify.config.sequences import SequenceStep
+from notify.core.sequences import MAX_SPAN, PlannedStep
+from notify.core.times import local_instants
+from notify.errors import InvalidNotification
+from notify.intake.request import JUST_PASSED
+
+# The most that a schedule's ``expires_after`` may be.
+_LONGEST_LIFETIME: Final = timedelta(days=366)
+
+
+class StepFacts(NamedTuple):
+    """What planning must know of a step's recipient and its workflow."""
+
+    step: SequenceStep
+    person: str | None = None
+    """The hash of the recipient's id; None for a topic."""
+    zone: tzinfo | None = None
+    lifetime: timedelta | None = None
+    """The template's ``expires_after``."""
+    is_digested: bool = False
+
+
+def plan_steps(
+    steps: Sequence[StepFacts], anchors: Mapping[str, date | datetime], start: datetime
+) -> tuple[PlannedStep, ...]:
+    """Plans the steps of a sequence, in the order of its file.
+
+    ``anchors`` has the variables that the steps name in ``of``. Raises ``InvalidNotification``.
+    """
+    planned = [_plan(each, anchors, start) for each in steps]
+    for number, (facts, step) in enumerate(zip(steps, planned, strict=True)):
+        gives_way = facts.step.is_timed and not (step.even_if_acknowledged or facts.is_digested)
+        if gives_way and not step.overdue:
+            planned[number] = replace(step, expires_at=_expiry_among(planned, step))
+    return tuple(planned)
+
+
+def _plan(facts: StepFacts, anchors: Mapping[str, date | datetime], start: datetime) -> PlannedStep:
+    step = facts.step
+    anchor = anchors[step.of] if step.of else start
+    zone = facts.zone or (anchor.tzinfo if isinstance(anchor, datetime) else None) or UTC
+    due = _due(step, anchor, zone)
+    if due > start + MAX_SPAN:
+        field = f"variables.{step.of}" if step.of else "sequence"
+        problem = f"makes the step {step.name} due more than {MAX_SPAN.days} days from now"
+        raise InvalidNotification(field, problem)
+    deadline = _deadline(anchor, zone) if step.before is not None else None
+    at = max(due, start)
+    is_overdue = due < start - JUST_PASSED or (deadline is not None and deadline <= at)
+    limits = [each for each in (deadline, facts.lifetime and at + facts.lifetime) if each]
+    expires = limits and not (facts.is_digested or is_overdue)
+    return PlannedStep(
+        name=step.name,
+        workflow=step.workflow,
+        at=_with_offset(due if is_overdue else at, zone),
+        expires_at=min(*limits, at + _LONGEST_LIFETIME) if expires else None,
+        person=facts.person,
+        role=step.role,
+        topic=step.topic,
+        priority=step.priority,
+        even_if_acknowledged=step.even_if_acknowledged,
+        overdue=is_overdue,
+    )
+
+
+def _due(step: SequenceStep, anchor: date | datetime, zone: tzinfo) -> datetime:
+    offset = timedelta(seconds=step.offset)
+    if step.time is not None:
+        day = anchor.astimezone(zone).date() if isinstance(anchor, datetime) else anchor
+        return _instant(day + offset, step.time, zone)
+    if not isinstance(anchor, datetime):
+        problem = f"is a date, but the step {step.name} has no time; give a date and time"
+        raise InvalidNotification(f"variables.{step.of}", problem)
+    return anchor.astimezone(UTC) + offset
+
+
+def _deadline(anchor: date | datetime, zone: tzinfo) -> datetime:
+    """When it is too late to remind of something: at its time, or at the end of its day."""
+    if isinstance(anchor, datetime):
+        return anchor.astimezone(UTC)
+    return _instant(anchor + timedelta(days=1), time(), zone)
+
+
+def _expiry_among(steps: Sequence[PlannedStep], own: PlannedStep) -> datetime | None:
+    """The earlier of a step's own expiry, and the next later step for its recipient."""
+    later = [
+        min(each.at, own.at + _LONGEST_LIFETIME).astimezone(UTC)
+        for each in steps
+        if (each.person, each.topic) == (own.person, own.topic)
+        if each.at > own.at and not each.overdue
+    ]
+    return min(filter(None, (own.expires_at, *later)), default=None)
+
+
+def _instant(day: date, time_of_day: time, zone: tzinfo) -> datetime:
+    return local_instants(datetime.combine(day, time_of_day), zone)[0]
+
+
+def _with_offset(instant: datetime, zone: tzinfo) -> datetime:
+    """Gives an instant its zone's fixed offset, with which it compares and is stored exactly."""
+    return instant.astimezone(timezone(instant.astimezone(zone).utcoffset() or timedelta()))

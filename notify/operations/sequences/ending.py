@@ -1,0 +1,92 @@
+"""Acknowledges or cancels a sequence. It needs only Redis, and is safe to repeat.
+
+Each step that the ending covers is cancelled by its id, whether or not it is stored yet. The plan
+notes the ending last, so one that has an ending has no such step left. Functions raise
+``LedgerUnavailable``.
+"""
+
+from collections.abc import Iterable
+from datetime import UTC
+from typing import Final
+
+from notify.core.sequences import (
+    AcknowledgedBy,
+    PlannedStep,
+    SequenceEnding,
+    SequencePlan,
+    SequenceState,
+)
+from notify.errors import SequenceCancelled
+from notify.ledger.cancellations import ID
+from notify.operations.cancelling.by_id import cancel_id
+from notify.operations.cancelling.digest_item import leaves_its_digest
+from notify.operations.cancelling.full_redis import unless_full
+from notify.operations.sequences.status import sequence_status
+from notify.schedules.ending import end_cancelled
+from notify.schedules.store import Schedules
+from notify.stores import Stores
+
+ACKNOWLEDGEMENT: Final = "an acknowledgement"
+"""The author of the cancellations that an acknowledgement makes. It is stored."""
+
+
+def acknowledge(
+    plan: SequencePlan,
+    stores: Stores,
+    schedules: Schedules,
+    *,
+    how: AcknowledgedBy,
+    by: str = "",
+    step: str | None = None,
+) -> SequencePlan:
+    """Cancels the steps without ``even_if_acknowledged``, and returns the plan afterwards.
+
+    The first acknowledgement is the one that is kept. Raises ``SequenceCancelled``.
+    """
+    if is_cancelled(plan, stores, schedules):
+        raise SequenceCancelled(f"the sequence {plan.id} was cancelled")
+    if plan.acknowledged:
+        return plan
+    stopped = (each for each in plan.steps if not each.even_if_acknowledged)
+    _stop(plan, stopped, stores, schedules, by=ACKNOWLEDGEMENT)
+    ending = SequenceEnding(at=stores.ledger.now().astimezone(UTC), by=by, how=how, step=step)
+    plan = stores.sequences.end(plan, "acknowledged", ending)
+    if not plan.acknowledged:
+        raise SequenceCancelled(f"the sequence {plan.id} was cancelled")
+    return plan
+
+
+def cancel_sequence(
+    plan: SequencePlan, stores: Stores, schedules: Schedules, *, by: str
+) -> SequencePlan:
+    """Cancels every step, and returns the plan afterwards. The id stays used."""
+    _stop(plan, (each for each in plan.steps if not plan.stopped_by(each)), stores, schedules, by)
+    ending = SequenceEnding(at=stores.ledger.now().astimezone(UTC), by=by)
+    return stores.sequences.end(plan, "cancelled", ending)
+
+
+def is_cancelled(plan: SequencePlan, stores: Stores, schedules: Schedules) -> bool:
+    """Whether a sequence's state is ``cancelled``, so that it cannot be acknowledged."""
+    status = sequence_status(plan, stores, schedules, archived=lambda _: ())
+    if status.state is not SequenceState.CANCELLED:
+        return False
+    if plan.cancelled or plan.acknowledged or status.is_erased:
+        return True
+    # An acknowledgement that was interrupted has cancelled steps too, and must be repeatable.
+    found = stores.ledger.cancellations(*(f"{ID} {each.id}" for each in status.steps))
+    return all(each.by != ACKNOWLEDGEMENT for each in found.values())
+
+
+def _stop(
+    plan: SequencePlan, steps: Iterable[PlannedStep], stores: Stores, schedules: Schedules, by: str
+) -> None:
+    """Cancels steps, the latest first, and deletes the content of those that wait."""
+    ledger = stores.ledger
+    for step in sorted((e for e in steps if not e.overdue), key=lambda e: e.at, reverse=True):
+        id = plan.step_id(step)
+        cancellation = cancel_id(id, ledger, stores.settings, by=by, due=step.at)
+        if stored := [each for each in schedules.read([id]) if each.schedule]:
+            with unless_full([]):
+                end_cancelled(schedules, stored, cancellation)
+        elif joined := ledger.digests.membership(id):
+            leaves_its_digest(id, joined, ledger, dry_run=False)

@@ -1,0 +1,104 @@
+"""The plans of sequences in Redis, as one of the ``facts``.
+
+``sequence:HASH`` has the fields ``plan`` and ``kept_until``, and later perhaps ``acknowledged`` and
+``cancelled``. Each is written once. HASH is the ``sequence_key`` of the id.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final, Literal
+
+from notify.core.changes import SEQUENCES
+from notify.core.clock import site_now
+from notify.core.sequences import SequenceEnding, SequencePlan, sequence_key
+from notify.directory.changes import CHANGE_FUNCTIONS, log_key
+from notify.directory.facts import FACT_FUNCTIONS
+from notify.redis_client.connection import Command, Replication, Script, SharedRedis
+
+EndingKind = Literal["acknowledged", "cancelled"]
+_FIELDS: Final = ("kept_until", "plan", "acknowledged", "cancelled")
+
+# KEYS: the change log and the plan. Both scripts return the ``_FIELDS``.
+_PRELUDE: Final = (
+    CHANGE_FUNCTIONS
+    + FACT_FUNCTIONS
+    + f"""
+local log, key = KEYS[1], KEYS[2]
+local function fields() return redis.call('HMGET', key, '{"', '".join(_FIELDS)}') end
+"""
+)
+# ARGV: the plan, and when it expires
+_ADD: Final = Script(
+    _PRELUDE
+    + """
+if (tonumber(redis.call('HGET', key, 'kept_until')) or 0) <= tonumber(seconds_from_now(0)) then
+  log_fact(log, key, 'started', 'notify', {plan = ARGV[1], kept_until = ARGV[2]})
+end
+return fields()
+"""
+)
+# ARGV: the kind of the ending, its JSON, and its author
+_END: Final = Script(
+    _PRELUDE
+    + """
+local kind, ending, by = unpack(ARGV)
+local plan, own, cancelled = unpack(redis.call('HMGET', key, 'plan', kind, 'cancelled'))
+if plan and not (own or cancelled) then change(log, key, kind, by, {[kind] = ending}) end
+return fields()
+"""
+)
+
+
+class SequencePlans:
+    """Stores the plans of sequences. Thread-safe. Methods raise ``LedgerUnavailable``."""
+
+    def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
+        self._redis = redis
+        self._replication = Replication(redis, replicas)
+        self._prefix = prefix
+
+    def get(self, id: str) -> SequencePlan | None:
+        return self.get_by_key(sequence_key(id))
+
+    def get_by_key(self, key: str) -> SequencePlan | None:
+        self._redis.execute(read := self.get_command(key))
+        return read.reply
+
+    def get_command(self, key: str) -> Command[SequencePlan | None]:
+        """The command that reads the plan with this ``sequence_key``."""
+        return Command("HMGET", self._key(key), *_FIELDS, parse=_read, read_only=True)
+
+    def add(self, plan: SequencePlan, retention: float) -> SequencePlan:
+        """Stores a plan for ``retention`` seconds after its last step, unless its id has one.
+
+        Returns the plan that is stored.
+        """
+        kept_until = int(plan.last_due.timestamp() + retention) + 1
+        return self._write(_ADD, plan, plan.to_json(), kept_until)
+
+    def end(self, plan: SequencePlan, kind: EndingKind, ending: SequenceEnding) -> SequencePlan:
+        """Notes an ending, unless the plan has one of this kind or is cancelled.
+
+        Returns the plan that is stored.
+        """
+        return self._write(_END, plan, kind, ending.to_json(), ending.by or "notify")
+
+    def _write(self, script: Script, plan: SequencePlan, *arguments: Any) -> SequencePlan:
+        keys = log_key(self._prefix), self._key(sequence_key(plan.id))
+        written = script.command(keys, arguments, _read)
+        self._replication.confirm(self._prefix, written)
+        return written.reply or plan
+
+    def _key(self, key: str) -> str:
+        return f"{self._prefix}:{SEQUENCES}{key}"
+
+
+def read_plan(fields: Mapping[str, str | None]) -> SequencePlan | None:
+    """Reads a plan from its fields in Redis or in the archive; None once it has expired."""
+    kept_until, plan, acknowledged, cancelled = map(fields.get, _FIELDS)
+    if not plan or int(kept_until or 0) <= site_now().timestamp():
+        return None
+    return SequencePlan.from_json(plan, acknowledged, cancelled)
+
+
+def _read(values: list[str | None]) -> SequencePlan | None:
+    return read_plan(dict(zip(_FIELDS, values, strict=True)))

@@ -1,0 +1,137 @@
+"""``/v1/sequences``: starts a list of workflows with times, looks it up, and ends it."""
+
+from functools import partial
+from typing import Final
+
+from fastapi import APIRouter, Request, Response
+
+from notify.config.api_keys import ApiKey
+from notify.core.sequences import AcknowledgedBy, SequencePlan
+from notify.errors import NotFound, SequenceCancelled
+from notify.intake.permissions import id_from_text
+from notify.intake.sequences.request import SequenceRequest, normalize
+from notify.intake.sequences.starting import SequenceStart
+from notify.intake.sequences.steps import StepBuilder
+from notify.operations.sequences import ending
+from notify.operations.sequences.status import find_plan, sequence_status, status_at_start
+from notify.web.api.accepting import note_refusals
+from notify.web.api.access import KeyedRoute, ReadKey, SendKey
+from notify.web.api.key_checks import report_rate
+from notify.web.api.prefix import path_prefix
+from notify.web.api.problems import ProblemError, documented
+from notify.web.api.publishing import publish
+from notify.web.api.sending import SEND_PARAMETERS, SEND_PROBLEMS, given_id
+from notify.web.api.sequence_models import AcceptedSequence, NewSequence, SequenceSummary
+from notify.web.api.tracing import accepting
+from notify.web.api.tracking import NotificationId
+from notify.web.services import ArchiveSlot, Services, ServicesDep
+
+router = APIRouter(prefix="/v1/sequences", tags=["sequences"], route_class=KeyedRoute)
+
+_PROBLEMS: Final = ("not-found", "ledger-unavailable")
+
+
+@router.post(
+    "",
+    status_code=202,
+    response_description="Accepted. `Location` is where to look it up.",
+    openapi_extra={"parameters": SEND_PARAMETERS},
+    responses={
+        200: {"model": AcceptedSequence, "description": "It was accepted before."},
+        **documented([*SEND_PROBLEMS, "id-reused"]),
+    },
+)
+def start_sequence(
+    new: NewSequence, key: SendKey, services: ServicesDep, request: Request, response: Response
+) -> AcceptedSequence:
+    """Plans the steps of a sequence, and stores each as a run. A step for a topic needs the scope
+    `broadcast`, and each step counts towards the key's rate.
+
+    Give an id, and retry the request after a timeout or a retryable problem. Until it succeeds,
+    only some of the steps may be stored. A repeat changes no time, and sends no step twice.
+    """
+    new.id = given_id(new.id, request)
+    wanted = SequenceRequest(**{name: value for name, value in new if value is not None})
+    wanted = normalize(wanted, key, services.settings)
+    with accepting(request) as acceptance:
+        acceptance.id = wanted.id
+        start = SequenceStart(
+            builder=StepBuilder(
+                request=wanted,
+                key=key,
+                settings=services.settings,
+                templates=services.templates,
+                scheduler=services.schedules,
+                trace=acceptance.trace,
+            ),
+            stores=services.stores,
+            publish=partial(publish, services, key.name),
+            check=partial(note_refusals, services, key),
+            on_allowance=lambda left: response.headers.update(report_rate(request, left)),
+        )
+        plan, is_duplicate = start.preview() if key.test else start.run()
+    response.status_code = 200 if is_duplicate else 202
+    response.headers["Location"] = f"{path_prefix(request)}{router.prefix}/{plan.id}"
+    if not is_duplicate:
+        return AcceptedSequence.of(status_at_start(plan), duplicate=False)
+    status = sequence_status(plan, services.stores, services.schedules, services.repeats.archived)
+    return AcceptedSequence.of(status, duplicate=True)
+
+
+@router.post(
+    "/{id:notification_id}/acknowledge",
+    response_description="The sequence, which is acknowledged.",
+    responses=documented([*_PROBLEMS, "sequence-cancelled"]),
+)
+def acknowledge_sequence(
+    id: NotificationId, key: SendKey, services: ServicesDep
+) -> SequenceSummary:
+    """Cancels the steps that have not been sent, except those with `even_if_acknowledged`.
+
+    It is safe to repeat, and also works after the last step.
+    """
+    stores, schedules, by = services.stores, services.schedules, f"API key {key.name}"
+    plan = _own_plan(id, key, services)
+    try:
+        if not key.test:
+            plan = ending.acknowledge(plan, stores, schedules, how=AcknowledgedBy.API, by=by)
+    except SequenceCancelled:
+        raise ProblemError("sequence-cancelled") from None
+    return SequenceSummary.of(sequence_status(plan, stores, schedules, services.repeats.archived))
+
+
+@router.get(
+    "/{id:notification_id}",
+    response_description="The sequence.",
+    dependencies=[ArchiveSlot],
+    responses=documented([*_PROBLEMS, "archive-unavailable"]),
+)
+def get_sequence(id: NotificationId, key: ReadKey, services: ServicesDep) -> SequenceSummary:
+    """Returns the state of a sequence and of each step, until one retention after the last."""
+    plan = _own_plan(id, key, services)
+    return SequenceSummary.of(sequence_status(plan, services.stores, services.schedules))
+
+
+@router.delete(
+    "/{id:notification_id}",
+    status_code=204,
+    response_description="The sequence is cancelled.",
+    responses=documented(_PROBLEMS),
+)
+def cancel_sequence(id: NotificationId, key: SendKey, services: ServicesDep) -> None:
+    """Cancels every step that has not been sent, also after an acknowledgement.
+
+    The id stays used. To move an appointment, cancel its sequence and start one with a new id.
+    """
+    plan = _own_plan(id, key, services)
+    if not key.test:
+        ending.cancel_sequence(plan, services.stores, services.schedules, by=f"API key {key.name}")
+
+
+def _own_plan(id: str, key: ApiKey, services: Services) -> SequencePlan:
+    if key.isolated:
+        raise ProblemError("not-found", "A test key stores nothing and sees no live sequences")
+    try:
+        return find_plan(id_from_text(key, id), services.stores)
+    except NotFound:
+        raise ProblemError("not-found", "There is no sequence with this id") from None

@@ -856,6 +856,78 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/sequences": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Start Sequence
+         * @description Plans the steps of a sequence, and stores each as a run. A step for a topic needs the scope
+         *     `broadcast`, and each step counts towards the key's rate.
+         *
+         *     Give an id, and retry the request after a timeout or a retryable problem. Until it succeeds,
+         *     only some of the steps may be stored. A repeat changes no time, and sends no step twice.
+         */
+        post: operations["start_sequence"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/sequences/{id}/acknowledge": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Acknowledge Sequence
+         * @description Cancels the steps that have not been sent, except those with `even_if_acknowledged`.
+         *
+         *     It is safe to repeat, and also works after the last step.
+         */
+        post: operations["acknowledge_sequence"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/sequences/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get Sequence
+         * @description Returns the state of a sequence and of each step, until one retention after the last.
+         */
+        get: operations["get_sequence"];
+        put?: never;
+        post?: never;
+        /**
+         * Cancel Sequence
+         * @description Cancels every step that has not been sent, also after an acknowledgement.
+         *
+         *     The id stays used. To move an appointment, cancel its sequence and start one with a new id.
+         */
+        delete: operations["cancel_sequence"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/people/{id}/links": {
         parameters: {
             query?: never;
@@ -1131,6 +1203,33 @@ export interface components {
             /**
              * Duplicate
              * @description Whether it was accepted before. It is delivered once.
+             */
+            duplicate: boolean;
+        };
+        /**
+         * AcceptedSequence
+         * @description The sequence and all its steps are safely stored.
+         */
+        AcceptedSequence: {
+            /**
+             * Id
+             * @example shop:visit-7
+             */
+            id: string;
+            /** Sequence */
+            sequence: string;
+            state: components["schemas"]["SequenceState"];
+            /**
+             * Started At
+             * Format: date-time
+             */
+            started_at: string;
+            acknowledged: components["schemas"]["SequenceAcknowledgement"] | null;
+            /** Steps */
+            steps: components["schemas"]["SequenceStepStatus"][];
+            /**
+             * Duplicate
+             * @description Whether the same request was accepted before. The times are those of that first request.
              */
             duplicate: boolean;
         };
@@ -2726,6 +2825,84 @@ export interface components {
              */
             callback?: string | null;
         };
+        /**
+         * NewSequence
+         * @description Starts a sequence for a person. The options are those of a run in `NewNotification`.
+         * @example {
+         *       "id": "visit-7",
+         *       "person": "u42",
+         *       "roles": {
+         *         "desk": "u7"
+         *       },
+         *       "sequence": "visit",
+         *       "variables": {
+         *         "start": "2027-03-01T09:30:00+01:00"
+         *       }
+         *     }
+         */
+        NewSequence: {
+            /**
+             * Id
+             * @description The idempotency key, like a notification's. Each step gets the id `ID:STEP`.
+             */
+            id?: string | null;
+            /**
+             * Sequence
+             * @description The name of a file in `config/sequences`.
+             */
+            sequence: string;
+            /**
+             * Person
+             * @description The id of the first person, who gets the steps that have no role and no topic.
+             */
+            person: string;
+            /**
+             * Variables
+             * @description Each step gets those that its workflow declares. One that no step uses is refused.
+             */
+            variables?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Roles
+             * @description The id of the person for each role that the steps name.
+             */
+            roles?: {
+                [key: string]: string;
+            };
+            /** @description For the steps that have none of their own. */
+            priority?: components["schemas"]["Priority"] | null;
+            /**
+             * Labels
+             * @description Up to 11, which every step gets.
+             */
+            labels?: {
+                [key: string]: string;
+            };
+            /** Tenant */
+            tenant?: string | null;
+            /** Callback */
+            callback?: string | null;
+            /** Sender */
+            sender?: string | null;
+            /**
+             * To
+             * @description Replaces the first person's stored fields. Needs the scope `people`.
+             */
+            to?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Language
+             * @description The first person's language.
+             */
+            language?: string | null;
+            /**
+             * Recipient Name
+             * @description The first person's display name in emails.
+             */
+            recipient_name?: string | null;
+        };
         /** NewSuppression */
         NewSuppression: {
             channel: components["schemas"]["Channel"];
@@ -3704,6 +3881,98 @@ export interface components {
              * @description The `cursor` of the next page, or null on the last one.
              */
             next: string | null;
+        };
+        /**
+         * SequenceAcknowledgement
+         * @description Who has acknowledged a sequence, and how.
+         */
+        SequenceAcknowledgement: {
+            /**
+             * At
+             * Format: date-time
+             */
+            at: string;
+            /**
+             * How
+             * @description `api`, `link`, `reply`, `command` or `console`.
+             * @example link
+             */
+            how: string;
+            /**
+             * By
+             * @description The API key or the operator.
+             */
+            by: string | null;
+            /**
+             * Step
+             * @description The step whose recipient has used its link, or replied.
+             */
+            step: string | null;
+        };
+        /**
+         * SequenceState
+         * @description The state of a sequence as a whole.
+         * @enum {string}
+         */
+        SequenceState: "running" | "acknowledged" | "cancelled" | "finished";
+        /**
+         * SequenceStepStatus
+         * @description One step. Its id can be looked up like that of any run or broadcast.
+         */
+        SequenceStepStatus: {
+            /** Name */
+            name: string;
+            /**
+             * Id
+             * @example shop:visit-7:confirm
+             */
+            id: string;
+            /** Workflow */
+            workflow: string;
+            /**
+             * At
+             * Format: date-time
+             * @description When it is due, with the offset of its recipient's zone.
+             */
+            at: string;
+            /**
+             * Expires At
+             * @description It is skipped if no provider was asked to send it by then.
+             */
+            expires_at: string | null;
+            /** @description Null if no store knows the step; `reason` then says why. */
+            state: components["schemas"]["State"] | null;
+            /**
+             * Reason
+             * @description The reason of its run, or one of: `overdue` (its time had passed at the start),
+             *     `acknowledged`, `not_stored` (repeat the request that started the sequence), and `no_record`
+             *     (its record was purged).
+             */
+            reason: string | null;
+            /** @description Whether its run has reached the person, once the archive has that. */
+            result: components["schemas"]["Result"] | null;
+        };
+        /**
+         * SequenceSummary
+         * @description A sequence with its steps, in the order of its file.
+         */
+        SequenceSummary: {
+            /**
+             * Id
+             * @example shop:visit-7
+             */
+            id: string;
+            /** Sequence */
+            sequence: string;
+            state: components["schemas"]["SequenceState"];
+            /**
+             * Started At
+             * Format: date-time
+             */
+            started_at: string;
+            acknowledged: components["schemas"]["SequenceAcknowledgement"] | null;
+            /** Steps */
+            steps: components["schemas"]["SequenceStepStatus"][];
         };
         /**
          * SmsReply
@@ -9427,6 +9696,372 @@ export interface operations {
                 };
             };
             /** @description `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    start_sequence: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Another way to give the id. It may be any string. */
+                "Idempotency-Key"?: string;
+                /** @description W3C Trace Context. The trace follows the notification into logs and callbacks. */
+                traceparent?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewSequence"];
+            };
+        };
+        responses: {
+            /** @description It was accepted before. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AcceptedSequence"];
+                };
+            };
+            /** @description Accepted. `Location` is where to look it up. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AcceptedSequence"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. `/problems/id-reused`: The id belongs to another notification. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-fast`: The API key's rate limit is exceeded. */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/queue-full`: The queue is full. `/problems/broker-unavailable`: RabbitMQ is not accepting messages. `/problems/not-declared`: The queue does not exist. `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unconfirmed`: RabbitMQ did not confirm the notification in time. */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    acknowledge_sequence: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The id, with or without the application's name, or the `Idempotency-Key`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sequence, which is acknowledged. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SequenceSummary"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/sequence-cancelled`: The sequence was cancelled. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_sequence: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The id, with or without the application's name, or the `Idempotency-Key`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sequence. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SequenceSummary"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    cancel_sequence: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The id, with or without the application's name, or the `Idempotency-Key`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sequence is cancelled. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
             503: {
                 headers: {
                     [name: string]: unknown;

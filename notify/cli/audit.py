@@ -21,7 +21,7 @@ from notify.telemetry.audit import log_action
 
 # Options and arguments whose values hold neither personal data nor secrets.
 _PUBLIC: Final = {
-    *("id", "ids", "key", "keys", "name", "names", "batch", "schedule", "template"),
+    *("id", "ids", "key", "keys", "name", "names", "batch", "schedule", "template", "sequence"),
     *("channel", "provider", "with-provider", "code", "file", "output", "copy"),
     *("for", "since", "until", "older-than", "at", "cron", "every", "zone", "planned"),
     *("every-days", "time", "language", "application"),
@@ -52,7 +52,8 @@ def audited(
     log_action(load_log_settings(directory).audit, user=user, by=by, command=line)
     action = command.command_path.partition(" ")[2]
     changes = command.params.get("yes", True) and "reveal" not in command.params
-    changes = changes and not command.params.get("form")  # --print stores nothing
+    # --print and --preview store nothing.
+    changes = changes and not (command.params.get("form") or command.params.get("preview"))
     wanted = changes and action not in _NOT_IN_ARCHIVE
     try:
         yield

@@ -29,6 +29,7 @@ from notify.operations.lookup.status_report import explained_facts, summary_fact
 from notify.operations.lookup.story import Advice, Story
 from notify.operations.lookup.timeline import join_lines
 from notify.operations.lookup.unclaimed import UNSEEN_TEXT
+from notify.operations.sequences.timeline import SequenceTimeline
 from notify.recipients import mask
 from notify.schedules.store import Schedules
 from notify.stores import Stores
@@ -75,6 +76,7 @@ def find(
     addresses, their suppressions, replies without their texts, and all that is scheduled for them
     or their topics. In JSON, the messages to addresses that you did not give are in
     other_messages. A tenant's id or name, an endpoint's URL and a topic find that tenant or topic.
+    Up to five of the sequences that it finds are shown as timelines.
     A pasted text such as "Ann Lee <ann@example.com>" works too. Recipients are masked. The exit
     code is 1 if nothing is found, and 2 if the text is also not understood.
     """
@@ -86,8 +88,11 @@ def find(
             text, context.stores, schedules, result=result, merged=not as_json, **narrowed
         )
         stories: list[Story] = []
+        sequences: list[SequenceTimeline] = []
         if not found.without_redis:
             with suppress(LedgerUnavailable):
+                if not (state or result or cursor):
+                    sequences = finding.sequences_in(found, context.stores, schedules)
                 stories = _stories(found, context.stores, schedules)
                 if as_json:  # only that form has the advice
                     add = Standstills(context.stores, schedules).added_to
@@ -136,6 +141,7 @@ def find(
         facts["has_unseen"] = found.has_unseen
         facts["subscribers"] = named.topic_size
         facts["schedules"] = [each.facts for each in recurring]
+        facts["sequences"] = [each.status.to_dict() for each in sequences]
         facts["other_messages"] = others
         facts["waiting"] = [*map(asdict, waiting)]
         facts["replies"] = [*map(asdict, replies)]
@@ -150,6 +156,8 @@ def find(
             echo(f"{name} is suppressed for {stops}, {describe_causes(entry.causes)}")
         for each in people:
             echo(f"A stored person has this address: notify person show {each['id']}")
+        for timeline in sequences:
+            echo(join_lines([*timeline.lines(), ""]))
         if found.agenda and (lines := [*_unsent_lines(stories)]):
             echo(join_lines(["Skipped or failed:", *lines, ""]))
         if rows or unrecorded:
@@ -164,7 +172,7 @@ def find(
             echo("Times are UTC. notify status ID shows the history of one.")
         elif people:
             echo("No notification or run is recorded for them.")
-        elif not (recurring or replies or named or page.next):
+        elif not (recurring or replies or named or sequences or page.next):
             echo("No notification was found." if found.suppressions else "Nothing was found.")
         for item in recurring:
             echo(_schedule_line(item))
@@ -179,7 +187,7 @@ def find(
         if page.next:
             echo(f"There are more: repeat with --cursor {page.next}")
         echo(finding.how_long_kept(settings))
-    has_found = any((rows, others, unrecorded, people, recurring, replies, named))
+    has_found = any((rows, others, unrecorded, people, recurring, replies, named, sequences))
     command.exit(0 if has_found else FAILED)
 
 

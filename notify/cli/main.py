@@ -36,6 +36,7 @@ _SECTIONS: Final = {
     "Sending": {
         "send": ("send", "Send one notification, or a file of them."),
         "broadcast": ("broadcast", "Send a workflow to everybody who follows a topic."),
+        "sequence": ("sequence", "Start, follow and end lists of workflows with times."),
         "batch": ("batch", "Follow, pause and resume batches."),
         "schedule": ("schedule", "Manage notifications that are sent at set times."),
         "template": ("template", "List and preview templates."),

@@ -5,6 +5,8 @@ from typing import Any
 import click
 
 from notify.cli.context import FAILED, Context, by_option, json_option, pass_context, show
+from notify.cli.sequence import show_sequence
+from notify.core.labels import InternalLabels
 from notify.operations.lookup.content import (
     content_lines,
     sent_content,
@@ -23,6 +25,7 @@ from notify.operations.lookup.status_report import (
     status_facts,
 )
 from notify.operations.lookup.story import Story
+from notify.operations.sequences.timeline import plans_named
 from notify.schedules.store import Schedules
 
 
@@ -37,7 +40,8 @@ def status(command: click.Context, context: Context, id: str, reveal: bool, as_j
     """Show what happened to a notification, or when it will be sent.
 
     The id may lack its application's prefix. If several applications use it, list them; if nothing
-    is recorded yet, show the queues in which it may wait. The exit code is then 1.
+    is recorded yet, show the queues in which it may wait. The exit code is then 1. The id
+    of a sequence shows its timeline.
     """
     stores = context.stores
     with Schedules(context.settings) as schedules:
@@ -46,11 +50,18 @@ def status(command: click.Context, context: Context, id: str, reveal: bool, as_j
         if story.state is None and len(others) == 1:
             story = others.pop()
         story = Standstills(stores, schedules).added_to(story)
+    plans = plans_named(id, stores)
+    if plans and not (story.state or others or plans[1:]):
+        show_sequence(context, plans[0], as_json=as_json)
+        return
     queues = possible_queues(story, context.stores)
     replies = replies_to(story, stores.records)
     text = format_status(story, queues, others, all_obstacles(stores), replies)
     if not (story.state or others) and (remark := remark_on_restore(stores)):
         text += f"\n  {remark}"
+    if own := InternalLabels(story.details.labels).sequence:
+        text += f"\nIt is part of a sequence: notify status {own}"
+    text += "".join(f"\nA sequence has this id: notify sequence show {each.id}" for each in plans)
     facts = status_facts(story, queues, others, replies)
     if reveal and story.state:
         facts["content"], lines = _revealed(story, context)

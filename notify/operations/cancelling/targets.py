@@ -13,6 +13,7 @@ from notify.errors import InvalidNotification, UsageError
 from notify.ledger.cancellations import APPLICATION, ID, LABEL
 from notify.recipients import channel_of, hash_recipient, read_recipient
 from notify.schedules.store import Schedules
+from notify.stores.sequences import SequencePlans
 
 RECIPIENT_HASH: Final = re.compile(r"#?[0-9a-f]{32}")
 """As ``notify cancel --list`` shows it."""
@@ -61,11 +62,18 @@ def check_target(kind: str, value: str, schedules: Schedules) -> None:
             raise UsageError(f"--application: {error}; see notify api-key list") from None
     elif kind == ID and re.search(r"^\+|@|://", value):
         raise UsageError("id: must be the id of a notification; for an address, use --recipient")
-    elif kind == ID and (is_application or value in keys):
-        ledger = schedules.ledger
-        if not (ledger.record(value) or ledger.throttled.get(value) or schedules.scheduled(value)):
-            name = value if is_application else keys[value].name
-            raise UsageError(f"no notification is known as {value}: use --application {name}")
+    elif kind == ID and (is_application or value in keys) and not _is_known(value, schedules):
+        name = value if is_application else keys[value].name
+        raise UsageError(f"no notification is known as {value}: use --application {name}")
+    elif kind == ID:
+        plans = SequencePlans(schedules.shared, prefix=schedules.settings.redis.prefix)
+        if plans.get(value) and not _is_known(value, schedules):
+            raise UsageError(f"{value} is a sequence: use notify sequence cancel {value}")
+
+
+def _is_known(id: str, schedules: Schedules) -> bool:
+    ledger = schedules.ledger
+    return any(read(id) for read in (ledger.record, ledger.throttled.get, schedules.scheduled))
 
 
 def _check_label(label: str) -> None:

@@ -12,6 +12,7 @@ from notify.config.zonenames import zone as named_zone
 from notify.core.changes import person_subject
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.kinds import WORKFLOW_KINDS
+from notify.core.labels import InternalLabels
 from notify.core.local_time import instant_in
 from notify.core.person import Person
 from notify.core.record import State
@@ -107,6 +108,8 @@ class Agenda:
     items: Sequence[AgendaItem] = ()
     waiting: Sequence[WaitingRun] = ()
     gaps: Sequence[str] = ()
+    step_labels: Sequence[Mapping[str, str]] = ()
+    """The labels of the sequences' steps that go to the recipient, or are about them."""
 
     @property
     def next_due(self) -> datetime | None:
@@ -142,7 +145,10 @@ def read_agenda(who: Identities, stores: Stores, schedules: Schedules, limit: in
     waiting = _waiting_runs(who, stores, schedules, limit + 1)
     if len(waiting) > limit:
         gaps.append(f"Only {limit:,} waiting runs are shown.")
-    return Agenda(items=items[:limit], waiting=waiting[:limit], gaps=gaps)
+    steps = [each.schedule for each in entries if each.schedule and each.schedule.is_step]
+    own = (each for each in steps if not {*recipient_keys(each)}.isdisjoint(who.person_keys))
+    labels = [each.labels for each in sorted(own, key=lambda each: each.at or _NEVER)]
+    return Agenda(items=items[:limit], waiting=waiting[:limit], gaps=gaps, step_labels=labels)
 
 
 def scan_agenda(who: Identities, stores: Stores, schedules: Schedules) -> list[AgendaItem]:
@@ -216,7 +222,7 @@ def _matches(entry: Entry, who: Identities, topics: _Topics) -> Iterator[AgendaI
     """Yields an item for each way in which the entry reaches one of the identities."""
     if (schedule := entry.schedule) is None or entry.state == "cancelled":
         return
-    named = recipient_keys(schedule)
+    named = {*recipient_keys(schedule)} - {InternalLabels(schedule.labels).about}
     for person in who.people:
         if person.key not in schedule.broadcast.get("excluded", ()):
             followed = [each for each in schedule_topics(schedule) if each in topics[person.key]]

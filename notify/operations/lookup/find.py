@@ -19,6 +19,7 @@ from notify.core.person import Person, person_key
 from notify.core.recipient_syntax import person_id_problem
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, without_quiet_waits
+from notify.core.sequences import SequencePlan
 from notify.core.times import in_words
 from notify.directory.suppressions import Suppression
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
@@ -32,6 +33,12 @@ from notify.operations.lookup.short_ids import archived_with_prefix, look_up_pre
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.unclaimed import channels_of, has_unseen, held_for
+from notify.operations.sequences.timeline import (
+    SequenceTimeline,
+    plans_among,
+    plans_named,
+    timeline_of,
+)
 from notify.recipients import (
     channel_of,
     hash_recipient,
@@ -75,6 +82,8 @@ class Found:
     suppressions: Sequence[Suppression] = ()
     """Those of the addresses that the text means, or that its person has."""
     directory: DirectoryMatches = field(default_factory=DirectoryMatches)
+    named_sequences: Sequence[SequencePlan] = ()
+    """The sequences that have the text as their id."""
     without_redis: bool = False
     """Whether Redis was down, so that only recorded notifications could be found."""
 
@@ -83,7 +92,7 @@ class Found:
         listed = (each.items for each in (self.agenda, self.replies) if each)
         pages = (each.records or each.next for each in (self.page, self.others))
         found = self.ids, self.unrecorded, self.people, self.suppressions, self.directory
-        return not any((*listed, *pages, *found))
+        return not any((*listed, *pages, *found, self.named_sequences))
 
     @property
     def scheduled(self) -> dict[str, AgendaItem]:
@@ -124,6 +133,17 @@ def search(
     return next((each for each in empty if each.text == pasted_recipient(text)), empty[0])
 
 
+def sequences_in(found: Found, stores: Stores, schedules: Schedules) -> list[SequenceTimeline]:
+    """Returns the sequences that a search names, or else the first few whose steps it has found."""
+    if found.without_redis:
+        return []
+    labels = [*(found.agenda.step_labels if found.agenda else ())]
+    labels += [each.details.labels or {} for each in found.unrecorded]
+    labels += [each.labels for each in found.page.records]
+    plans = found.named_sequences or plans_among(labels, stores)
+    return [timeline_of(each, stores, schedules) for each in plans]
+
+
 def _is_number(text: str, settings: Settings) -> bool:
     is_phone = has_phone_numbers(channel_of(text))
     return is_phone and bool(recipients_meant(text, settings))
@@ -142,10 +162,12 @@ def _search(
     without_redis = False
     ids: list[str] = []
     stories: list[Story] = []
+    plans: list[SequencePlan] = []
     if cursor is None and ID_PATTERN.fullmatch(text):
         try:
             stories = [look_up(text, stores, schedules), *look_up_prefixed(text, stores, schedules)]
             ids = [story.id for story in stories if story.state]
+            plans = plans_named(text, stores)
         except LedgerUnavailable:
             ids, without_redis = archived_with_prefix(text, stores), True
     people: list[Person] = []
@@ -189,7 +211,7 @@ def _search(
     is_personal = any(channel in ("sms", "email") for channel, _ in typed)
     is_recipient = cursor is None and (is_personal or who.people or (agenda and agenda.items))
     unseen = False
-    if cursor is None and not (ids or without_redis):
+    if cursor is None and not (ids or plans or without_redis):
         with suppress(LedgerUnavailable):
             unseen = has_unseen(channels_of(who) if is_recipient else CHANNELS, stores)
     return Found(
@@ -204,6 +226,7 @@ def _search(
         replies=replies_from(who, stores, limit) if is_recipient else None,
         suppressions=[*filter(None, suppressions)],
         directory=directory,
+        named_sequences=plans,
         unrecorded=[
             each
             for each in stories

@@ -27,7 +27,7 @@ def look_up_prefixed(id: str, stores: Stores, schedules: Schedules) -> list[Stor
     """
     if not ID_PATTERN.fullmatch(id):
         return []
-    candidates = [f"{name}:{id}" for name in _applications(stores)]
+    candidates = with_prefixes(id, stores)
     # In the order in which a notification passes the stores, as in ``look_up``.
     found = {entry.name for entry in schedules.read(candidates) if entry.schedule}
     found |= {each for each in candidates if stores.ledger.admission(each)}
@@ -40,6 +40,11 @@ def look_up_prefixed(id: str, stores: Stores, schedules: Schedules) -> list[Stor
 def archived_with_prefix(id: str, stores: Stores) -> list[str]:
     """Returns those full ids that the archive has, without Redis. Raises ``StoreUnavailable``."""
     return sorted(prefixed_ids(stores.database, id, _applications(stores)))
+
+
+def with_prefixes(id: str, stores: Stores) -> list[str]:
+    """Returns the id behind the name of each application."""
+    return [f"{name}:{id}" for name in sorted(_applications(stores))]
 
 
 def _applications(stores: Stores) -> set[str]:

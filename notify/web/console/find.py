@@ -88,6 +88,11 @@ def results(
     named = next(filter(None, (_known_person(key, services) for key in ids)), None)
     scheduled = found.scheduled
     has_others = bool(found.directory or scheduled or (found.replies and found.replies.items))
+    timelines = finding.sequences_in(found, stores, services.schedules) if after is None else []
+    plans = found.named_sequences
+    if len(plans) == 1 and replace(found, named_sequences=()).is_empty and not (named or schedule):
+        return redirect(url("/sequences", plans[0].id))
+    has_others = has_others or bool(plans)
     if named:
         others = [each for each in found.page.records if person_of(each) != named.key]
         people = [named, *(each for each in found.people if each.key != named.key)]
@@ -115,6 +120,7 @@ def results(
         unrecorded=[each for each in found.unrecorded if each.id not in scheduled],
         has_unseen=found.has_unseen,
         agenda=found.agenda,
+        timelines=timelines,
         replies=found.replies,
         schedule=schedule,
         more_people=found.more_people,

@@ -43,6 +43,7 @@ from notify.operations.lookup.story import Story
 from notify.operations.lookup.timeline import timeline
 from notify.operations.lookup.tree import family_tree
 from notify.operations.sending_again import plan_resend
+from notify.operations.sequences.timeline import plans_named
 from notify.recipients import read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.broadcasts import reach_values
@@ -93,7 +94,9 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         if len(ids) > 1:
             raise NotFound(f"Several applications use this id: {', '.join(ids)}") from None
         if not ids:
-            raise
+            if len(plans := plans_named(id, services.stores)) != 1:
+                raise
+            return redirect(url("/sequences", plans[0].id))
         return redirect(url("/notifications", *ids))
     record, stored = story.record, services.stores.suppressions
     broadcast, tree = _broadcast(story), family_tree(story, services.stores, services.schedules)

@@ -28,6 +28,7 @@ from notify.operations.lookup.run_outcome import concerning_failures, needs_acti
 from notify.operations.lookup.standstills import Standstills
 from notify.operations.lookup.status import look_up_many
 from notify.operations.lookup.unclaimed import channels_of, has_unseen, held_for
+from notify.operations.sequences.timeline import plans_among, timeline_of
 from notify.web.console.access import Support, Viewer
 from notify.web.console.names import row_values
 from notify.web.console.pages import PAGE_SIZE, record_action, record_reveal, redirect, render
@@ -78,6 +79,8 @@ def person(
     plain = plain_messages(who, CurrentRecords(stores.records, schedules), wanted)
     held = held_for(who, stores, schedules, PAGE_SIZE) if is_first else []
     channels = [each for each in PREFERENCE_CHANNELS if each in services.settings.channels]
+    agenda = read_agenda(who, stores, schedules, PAGE_SIZE) if is_first else None
+    labels = [*agenda.step_labels, *(each.labels for each in page.records)] if agenda else []
     return render(
         request,
         "person.html",
@@ -86,7 +89,8 @@ def person(
         topics=stores.topics.topics_of(key, limit=_TOPICS_ON_A_PAGE + 1),
         max_topics=_TOPICS_ON_A_PAGE,
         suppressions=[*filter(None, stores.suppressions.get_many(addresses))],
-        agenda=read_agenda(who, stores, schedules, PAGE_SIZE) if is_first else None,
+        agenda=agenda,
+        timelines=[timeline_of(each, stores, schedules) for each in plans_among(labels, stores)],
         replies=replies_from(who, stores, PAGE_SIZE) if is_first else None,
         plain=plain,
         held=held,

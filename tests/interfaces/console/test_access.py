@@ -122,7 +122,9 @@ def test_no_route_is_open_and_each_change_needs_its_role(
             statuses = {role: call(http, method, path, f"{role}s").status_code for role in ROLES}
             least = next(role for role in ROLES if statuses[role] != 403)
             search = path in ("/", "/dead", "/activity", "/actions")
-            of_one = re.match("/notif|/suppr|/dead/|/people|/tenants(?!.*/resend)|.*/reveal", path)
+            of_one = re.match(
+                "/notif|/seq|/suppr|/dead/|/people|/tenants(?!.*/resend)|.*/reveal", path
+            )
             assert least == ("viewer" if search else "support" if of_one else "operator"), path
     configure(site, 'login = "users"')
     for method, path in ROUTES:

@@ -53,9 +53,10 @@ class SequenceApplication(Application):
         return {e["name"]: (e["state"], e["reason"]) for e in self.sequence(id).json()["steps"]}
 
 
-def application(site, name, *options, scopes=SCOPES):
+def application(site, name, *options, scopes=SCOPES, priorities=("normal", "urgent")):
     """Creates a key. A running API takes it within seconds."""
     scoped = [part for each in scopes for part in ("--scope", each)]
+    scoped += [part for each in priorities for part in ("--priority", each)]
     key = site.deployment.api_key(name, *scoped, *options)
     return SequenceApplication(site.deployment.api_url, key)
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.workflows.families_site import families_site
 from tests.support.workflows.people_site import write_workflow
-from tests.workflows.ageing.weeks import WORKFLOWS, weeks_of
+from tests.support.workflows.weeks import WORKFLOWS, weeks_of
 
 
 @pytest.fixture(scope="module")

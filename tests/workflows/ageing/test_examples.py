@@ -13,7 +13,7 @@ from notify.schedules.beat.firing import Firing
 from notify.schedules.failed.recording import record_failures
 from notify.schedules.planning import Backlog
 from notify.testing.sandbox import Answer
-from tests.workflows.ageing.weeks import weeks_of
+from tests.support.workflows.weeks import weeks_of
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise, pytest.mark.one_redis]
 

@@ -1,8 +1,5 @@
 """``notify sequence``: starts, shows, acknowledges and cancels sequences."""
 
-from collections.abc import Sequence
-from contextlib import closing
-from functools import partial
 from typing import Any
 
 import click
@@ -26,23 +23,17 @@ from notify.cli.send_options import (
     to_option,
 )
 from notify.cli.tables import show_rows
-from notify.client import DatedClient
-from notify.core.notification import PRIORITIES, Notification
+from notify.core.notification import PRIORITIES
 from notify.core.sequences import AcknowledgedBy, SequencePlan
-from notify.core.tenant import unknown_tenant_text
 from notify.errors import (
-    InvalidNotification,
-    NotifyError,
     PublishError,
     SequenceCancelled,
     Unavailable,
     UsageError,
 )
-from notify.intake.accepting import Submission
-from notify.intake.sequences.request import SequenceRequest, normalize
-from notify.intake.sequences.starting import SequenceStart
-from notify.intake.sequences.steps import StepBuilder
+from notify.intake.sequences.request import SequenceRequest
 from notify.operations.sequences import ending
+from notify.operations.sequences.starting import start_sequence
 from notify.operations.sequences.status import find_plan, sequence_status, status_at_start
 from notify.operations.sequences.timeline import plans_named, timeline_of
 from notify.schedules.store import Schedules
@@ -94,24 +85,11 @@ def start(context: Context, /, preview: bool, as_json: bool, **given: Any) -> No
         values[name] = dict(pairs(values[name], option))
     values["to"] = read_to_option(values["to"])
     settings, stores = context.settings, context.stores
-    request = normalize(SequenceRequest(**values, variables_as_text=True), None, settings)
+    request = SequenceRequest(**values, variables_as_text=True)
     context.use_site_clock()
-    with Schedules(settings) as schedules, closing(DatedClient(settings)) as client:
-        builder = StepBuilder(
-            request=request,
-            key=None,
-            settings=settings,
-            templates=context.templates,
-            scheduler=schedules,
-        )
-        attempt = SequenceStart(
-            builder=builder,
-            stores=stores,
-            publish=partial(_publish, client),
-            check=partial(_check_tenant, stores),
-        )
+    with Schedules(settings) as schedules:
         try:
-            plan, is_duplicate = attempt.preview() if preview else attempt.run()
+            plan, is_duplicate = start_sequence(request, stores, schedules, preview=preview)
         except (Unavailable, PublishError):
             if not preview:
                 echo(f"Some steps may be stored. To complete it, add --id {request.id}", err=True)
@@ -126,18 +104,6 @@ def start(context: Context, /, preview: bool, as_json: bool, **given: Any) -> No
     show(facts, plan.id, as_json=as_json)
     if skipped := [each.name for each in plan.steps if each.overdue and not as_json]:
         echo(f"skipped, because their time has passed: {', '.join(skipped)}", err=True)
-
-
-def _publish(client: DatedClient, steps: Sequence[Notification]) -> list[NotifyError | None]:
-    errors = {each.id: each.error for each in client.send_many(steps)}
-    return [errors[each.id] for each in steps]
-
-
-def _check_tenant(stores: Stores, steps: Sequence[Submission]) -> None:
-    for each in steps:
-        tenant = each.notification and each.notification.tenant
-        if tenant and not stores.tenants.get(tenant).stored:
-            each.error = InvalidNotification("tenant", unknown_tenant_text(tenant))
 
 
 @sequence.command("show")

@@ -11,7 +11,7 @@ from notify.config.shipped import MAIN_FILE
 from notify.config.toml_files import read_toml
 from notify.local.processes import find_config
 
-# Templates, API keys, categories, secrets and certificates take effect without a restart.
+# Templates, sequences, API keys, categories, secrets and certificates need no restart.
 _PATTERNS: Final = (
     *(MAIN_FILE, CALLBACKS_FILE, "channels/*.toml", "channels/optional/*.toml"),
     *("providers/*.toml", "schedules/*.toml"),

@@ -1,4 +1,4 @@
-"""The demo's part about people: a fallback, a digest, a push to two devices, and a broadcast."""
+"""The demo's part about people: a fallback, a digest, a push, a broadcast and a sequence."""
 
 import shutil
 from collections import Counter
@@ -11,6 +11,7 @@ from notify.config.categories import CATEGORIES_FILE
 from notify.config.shipped import shipped_config
 from notify.core.person import person_key
 from notify.core.record import State
+from notify.local.demo_sequence import TRIAL, TrialStory, write_sequence_config
 from notify.operations.directory.people import People
 from notify.operations.directory.topics import Topics
 from notify.stores import Stores
@@ -79,6 +80,7 @@ def write_people_config(source: Path, config: Path) -> None:
     (templates / "demo-edited").mkdir()
     for file, text in _EDITED.items():
         (templates / "demo-edited" / file).write_text(text, encoding="utf-8")
+    write_sequence_config(source, config)
     for path in source.absolute().glob("templates/*"):
         if not (templates / path.name).exists():
             (templates / path.name).symlink_to(path)
@@ -97,6 +99,7 @@ class PeopleStory:
         self._sandbox = sandbox
         self._announce = announce
         self._people = People.on(stores, by="demo")
+        self._trial = TrialStory(stores, announce)
 
     def send(self) -> None:
         self._people.put("ada", email=_READER)
@@ -117,6 +120,7 @@ class PeopleStory:
         self._announce(
             f"people: a login code for Bo, {len(_COMMENTS)} comments for Ada, a parcel for Chen"
         )
+        self._trial.start()
 
     def narrate(self, item: Received) -> None:
         """Announces a request to the sandbox."""
@@ -129,6 +133,9 @@ class PeopleStory:
         elif str(item.id).startswith(_EDIT):
             watcher = item.recipient.partition("@")[0].title()
             self._announce(f"broadcast: emailed {watcher}, who watches doc:7, about Boris's edit")
+        elif str(item.id).startswith(TRIAL):
+            self._announce(f'sequence: Gao got the first email, "{item.subject}"')
+            self._trial.purchase()
         elif item.recipient == _READER:
             self._announce(f'digest: Ada got one email, "{item.subject}"')
         elif item.id == f"{_PARCEL}:email":
@@ -138,7 +145,7 @@ class PeopleStory:
     def is_settled(self) -> bool:
         """Whether each person has their last message, and the archive knows the end of each run."""
         emailed = {each.id for each in self._accepted()} >= {f"{_LOGIN}:email", f"{_PARCEL}:email"}
-        emailed &= len(self._watchers()) >= len(_WATCHERS)
+        emailed &= len(self._watchers()) >= len(_WATCHERS) and self._trial.stopped > 0
         return emailed and all(self._listings().values()) and self._routed() == len(_COMMENTS) + 2
 
     def account(self) -> tuple[dict[str, int], bool]:
@@ -149,6 +156,7 @@ class PeopleStory:
             "their messages, at the sandbox": len(sends),
             "comments in a digest, each once": sum(times == 1 for times in listings.values()),
             "watchers reached by one broadcast": len(self._watchers()),
+            "steps that a purchase has stopped": self._trial.stopped,
         }
         once = {*sends.values(), *listings.values()} == {1}
         return rows, once and self._watchers() == {*_WATCHERS}

@@ -13,6 +13,7 @@ from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.editing import set_table
 from notify.config.entries import API_KEYS
 from notify.config.folders import private_file
+from notify.config.sequences import SEQUENCES_FOLDER
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.config.toml_files import read_toml
 
@@ -31,7 +32,8 @@ def link_config(source: Path, config: Path) -> None:
         config.joinpath(_CHANNELS).unlink()
     config.joinpath(_CHANNELS).mkdir(parents=True, exist_ok=True)
     _link(config / _CHANNELS, [*channels.glob("*.toml"), *channels.glob("optional/*.toml")])
-    _link(config, source.iterdir())
+    # A first sequence needs no restart.
+    _link(config, {*source.iterdir(), source / SEQUENCES_FOLDER})
 
 
 def follow_channels(source: Path, config: Path) -> None:

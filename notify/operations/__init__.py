@@ -2,6 +2,7 @@
 
 - ``lookup``: the status and history of notifications and dead letters
 - ``directory``: people, tenants, topics, endpoints, inboxes, consent and erasure
+- ``sequences``: their status and their endings
 - ``queues``: depth and age of each queue, and why a worker has paused
 - ``cancelling``, ``retry``: stopping what has not left yet, and ending the wait for a retry
 - ``backup``, ``recovery``: taking backups, and reconciling the stores after a loss or a restore

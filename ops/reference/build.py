@@ -45,6 +45,7 @@ from notify.core import (
     quiet_hours,
     recipient_syntax,
     runs,
+    sequences,
     tenant,
 )
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
@@ -337,6 +338,9 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
                 broadcasts.MAX_LISTED,
                 "",
             ),
+            ("Steps of a sequence", sequences.MAX_STEPS, ""),
+            ("Time from a sequence's start to a step", sequences.MAX_SPAN.days, "days"),
+            ("Labels of a sequence", sequences.MAX_SEQUENCE_LABELS, ""),
             ("Id of a tenant", _longest(tenant.TENANT_ID), "characters"),
             ("Name of a person or a tenant", email_fields.MAX_NAME, "characters"),
             ("Properties of a person or a tenant", properties.MAX_PROPERTIES, ""),

@@ -35,6 +35,7 @@ GUARANTEES = {
     "Each status change": ("providers/receipts/test_whole_way", "callbacks_wait_for_rabbitmq"),
     "A [run]": ("workflows/runs/test_races", "a_worker_that_dies"),
     "A run's message": ("workflows/runs/test_runs", "an_sms_that_is_still_retried"),
+    "A [sequence]": ("workflows/sequences/test_repeats", "a_repeat_on_any_day"),
     "Each item": ("workflows/runs/test_digests", "items_that_arrive_while"),
     "A message that crashes": ("delivery/end_to_end/test_poison", "poison_reaches_the_limit"),
     "A worker that cannot send": ("delivery/end_to_end/test_liveness", "a_worker_whose_probes"),

@@ -1,4 +1,7 @@
-"""Sequences after their start: ``status`` looks one up, and ``ending`` acknowledges or cancels it.
+"""Sequences, for the API, the commands and the console. ``intake.sequences`` plans and stores them.
 
-``intake.sequences`` starts them, and ``checks`` finds the files that cannot work on a site.
+- ``starting``: an operator's start
+- ``status``: the states of a sequence and its steps; ``timeline`` shows them to people
+- ``ending``: acknowledging and cancelling
+- ``checks``: the files that cannot work on a site
 """

@@ -56,13 +56,14 @@ def shell(
         providers[page.stem] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
-    if page.stem in ("workflows", "conditions", "tenants", "topics", "whatsapp"):
+    if page.stem in ("workflows", "conditions", "tenants", "topics", "whatsapp", "sequences"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
     if page.stem == "customer-webhooks":
         deployment.environ["NOTIFY_ENCRYPTION_KEY"] = "secret" * 8
     config = Path(deployment.environ["NOTIFY_CONFIG"])
     shutil.copytree(ROOT / "config" / "templates", config / "templates")
+    shutil.copytree(ROOT / "config" / "sequences", config / "sequences")
     if page.stem == "whatsapp":
         shutil.copytree(ROOT / "config" / "examples", config / "templates", dirs_exist_ok=True)
     shutil.copy(ROOT / "config" / "categories.toml", config)

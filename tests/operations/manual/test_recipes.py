@@ -1,6 +1,9 @@
-"""The programs and files of recipes.md, run as they stand against one real site."""
+"""The programs and files of recipes.md and sequences.md, run as they stand against one real site."""
 
+import ast
+import re
 import shutil
+import tomllib
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from types import ModuleType
@@ -8,19 +11,27 @@ from uuid import uuid4
 from zoneinfo import ZoneInfo
 
 import pytest
-from notify_client import Client, verify_callback
+import requests
+from notify_client import Client
 
 from notify.config import load_settings
 from notify.local.application import replies_urls
 from notify.testing.sandbox import Sandbox
 from tests.support.deployment import ROOT, Deployment
+from tests.support.link_settings import links_environ
 from tests.support.manual import MANUAL, commands, fenced
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
-PAGE, SECRET = MANUAL.with_name("recipes.md"), "k" * 44
+RECIPES, SEQUENCES = map(MANUAL.with_name, ("recipes.md", "sequences.md"))
+SECRET = "k" * 44
+
+
+def files(*languages):
+    pages = RECIPES, SEQUENCES
+    return dict(each for page in pages for language in languages for each in fenced(page, language))
 
 
 @pytest.fixture(scope="module")
@@ -35,11 +46,17 @@ def site(tmp_path_factory, servers):
         shutil.copytree(shipped / "templates", config / "templates")
         shutil.copy(shipped / "categories.toml", config)
         shutil.copy(shipped / "channels/optional/person.toml", config / "channels")
-        files = [*fenced(PAGE, "toml"), *fenced(PAGE, "text")]
-        for name, text in [*files, ("config/secrets/callback-shop", SECRET)]:
+        shutil.copytree(shipped / "sequences", config / "sequences")
+        for name, text in files("toml", "text").items():
             (directory / name).parent.mkdir(exist_ok=True)
-            hooks = f"{sandbox.http_url}/hook"
-            (directory / name).write_text(text.replace("https://shop.example/hooks", hooks))
+            (directory / name).write_text(text.replace('"15m"', '"8s"'))
+        for name in ("visit-unconfirmed", "visit-reminder"):
+            shutil.copy(config / "templates/visit-confirm/workflow.toml", config / "templates" / name)
+        (directory / "secret").write_text(SECRET)
+        (config / "callbacks.toml").write_text(
+            f'[shop]\nurl = "{sandbox.http_url}/hook"\nsecret_file = "{directory}/secret"\n'
+        )
+        site.environ |= links_environ(directory)
         with (config / "channels/sms.toml").open("a") as file:
             file.write('replies_callback = "shop"\n')
         site.environ["NOTIFY_RECEIPTS_URL"] = f"{site.api_url}/receipts"
@@ -47,10 +64,12 @@ def site(tmp_path_factory, servers):
         site.settings = load_settings(environ=site.environ)
         assert not site.settings.problems
         site.declare()
-        (create_key,) = commands(PAGE)
+        create_key, *_ = commands(SEQUENCES)
         site.key = site.api_key(*create_key.words[3:])
         site.client = Client(site.api_url, site.api_key("shop", "--scope", "read"))
+        assert site.cli("config", "check").returncode == 0
         site.start("worker", "normal")
+        site.start("worker", "urgent")
         site.start("beat")
         site.archiver()
         site.api()
@@ -65,14 +84,10 @@ def load(site, monkeypatch):
 
     def load(name):
         module = ModuleType(name)
-        exec(dict(fenced(PAGE, "python"))[f"{name}.py"], vars(module))
+        exec(files("python")[f"{name}.py"], vars(module))
         return module
 
     return load
-
-
-def states(site, *ids):
-    return [site.client.status(id).state for id in ids]
 
 
 def arrived(site, recipient):
@@ -80,51 +95,6 @@ def arrived(site, recipient):
     (message,) = site.sandbox.wait_for(1, 60, recipient)
     site.until_sent(message.id)
     return message
-
-
-def handle(site, recipe, **fields):
-    """Passes the event with these fields to the recipe, twice as a retry would."""
-
-    def posted():
-        posts = site.sandbox.received("/hook/notify")
-        events = (verify_callback(each.body.encode(), each.headers, SECRET) for each in posts)
-        return [each for each in events if fields.items() <= vars(each).items()]
-
-    for event in eventually(posted, "the callback") * 2:
-        recipe.on_event(event)
-
-
-def reply(site, recipe, number, text):
-    site.sandbox.reply(number, text)
-    handle(site, recipe, sender=number, text=text)
-
-
-def test_reminders_are_moved_and_answered(site, load):
-    recipe, number = load("reminders"), "+491701250001"
-    tomorrow = datetime.now(UTC) + timedelta(days=1)
-    recipe.book(7, 1, number, tomorrow + timedelta(days=7))
-    assert states(site, "visit-7-1-24h", "visit-7-1-2h") == ["scheduled"] * 2
-    for _ in range(2):
-        recipe.book(7, 2, number, tomorrow)
-    assert states(site, "visit-7-1-24h", "visit-7-1-2h") == ["cancelled"] * 2
-    assert f"{tomorrow:%d %b at %H:%M}" in arrived(site, number).body
-
-    reply(site, recipe, number, "Yes!")
-    assert (recipe.answers, states(site, "visit-7-2-2h")) == ({"7-2": True}, ["scheduled"])
-    reply(site, recipe, number, "Where can I park?")
-    assert [each.text for each in recipe.for_staff.values()] == ["Where can I park?"]
-    reply(site, recipe, number, "no")
-    assert (recipe.answers, states(site, "visit-7-2-2h")) == ({"7-2": False}, ["cancelled"])
-
-
-def test_a_series_stops_for_the_user_who_acts(site, load):
-    recipe, now = load("series"), datetime.now(UTC)
-    for trial in (1, 1, 2):
-        recipe.start_trial(trial, f"trial{trial}@example.com", now)
-    assert arrived(site, "trial1@example.com").subject == "Welcome"
-    recipe.on_purchase(1)
-    assert states(site, "trial-1-day-3", "trial-1-day-12") == ["cancelled"] * 2
-    assert states(site, "trial-2-day-3", "trial-2-day-12") == ["scheduled"] * 2
 
 
 def test_a_person_chooses_the_digest_frequency(site, load):
@@ -156,22 +126,61 @@ def test_a_person_chooses_the_digest_frequency(site, load):
     assert arrived(site, "ada@example.com").subject == "1 new comment on Plans"
 
 
-def test_the_second_person_is_asked_unless_the_first_acknowledges(site, load):
-    recipe = load("escalation")
-    people = "awake", "spared", "asleep", "second", "stand-in"
-    numbers = {name: f"+49170125001{index}" for index, name in enumerate(people)}
-    for name, number in numbers.items():
-        recipe.client.put_person(name, sms=number)
-    recipe.client.put_person("no-phone", email="no-phone@example.com")
-    now = datetime.now(UTC)
-    recipe.open_incident("1", "asleep", "second", now - recipe.PATIENCE + timedelta(seconds=2))
-    recipe.open_incident("2", "awake", "spared", now)
-    recipe.open_incident("3", "no-phone", "stand-in", now)
+def steps(site, id):
+    return [each.state for each in site.client.sequence(id).steps]
 
-    assert "Incident 2" in arrived(site, numbers["awake"]).body
-    reply(site, recipe, numbers["awake"], "ack")
-    handle(site, recipe, id="shop:incident-3", state="missed")
-    assert "Incident 3" in arrived(site, numbers["stand-in"]).body
-    assert "Incident 1" in arrived(site, numbers["second"]).body
-    assert states(site, "incident-2-later", "incident-3-later") == ["cancelled"] * 2
-    assert site.sandbox.received(numbers["spared"]) == []
+
+def texts(site, number):
+    return [each.body for each in site.sandbox.received(number)]
+
+
+def test_the_guide_shows_the_shipped_sequence_and_short_programs():
+    name = "config/sequences/onboarding.toml"
+    assert tomllib.loads(files("toml")[name]) == tomllib.loads((ROOT / name).read_text())
+    for _, program in fenced(SEQUENCES, "python"):
+        functions = [each for each in ast.parse(program).body if isinstance(each, ast.FunctionDef)]
+        assert 0 < sum(each.end_lineno - each.lineno + 1 for each in functions) <= 5
+
+
+def test_onboarding_stops_for_the_person_who_buys(site, load):
+    program, ends = load("onboarding"), datetime.now(UTC).date() + timedelta(days=14)
+    for person in ("buyer", "buyer", "other"):
+        program.client.put_person(person, email=f"{person}@example.com")
+        program.on_sign_up(person, ends)
+    assert f"{ends:%-d %B}" in arrived(site, "buyer@example.com").body
+    program.on_purchase("buyer")
+    program.on_purchase("somebody-without-a-trial")
+    assert steps(site, "trial-buyer")[1:] == ["cancelled"] * 2
+    assert steps(site, "trial-other")[1:] == ["scheduled"] * 2
+
+
+def test_the_desk_hears_only_of_the_appointment_that_is_not_confirmed(site, load):
+    program = load("visits")
+    numbers = {name: f"+49170125000{n}" for n, name in enumerate(("u7", "Ann", "Ben", "Cy"))}
+    for name, number in numbers.items():
+        program.client.put_person(name, sms=number)
+    tomorrow = datetime.now(UTC) + timedelta(days=1)
+    for name, days in (("Ann", 7), ("Ben", 0), ("Cy", 7)):
+        program.book(f"visit-{name}", name, name, tomorrow + timedelta(days=days, seconds=2))
+    program.call_off("visit-Cy")
+    (link,) = re.findall(r"/p/\S+", arrived(site, numbers["Ann"]).body)
+    assert requests.post(site.api_url + link, timeout=60).ok
+    assert steps(site, "visit-Ann")[1:] == ["cancelled", "scheduled"]
+    assert steps(site, "visit-Cy")[1:] == ["cancelled"] * 2
+    assert arrived(site, numbers["u7"]).body.startswith("Ben has not confirmed")
+
+
+def test_of_two_open_incidents_only_the_unanswered_one_escalates(site, load):
+    program = load("incidents")
+    first, second = "+491701250011", "+491701250012"
+    program.client.put_person("first", sms=first)
+    program.client.put_person("second", sms=second)
+    for number in ("1", "2"):
+        program.open_incident(number, "first", "second")
+    site.sandbox.wait_for(2, 60, first)
+    older = next(each for each in texts(site, first) if "Incident 1" in each)
+    site.until_sent("shop:incident-1:first:sms")
+    site.sandbox.reply(first, re.search(r"ACK \d+", older)[0].lower())
+    eventually(lambda: site.client.sequence("incident-1").state == "acknowledged", "the reply")
+    eventually(lambda: any("Incident 2" in each for each in texts(site, second)), "the escalation")
+    assert site.client.sequence("incident-2").acknowledged is None

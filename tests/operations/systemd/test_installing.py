@@ -113,6 +113,15 @@ def test_only_an_unchanged_template_gains_html(configure_again, tmp_path, path, 
     assert {each.parent.name for each in templates.glob("*/html.html")} == with_html
 
 
+def test_only_a_new_site_gets_the_example_of_a_sequence(configure_again, tmp_path):
+    for folder in (tmp_path / "etc/notify", tmp_path / "opt/notify/.shipped"):
+        for each in (folder / "sequences", *folder.glob("templates/trial-*")):
+            shutil.rmtree(each)
+    (tmp_path / "opt/notify/current").mkdir()
+    configure_again()
+    assert [*tmp_path.glob("etc/notify/sequences"), *tmp_path.glob("etc/notify/*/trial-*")] == []
+
+
 def test_what_this_version_does_not_have_goes_unless_it_was_edited(
     configure: Callable[..., str], tmp_path: Path
 ) -> None:

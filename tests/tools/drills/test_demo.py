@@ -17,6 +17,7 @@ SCREENS = {
     "/providers": "sandbox-sms",
     "/batches": "newsletter",
     "/schedules": "weekly-report",
+    "/sequences/people:trial": "Acknowledged by demo",
     "/suppressions": "sandbox-sms",
     "/actions": "demo",
     "/sandbox?kind=email": "News from the shop",
@@ -55,6 +56,7 @@ def test_the_demo_tells_the_whole_story_adds_up_and_leaves_something_to_see(
         "push: sent to Chen's phone",
         "push: dead token removed; Chen has 1 device left",
         "inbox: Chen has 1 unread item, so an email was sent",
+        "sequence: Gao has bought a plan, which cancels 2 emails",
         "The console: http://127.0.0.1:",
     ):
         assert event in done.output

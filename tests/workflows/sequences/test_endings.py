@@ -103,7 +103,7 @@ def test_cancel_with_the_id_of_a_sequence_names_the_right_command(site, stepped,
 def start_escalation(site, stepped, id, step):
     ada, bo = site.someone(), site.someone()
     stepped.command("topic", "add", id, bo.id)
-    name = write_sequence(site.config, "one", f'named after = "1s"; {step.format(id=id)}')
+    name = write_sequence(site.config, "one", f'named after = "2s"; {step.format(id=id)}')
     role = ("--role", f"b={bo.id}") if "role" in step else ()
     stepped.start(id, name, ada, "--var", "name=Lovelace", *role)
     stepped.work()
@@ -117,7 +117,7 @@ def test_erasing_the_first_person_covers_the_steps_for_others(site, stepped, id,
     ada, bo = start_escalation(site, stepped, id, step)
     weeks = stepped.weeks
     if place != "scheduled":
-        time.sleep(1)  # Redis dates an erasure, and its clock cannot be advanced.
+        time.sleep(2)  # Redis dates an erasure, and its clock cannot be advanced.
         stepped.fire()
     if place in ("message", "dead"):
         message = weeks.work(until=lambda each: each.notification.channel == "sms")

@@ -16,7 +16,8 @@ People and tenants
     ``replies`` and their ``keywords``; ``suppression_causes``; ``number_forms``, ``one_phone``;
     ``endpoints``, ``endpoint_headers``
 Workflows
-    ``runs``, their ``history`` and ``results``; ``conditions``, ``broadcasts``, ``inbox``
+    ``runs``, their ``history`` and ``results``; ``conditions``, ``broadcasts``, ``sequences``,
+    ``inbox``
 Time
     ``clock``, ``times``, ``local_time``, ``months``; ``lifetimes`` of connections
 Text and JSON

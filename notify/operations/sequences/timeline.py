@@ -122,7 +122,7 @@ def _outcome(story: Story) -> str:
     """Says what became of each channel of a finished run, and otherwise why it has its state."""
     if story.state is State.ROUTED and (used := [each for each in story.run if each.channel]):
         return "; ".join(f"{each.channel} {each.state or each.why}" for each in used)
-    return story.headline.removeprefix(str(story.state)).lstrip(":;, ")
+    return story.skipped_because if story.state is State.SKIPPED else story.remark
 
 
 def _audience(step: PlannedStep) -> str:

@@ -51,7 +51,9 @@ def site(tmp_path_factory, servers):
             (directory / name).parent.mkdir(exist_ok=True)
             (directory / name).write_text(text.replace('"15m"', '"8s"'))
         for name in ("visit-unconfirmed", "visit-reminder"):
-            shutil.copy(config / "templates/visit-confirm/workflow.toml", config / "templates" / name)
+            shutil.copy(
+                config / "templates/visit-confirm/workflow.toml", config / "templates" / name
+            )
         (directory / "secret").write_text(SECRET)
         (config / "callbacks.toml").write_text(
             f'[shop]\nurl = "{sandbox.http_url}/hook"\nsecret_file = "{directory}/secret"\n'

@@ -30,6 +30,7 @@ from benching.scenarios import (
     scale,
     schedules,
     second_tries,
+    sequences,
     shipped,
     signed_email,
     small_site,
@@ -90,6 +91,7 @@ SCENARIOS: Final = (
     Scenario("growth", "A hundred times the data", growth.run, by_default=False),
     Scenario("recover", "Recovery", recovering.run, by_default=False),
     Scenario("recurring", "A schedule for each user", recurring.run, by_default=False),
+    Scenario("sequences", "Sequences", sequences.run, by_default=False),
     Scenario("schedules", "Schedules", schedules.run, by_default=False),
     Scenario(
         "console", "Searches and the console", console.run, by_default=False, paired=console.run

@@ -54,6 +54,8 @@ class Sizes:
     """For how long each steady rate lasts in a round."""
     recurring: int
     """Schedules of the larger of two applications; the smaller has a hundredth of them."""
+    sequences: int
+    """Waiting sequences of the larger of two applications; the smaller has a hundredth of them."""
     schedules: int
     due: int
     ahead: int
@@ -90,6 +92,7 @@ SHORT: Final = Sizes(
     idle_seconds=1.0,
     steady_seconds=1.0,
     recurring=100,
+    sequences=100,
     schedules=100,
     due=20,
     ahead=8,
@@ -124,6 +127,7 @@ USUAL: Final = Sizes(
     idle_seconds=30.0,
     steady_seconds=15.0,
     recurring=1_000_000,
+    sequences=30_000,
     schedules=10_000,
     due=2_000,
     ahead=20,

@@ -1,4 +1,4 @@
-"""The programs and files of recipes.md and sequences.md, run as they stand against one real site."""
+"""The programs and files of recipes.md and sequences.md, run against one real site."""
 
 import ast
 import re

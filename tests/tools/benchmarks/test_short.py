@@ -18,7 +18,7 @@ GROUPS = {
     "publishing": ("publish", "api", "email", "outbox"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
     "broadcasting": ("broadcast", "status", "events"),
-    "storing": ("schedules", "console", "inbox", "people"),
+    "storing": ("schedules", "console", "inbox", "people", "sequences"),
     "mailing": ("signed", "render", "recover", "recurring"),
     "settling": ("receipts", "archive", "scale", "smtp"),
     "sizes": ("memory", "storage", "growth", "streams"),

@@ -19,7 +19,11 @@ class Subscriptions:
     def include(self, record: NotificationRecord, event: str | None = None) -> bool:
         """Whether an event of this record needs a callback. The default event is the record's
         state."""
-        if not record.callback:
+        return self.wants(record.callback, event or record.state, record.channel)
+
+    def wants(self, callback: str | None, event: str, channel: str) -> bool:
+        """Whether an event for this callback has to be stored."""
+        if not callback:
             return False
-        settings = self.configured().get(record.callback)
-        return settings is None or settings.reports(event or record.state, record.channel)
+        settings = self.configured().get(callback)
+        return settings is None or settings.reports(event, channel)

@@ -9,7 +9,7 @@
 - ``settling`` stores receipts, and applies their effects to Redis.
 - ``inbox`` stores the items of the in-app inbox, which ``archiver`` takes from their queue.
 - ``callbacks`` publishes the outbox of status callbacks.
-- ``reply_texts`` turns SMS replies into callbacks.
+- ``reply_texts`` turns SMS replies into callbacks, and ``sequence_replies`` into acknowledgements.
 - ``retention`` purges old data.
 
 No job starts while Redis belongs to another archive. ``admission`` decides that, and ``standing``

@@ -21,6 +21,7 @@ from notify.archive.records.result_callbacks import delete_orphans
 from notify.broker import Outgoing, Publisher
 from notify.broker.topology import encode_for_queue
 from notify.config.callbacks import CallbackSettings
+from notify.core.callbacks import ACKNOWLEDGED
 from notify.core.clock import site_now
 from notify.core.message import Envelope
 from notify.core.notification import Notification
@@ -36,6 +37,7 @@ class CallbackRelay:
     """Publishes the outbox. Its methods get the callbacks that are configured at the time.
 
     ``before_moving`` is called before a batch with callbacks for the bulk queue is published.
+    ``add_labels`` completes the webhook of an acknowledgement.
     """
 
     def __init__(
@@ -44,11 +46,13 @@ class CallbackRelay:
         publisher: Publisher,
         metrics: ArchiverMetrics,
         before_moving: Callable[[], None] = lambda: None,
+        add_labels: Callable[[Notification], Notification] = lambda webhook: webhook,
     ) -> None:
         self._database = database
         self._publisher = publisher
         self._metrics = metrics
         self._before_moving = before_moving
+        self._add_labels = add_labels
         self._swept = 0
 
     def publish(self, callbacks: Mapping[str, CallbackSettings]) -> bool:
@@ -73,6 +77,8 @@ class CallbackRelay:
                 continue
             try:
                 webhook = Notification.from_dict(json.loads(row.webhook)).with_trace(row.trace)
+                if row.state == ACKNOWLEDGED:
+                    webhook = self._add_labels(webhook)
             except InvalidNotification as error:  # Erasing a person may have changed it.
                 log.error("invalid callback dropped", extra=recurring(problem=str(error)))
                 unwanted.append(row.seq)

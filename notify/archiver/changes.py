@@ -12,6 +12,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from notify.archive.acknowledgements import insert_acknowledgements
 from notify.archive.changes import (
     changes_after,
     current_states,
@@ -72,6 +73,7 @@ class ChangeKeeper:
             if last < page.position:
                 log.warning("the archive is older than Redis; copying changes", extra=event())
                 self._redis.request_recopy(True)
+            insert_acknowledgements(connection, page.changes, self._archive.subscriptions)
             position = last = save_changes(connection, page.changes, max(last, page.position))
             rows = changes_after(connection, page.position, PAGE) if restoring else []
             if len(rows) == PAGE:

@@ -48,19 +48,19 @@ def answered_sms(reply: Reply | ReplyText, records: RecordStore) -> Notification
         at: record
         for wanted in filters
         for record in records.find(wanted).records
-        if record.provider == reply.provider
-        and (at := _sending_time(record))
-        and at.replace(microsecond=0) <= reply.at  # a vendor's times may be whole seconds
+        if record.provider == reply.provider and (at := sending_time(record, reply))
     }
     return earlier[max(earlier)] if earlier else None
 
 
-def _sending_time(record: NotificationRecord) -> datetime | None:
-    """Returns when an SMS was sent, or None if it cannot have been answered.
+def sending_time(record: NotificationRecord, reply: Reply | ReplyText) -> datetime | None:
+    """Returns when an SMS was sent, or None if the reply cannot answer it.
 
     An SMS that the provider never confirmed has no ``sent_at``, but may have arrived.
     """
     if record.state is State.UNDELIVERED:
         return None
     may_have_arrived = record.state in (State.UNKNOWN, State.DELIVERED)
-    return record.sent_at or (record.changed_at if may_have_arrived else None)
+    at = record.sent_at or (record.changed_at if may_have_arrived else None)
+    # A vendor's times may be whole seconds.
+    return at if at and at.replace(microsecond=0) <= reply.at else None

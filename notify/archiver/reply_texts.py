@@ -1,7 +1,7 @@
 """The archiver's job that turns the texts of replies into callbacks.
 
 A text is acknowledged once RabbitMQ has confirmed its callback. There is no outbox, so the archive
-gets a text only in a dead letter.
+gets a text only in a dead letter. A sequence that the text answers is acknowledged before that.
 """
 
 import logging
@@ -13,6 +13,7 @@ from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
 from notify.archiver.erasure_check import require_all_erasures
 from notify.archiver.mover import move_waiting
 from notify.archiver.replies import answered_sms
+from notify.archiver.sequence_replies import Acknowledge, acknowledge_by_reply
 from notify.broker import Outgoing
 from notify.broker.topology import REPLIES, encode_for_queue
 from notify.core.callbacks import reply_callback_for
@@ -52,11 +53,13 @@ _QUEUE: Final = ArchiverQueue(
 _OPTIONS: Final = ArchiverOptions(batch_size=100)
 
 
-def reply_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) -> dict[str, Job]:
+def reply_jobs(
+    stores: Stores, metrics: ArchiverMetrics, stop: threading.Event, acknowledge: Acknowledge | None
+) -> dict[str, Job]:
     """Returns the job for the queue of replies, if the site has that queue."""
     if not stores.settings.forwards_replies:
         return {}
-    broker, relay = stores.settings.broker, ReplyRelay(stores, metrics)
+    broker, relay = stores.settings.broker, ReplyRelay(stores, metrics, acknowledge)
     return {
         "replies": lambda on_alive: Archiver(
             broker, relay, stop=stop, queue=_QUEUE, options=_OPTIONS, on_alive=on_alive
@@ -67,8 +70,11 @@ def reply_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) 
 class ReplyRelay:
     """Publishes a callback for each reply, unless its number has been erased since."""
 
-    def __init__(self, stores: Stores, metrics: ArchiverMetrics) -> None:
+    def __init__(
+        self, stores: Stores, metrics: ArchiverMetrics, acknowledge: Acknowledge | None = None
+    ) -> None:
         self._stores = stores
+        self._acknowledge = acknowledge
         self._outcomes = metrics.replies
 
     def create(self) -> None:
@@ -95,11 +101,15 @@ class ReplyRelay:
         move_waiting(stores.stream, stores.database)
         require_all_erasures(stores)
         erased = stores.erasures.times({each.sender_key for each in replies})
-        outgoing = [
-            self._callback(each)
+        remaining = [
+            each
             for each in replies
             if each.sender_key not in erased or erased[each.sender_key] < each.received_at
         ]
+        if self._acknowledge:
+            for each in remaining:
+                acknowledge_by_reply(each, stores, self._acknowledge)
+        outgoing = [*map(self._callback, remaining)]
         for published in [*stores.publisher.publish_many(outgoing)]:
             if published.error is not None:
                 raise published.error

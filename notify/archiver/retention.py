@@ -15,6 +15,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from notify.archive.acknowledgements import purge_acknowledgements
 from notify.archive.actions import mask_stored_names
 from notify.archive.database import Database
 from notify.archive.fact_purge import purge_facts
@@ -83,6 +84,7 @@ def purge(
     before = now - timedelta(seconds=settings.keep_sent)
     if expired := records.purge(before, stop, writers=settings.writers):
         log.info("purged", extra=event(records=expired))
+    purge_acknowledgements(store, before, stop)
     purge_usage(store, Month.of(now).plus(-USAGE_MONTHS).start)
     if keep_inbox and (items := InboxStore(store).purge(now - timedelta(seconds=keep_inbox), stop)):
         log.info("purged", extra=event(inbox_items=items))

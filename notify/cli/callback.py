@@ -10,18 +10,22 @@ from notify.cli.context import FAILED, Context, echo, pass_context
 from notify.cli.provider_trial import send_directly
 from notify.config.callbacks import EventName
 from notify.core.callbacks import (
+    ACKNOWLEDGED,
     RECEIVED,
     RESULT_EVENTS,
+    acknowledged_callback_for,
     callback_for,
     opt_out_callback_for,
     reply_callback_for,
     result_callback_for,
+    with_step_labels,
 )
 from notify.core.notification import Notification, new_id
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.replies import ReplyText
 from notify.core.runs import PERSON
+from notify.core.sequences import AcknowledgedBy, SequenceEnding, SequencePlan
 from notify.core.suppression_causes import OPTED_OUT
 from notify.errors import NotFound
 from notify.recipients import hash_recipient
@@ -82,9 +86,25 @@ def _event(example: NotificationRecord, name: str) -> Notification:
         return result_callback_for(run, 1, example.changed_at)
     if name == RECEIVED:
         return reply_callback_for(_reply_to(example), example)
+    if name == ACKNOWLEDGED:
+        return _acknowledgement_like(example)
     if name == OPTED_OUT:
         return opt_out_callback_for(example, "stop", example.changed_at)
     return callback_for(replace(example, state=State(name)))
+
+
+def _acknowledgement_like(example: NotificationRecord) -> Notification:
+    plan = SequencePlan(
+        id=example.id,
+        sequence="example",
+        started_at=example.created_at,
+        request_hash="",
+        person="",
+        steps=(),
+        callback=example.callback,
+    )
+    ending = SequenceEnding(at=example.changed_at, how=AcknowledgedBy.LINK, step="confirm")
+    return with_step_labels(acknowledged_callback_for(plan, ending), example.labels)
 
 
 def _reply_to(example: NotificationRecord) -> ReplyText:

@@ -65,6 +65,7 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
 def archiver(context: Context) -> None:
     """Store records, receipts and dead letters in the archive, and publish callbacks."""
     from notify.archiver.process import run_archiver
+    from notify.core.sequences import AcknowledgedBy, SequencePlan
     from notify.stores import Stores
 
     def restore(stores: Stores, on_page: Callable[[], None]) -> None:
@@ -73,7 +74,15 @@ def archiver(context: Context) -> None:
 
         restore_redis(stores, lambda _: on_page())
 
-    run_archiver(context.settings, restore)
+    def acknowledge(stores: Stores, plan: SequencePlan, step: str) -> None:
+        # A site without sequences does not load these either.
+        from notify.operations.sequences import ending
+        from notify.schedules.store import Schedules
+
+        with Schedules(stores.settings) as schedules:
+            ending.acknowledge(plan, stores, schedules, how=AcknowledgedBy.REPLY, step=step)
+
+    run_archiver(context.settings, restore, acknowledge)
 
 
 @click.command()

@@ -5,6 +5,9 @@ category of an unsubscribe link, "-" for a link without one, or the expiry of an
 link is bound to a tenant, a full stop and the tenant's id follow. The signature is an HMAC of both
 and of the purpose, so a token is checked without a lookup. A preference token contains no time:
 rendering a message again gives the same content, and the links in old emails keep working.
+
+In a link that acknowledges a sequence, PERSON is the hash of the sequence's id, and SUBJECT has the
+step's number and the sequence's start.
 """
 
 import hmac
@@ -28,8 +31,9 @@ LINKS_SECRET: Final = "links-secret"
 """The file in the folder ``secrets`` that ``notify init`` and the installer create."""
 TEST_PERSON: Final = person_key("")
 """The person in a test key's links. Nobody has the empty id, and nothing is stored for it."""
-LinkPurpose = Literal["preferences", "inbox", "acknowledge", "inbox with general"]
+PersonPurpose = Literal["preferences", "inbox", "inbox with general"]
 """The last shows a tenant's items and those without a tenant. Earlier releases refuse its token."""
+LinkPurpose = PersonPurpose | Literal["acknowledge"]
 
 _NO_CATEGORY: Final = "-"
 _TOKEN: Final = re.compile(
@@ -47,6 +51,22 @@ class Link:
     expires_at: float | None = None
     tenant: str | None = None
     with_general: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepLink:
+    """What a valid token that acknowledges a sequence stands for."""
+
+    sequence_key: str
+    subject: str
+
+    def step_in(self, plan: SequencePlan) -> PlannedStep | None:
+        """Returns None if the link is of another use of the plan's id."""
+        return next((e for e in plan.steps if _step_subject(plan, e) == self.subject), None)
+
+
+def _step_subject(plan: SequencePlan, step: PlannedStep) -> str:
+    return f"{plan.steps.index(step)}-{round(plan.started_at.timestamp() * 1000)}"
 
 
 def _fits_header(url: str) -> str:
@@ -121,22 +141,19 @@ class LinkSettings(Strict):
         Its token has the sequence in place of a person. The start tells it from a later use of the
         same id.
         """
-        subject = f"{plan.steps.index(step)}-{round(plan.started_at.timestamp() * 1000)}"
-        url = self._url("acknowledge", sequence_key(plan.id), subject, None)
+        url = self._url("acknowledge", sequence_key(plan.id), _step_subject(plan, step), None)
         return url and f"{url}/acknowledge"
 
-    def read(self, token: str, purpose: LinkPurpose, *, now: float) -> Link | None:
+    def read_step(self, token: str) -> StepLink | None:
+        """Reads an ``acknowledge_url``'s token; None if it is forged or has another purpose."""
+        signed = self._signed(token, "acknowledge")
+        return StepLink(sequence_key=signed[0], subject=signed[1]) if signed else None
+
+    def read(self, token: str, purpose: PersonPurpose, *, now: float) -> Link | None:
         """Returns None if the token is forged, has expired, or has another purpose."""
-        found = _TOKEN.fullmatch(token)
-        if found is None:
-            return None
-        person, subject, tenant = found.groups()
-        secrets = filter(None, (self.secret_file, *self.previous_secret_files))
-        if not any(
-            hmac.compare_digest(_token(secret, purpose, person, subject, tenant), token)
-            for secret in secrets
-        ):
+        if (signed := self._signed(token, purpose)) is None:
             return self.read(token, "inbox with general", now=now) if purpose == "inbox" else None
+        person, subject, tenant = signed
         if purpose != "preferences":
             link = Link(
                 person=person,
@@ -147,6 +164,18 @@ class LinkSettings(Strict):
             return link if now < float(subject) else None
         category = None if subject == _NO_CATEGORY else subject
         return Link(person=person, category=category, tenant=tenant)
+
+    def _signed(self, token: str, purpose: LinkPurpose) -> tuple[str, str, str | None] | None:
+        """Returns a token's person, subject and tenant, if a secret signed it for this purpose."""
+        found = _TOKEN.fullmatch(token)
+        if found is None:
+            return None
+        person, subject, tenant = found.groups()
+        is_signed = any(
+            hmac.compare_digest(_token(secret, purpose, person, subject, tenant), token)
+            for secret in filter(None, (self.secret_file, *self.previous_secret_files))
+        )
+        return (person, subject, tenant) if is_signed else None
 
     def _url(
         self, purpose: LinkPurpose, person: str, subject: str, tenant: str | None

@@ -1,4 +1,4 @@
-"""``[links.page.LANGUAGE]`` in ``notify.toml``: a site's own texts for the preference page."""
+"""``[links.page.LANGUAGE]`` in ``notify.toml``: a site's own texts for its links' pages."""
 
 from typing import TYPE_CHECKING, Annotated
 
@@ -35,6 +35,20 @@ class _Wording(Strict):
     """Shown for a link that is not valid."""
     unavailable: _Text = None
     """Shown when preferences cannot be read or saved."""
+    acknowledge_heading: _Text = None
+    """The title of the page that acknowledges a sequence."""
+    acknowledge_introduction: _Text = None
+    """On that page, the sentence above the button."""
+    acknowledge: _Text = None
+    """The button that acknowledges the sequence."""
+    acknowledged: _Text = None
+    """The confirmation after that button was pressed."""
+    acknowledged_before: _Text = None
+    """Shown instead of that button if the sequence is acknowledged already."""
+    acknowledge_cancelled: _Text = None
+    """Shown instead of that button if the sequence was cancelled."""
+    acknowledge_unavailable: _Text = None
+    """Shown when the sequence cannot be read or acknowledged."""
 
 
 # Type checkers cannot evaluate a computed base class.

@@ -123,7 +123,7 @@ def _why_missing(record: NotificationRecord, settings: Settings, now: datetime) 
 def shown_content(content: KeptContent) -> dict[str, Any]:
     """Returns what the recipient saw, as JSON. ``dropped`` names the parts that were too large.
 
-    Links to a person's preferences and inbox are hidden, because they work without a login.
+    Links to a person's preferences, inbox and sequences are hidden, because they work without a login.
     """
     values = readable_content(content.notification)
     shown = {name: values[name] for name in _SHOWN if values.get(name) is not None}
@@ -133,14 +133,17 @@ def shown_content(content: KeptContent) -> dict[str, Any]:
         shown["headers"] = {k: v for k, v in headers.items() if k.lower() != "list-unsubscribe"}
     if files := [*content.files, *_file_names(values)]:
         shown["files"] = files
-    return {name: _hidden(value) for name, value in shown.items()} | {"dropped": [*content.dropped]}
+    return {name: without_links(value) for name, value in shown.items()} | {
+        "dropped": [*content.dropped]
+    }
 
 
-def _hidden(value: Any) -> Any:
+def without_links(value: Any) -> Any:
+    """Hides the tokens of Notify's links in a JSON value."""
     if isinstance(value, Mapping):
-        return {name: _hidden(each) for name, each in value.items()}
+        return {name: without_links(each) for name, each in value.items()}
     if isinstance(value, list):
-        return [_hidden(each) for each in value]
+        return [without_links(each) for each in value]
     return without_tokens(value) if isinstance(value, str) else value
 
 

@@ -36,6 +36,7 @@ from notify.web.api.openapi import complete_openapi
 from notify.web.api.person_paths import RawPathRouting
 from notify.web.api.problems import answer_with_problems
 from notify.web.api.receipt_keys import ReceiptKeys
+from notify.web.preferences import acknowledging
 from notify.web.preferences import routes as preferences
 from notify.web.services import Services
 
@@ -90,6 +91,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(health_router())
     app.include_router(browser_scripts.router)  # before the page whose path is any token
     app.include_router(preferences.router)
+    app.include_router(acknowledging.router)
     app.include_router(inbox.browser_router)
     app.include_router(inbox.preflight_router)
     app.include_router(inbox_events.router)

@@ -7,6 +7,7 @@ from fastapi import APIRouter, Header, Response
 from pydantic import BaseModel, ConfigDict, Field
 
 from notify.core.record import State
+from notify.core.sequences import AcknowledgedBy
 
 router = APIRouter(tags=["callbacks"])
 
@@ -175,6 +176,52 @@ def endpoint_disabled(
     webhook_signature: _Signature,
 ) -> None:
     """Posted to the application that sent the event, whatever its callback's `events` are."""
+
+
+class AcknowledgedEvent(BaseModel):
+    """Somebody has acknowledged a sequence. The event has no recipient."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    id: str = Field(examples=["shop:visit-7"])
+    """The sequence's id."""
+    state: Literal["acknowledged"]
+    sequence: Literal[0]
+    """A sequence has only one such event, so there is nothing to order."""
+    at: datetime
+    channel: str
+    """Always `person`."""
+    reason: str | None
+    """Always null."""
+    sequence_name: str = Field(examples=["visit"])
+    started_at: datetime
+    how: AcknowledgedBy
+    by: str | None
+    """The API key or the user. Null for a link or a reply."""
+    step: str | None
+    """For a link or a reply, the name of the step that was answered."""
+    role: str | None
+    """The role of that step's recipient. Null for the first person, and for a topic."""
+    labels: dict[str, str]
+    """The request's labels. Empty if no step has a record any more."""
+
+
+class AcknowledgedEventBody(BaseModel):
+    """An event in the format of Standard Webhooks."""
+
+    type: Literal["sequence.acknowledged"]
+    timestamp: datetime
+    data: AcknowledgedEvent
+
+
+@router.post("sequence-acknowledged", response_class=Response, response_description=_ACKNOWLEDGED)
+def sequence_acknowledged(
+    body: AcknowledgedEventBody,
+    webhook_id: _Id,
+    webhook_timestamp: _Timestamp,
+    webhook_signature: _Signature,
+) -> None:
+    """Posted to the application that started the sequence, if its `events` has `acknowledged`."""
 
 
 class SmsReply(BaseModel):

@@ -8,7 +8,7 @@ from notify.core.kept_content import KeptContent
 from notify.core.kinds import Kind
 from notify.core.notification import ID_PATTERN
 from notify.errors import NotFound, UsageError
-from notify.operations.lookup.content import SentContent, sent_content, shown_content
+from notify.operations.lookup.content import SentContent, sent_content, shown_content, without_links
 from notify.operations.lookup.resends import MAX_RESENDS
 from notify.operations.lookup.status import look_up
 from notify.operations.sending_again import plan_resend, send_again
@@ -72,6 +72,7 @@ def revealed(
         command=command,
         can_resend=can_resend,
         schedule=schedule,
+        variables=schedule and without_links(schedule.variables),
         is_secret=is_secret,
     )
     response.headers.update(_HEADERS if frame else {})

@@ -9,24 +9,21 @@ import math
 import re
 import time
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from fastapi import APIRouter, Request, Response
 from fastapi.concurrency import run_in_threadpool
-from fastapi.responses import HTMLResponse, PlainTextResponse
-from jinja2 import Environment, PackageLoader
-from markupsafe import Markup
+from fastapi.responses import PlainTextResponse
 
 from notify.config.links import LINKS_PATH, TEST_PERSON, Link
-from notify.core.person import ALL_CHANNELS, Person
-from notify.core.tenant import Tenant
+from notify.core.person import ALL_CHANNELS
 from notify.directory.people import Choices
 from notify.errors import LedgerUnavailable
 from notify.operations.directory.preferences import offered_channels
 from notify.telemetry.logs import recurring
-from notify.web.preferences.branding import Branding
 from notify.web.preferences.form import changes, sections
-from notify.web.preferences.translation import translate
+from notify.web.preferences.rendering import HEADERS, render_page
 from notify.web.services import Services, ServicesDep
 
 log = logging.getLogger(__name__)
@@ -38,16 +35,7 @@ _MAX_FIELDS: Final = 4000
 _OPT_INS_PER_HOUR: Final = 30
 # Some mail clients send this without the content type of a form, or with a line break.
 _ONE_CLICK: Final = re.compile(rb"\s*List-Unsubscribe=One-Click\s*", re.IGNORECASE)
-_HEADERS: Final = {
-    # The URL is a secret.
-    "Cache-Control": "no-store",
-    "Referrer-Policy": "no-referrer",
-    "X-Robots-Tag": "noindex",
-    "X-Content-Type-Options": "nosniff",
-}
-_PAGES: Final = Environment(
-    loader=PackageLoader(__package__, "."), autoescape=True, trim_blocks=True, lstrip_blocks=True
-)
+_render: Final = partial(render_page, "page.html")
 
 
 class _Change(NamedTuple):
@@ -73,7 +61,7 @@ async def preference_page(token: str, request: Request, services: ServicesDep) -
                 change = _requested_change(form, link, services)
         if change is None:
             expected = "List-Unsubscribe=One-Click" if link.category else "the page's form"
-            return PlainTextResponse(f"Nothing was changed. Expected {expected}.\n", 400, _HEADERS)
+            return PlainTextResponse(f"Nothing was changed. Expected {expected}.\n", 400, HEADERS)
     try:
         return await run_in_threadpool(_respond, request, services, link, change)
     except LedgerUnavailable as error:
@@ -148,23 +136,3 @@ def _only_opt_outs(choices: Choices) -> Choices:
         for category, channels in choices.items()
     }
     return {category: channels for category, channels in off.items() if channels}
-
-
-def _render(
-    request: Request,
-    services: Services,
-    status: int,
-    person: Person | None = None,
-    tenant: Tenant | None = None,
-    **values: Any,
-) -> Response:
-    translation = translate(
-        services.settings.links.page,
-        person.language if person else None,
-        request.headers.get("accept-language", ""),
-    )
-    page = _PAGES.get_template("page.html")
-    brand = Branding.of(services.settings.links, tenant)
-    text = page.render(translation=translation, brand=brand, style=Markup(brand.style), **values)
-    policy = {"Content-Security-Policy": brand.content_security_policy}
-    return HTMLResponse(text, status, _HEADERS | policy)

@@ -14,7 +14,8 @@ const NAMES = ["webhook-id", "webhook-timestamp", "webhook-signature"];
  * Returns the event in a raw request body, or throws `InvalidCallback`. The request's timestamp may
  * be off by five minutes. Ignore an event unless its `sequence` is the highest seen for its `id`.
  * For the states "reached" and "missed", compare `result_sequence` instead. An event with the state
- * "received" is a `ReplyEvent`, whose `id` is the same for every repeat.
+ * "received" is a `ReplyEvent`, whose `id` is the same for every repeat. One with the state
+ * "acknowledged" is an `AcknowledgedEvent`, whose `id` is a sequence's.
  */
 export function verifyCallback(
   body: string | Uint8Array | ArrayBuffer,

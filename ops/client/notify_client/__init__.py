@@ -22,6 +22,7 @@ from notify_client.request import Attachment, Fields, Notification
 from notify_client.results import (
     Accepted,
     AcceptedEmail,
+    AcknowledgedEvent,
     CallbackEvent,
     Content,
     ReplyEvent,
@@ -35,6 +36,7 @@ from notify_client.topics import BroadcastStatus, MissedRun
 __all__ = [
     "Accepted",
     "AcceptedEmail",
+    "AcknowledgedEvent",
     "Attachment",
     "BroadcastStatus",
     "CallbackEvent",

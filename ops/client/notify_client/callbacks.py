@@ -7,7 +7,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 
 from notify_client.errors import InvalidCallback
-from notify_client.results import CallbackEvent, ReplyEvent
+from notify_client.results import AcknowledgedEvent, CallbackEvent, ReplyEvent
 
 
 def verify_callback(
@@ -16,7 +16,8 @@ def verify_callback(
     """Returns the event in a raw request body, or raises ``InvalidCallback``.
 
     The request's timestamp may be off by ``tolerance`` seconds. A ``secret`` that is empty or not
-    base64 raises ``ValueError``. A reply by SMS or WhatsApp is a ``ReplyEvent``.
+    base64 raises ``ValueError``. A reply by SMS or WhatsApp is a ``ReplyEvent``, and a
+    sequence's acknowledgement is an ``AcknowledgedEvent``.
     """
     found = {name.lower(): value for name, value in headers.items()}
     try:
@@ -31,7 +32,11 @@ def verify_callback(
         raise InvalidCallback(f"The timestamp is off by more than {tolerance:g} seconds")
     try:
         data = json.loads(body)["data"]
-        return (ReplyEvent if data["state"] == "received" else CallbackEvent).from_json(data)
+        kinds: dict[str, type[CallbackEvent]] = {
+            "received": ReplyEvent,
+            "acknowledged": AcknowledgedEvent,
+        }
+        return kinds.get(data["state"], CallbackEvent).from_json(data)
     except (AttributeError, KeyError, TypeError, ValueError):
         raise InvalidCallback("The body is not a status event") from None
 

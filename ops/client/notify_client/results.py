@@ -191,6 +191,23 @@ class ReplyEvent(CallbackEvent):
 
 
 @dataclass(frozen=True, kw_only=True)
+class AcknowledgedEvent(CallbackEvent):
+    """Somebody has acknowledged the sequence ``id``. ``state`` is "acknowledged", and ``sequence``
+    is 0."""
+
+    sequence_name: str
+    started_at: datetime
+    how: str
+    """One of "api", "link", "reply", "command" and "console"."""
+    by: str | None = None
+    """The API key or the user. None for a link or a reply."""
+    step: str | None = None
+    """For a link or a reply, the name of the step that was answered."""
+    role: str | None = None
+    """The role of that step's recipient. None for the first person, and for a topic."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class Suppression:
     """A recipient that gets nothing on a channel or, with the ``scope`` "optional", only urgent
     messages and those of required categories. A STOP or a complaint is not ``removable``."""

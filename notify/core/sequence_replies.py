@@ -1,0 +1,118 @@
+"""Decides which sequence a reply acknowledges. Pure.
+
+In doubt it acknowledges none: a reminder too many does less harm than an escalation that stops.
+"""
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Final, NamedTuple
+
+from notify.core.family import ancestor_ids
+from notify.core.keywords import keyword_form
+from notify.core.labels import InternalLabels
+from notify.core.record import NotificationRecord
+from notify.core.replies import ReplyText
+from notify.core.sequences import PlannedStep, SequencePlan
+
+_LONGEST_TEXT: Final = 100
+_DOUBTFUL_FOR: Final = timedelta(days=1)
+_CODE: Final = r"(?P<code>\d(?:\W?\d){3})"
+_WITH_CODE: Final = tuple(
+    re.compile(each, re.DOTALL)
+    for each in (rf"(?P<word>.+?){_CODE}\W*", rf"\W*{_CODE}(?P<word>.+)")
+)
+
+
+class SentMessage(NamedTuple):
+    """A message that the replying number may have received."""
+
+    at: datetime
+    record: NotificationRecord
+
+    @property
+    def sequence(self) -> str | None:
+        return InternalLabels(self.record.labels).sequence
+
+
+class AnsweredStep(NamedTuple):
+    """The step that a reply answers, and when its message was sent."""
+
+    plan: SequencePlan
+    step: PlannedStep
+    sent_at: datetime
+
+
+def may_acknowledge(reply: ReplyText) -> bool:
+    """Whether a reply is worth the lookups."""
+    is_short = len(reply.text) <= _LONGEST_TEXT
+    return is_short and not reply.partial and reply.keyword != "stop"
+
+
+def coded_words(reply: ReplyText) -> set[tuple[str, str]]:
+    """Returns each way to read the text, or a button's payload, as a word and a code."""
+    texts = (
+        each for each in (reply.text, reply.button_payload or "") if len(each) <= _LONGEST_TEXT
+    )
+    return {
+        (keyword_form(found["word"]), "".join(str(int(e)) for e in found["code"] if e.isdecimal()))
+        for text in texts
+        for pattern in _WITH_CODE
+        if (found := pattern.fullmatch(text))
+    }
+
+
+def answered_step(
+    reply: ReplyText,
+    messages: Sequence[SentMessage],
+    plans: Mapping[str, SequencePlan],
+    *,
+    is_secret: Callable[[NotificationRecord], bool],
+    is_complete: bool = True,
+) -> AnsweredStep | None:
+    """Returns the step whose sequence the reply acknowledges, if that is beyond doubt.
+
+    ``messages`` are those to the number before the reply, the latest first. ``is_complete`` is
+    false if it has got too many to read them all. ``plans`` are by id.
+    """
+    coded = coded_words(reply)
+    steps = {each.plan.id: each for each in reversed([*_steps(messages, plans)])}
+    if named := [e for e in steps.values() if coded & {(w, e.plan.code) for w in e.plan.reply}]:
+        return _only_open(named)
+    visible = (each for each in messages if each.sequence or not is_secret(each.record))
+    if not is_complete or (latest := next(visible, None)) is None:
+        return None
+    answered = next(_steps([latest], plans), None)
+    if answered is None or keyword_form(reply.text) not in answered.plan.reply:
+        return None
+    if any(word in answered.plan.reply for word, _ in coded):  # the button of another sequence
+        return None
+    rivals = [each for each in messages if each.sequence and reply.at - each.at < _DOUBTFUL_FOR]
+    # The reply may have gone to another of the site's numbers, where it answers something else.
+    if not _is_in_conversation(latest, reply):
+        rivals += filter(None, [next((e for e in visible if _is_in_conversation(e, reply)), None)])
+    return answered if all(each.sequence == latest.sequence for each in rivals) else None
+
+
+def _is_in_conversation(message: SentMessage, reply: ReplyText) -> bool:
+    return (message.record.channel, message.record.provider) == (reply.channel, reply.provider)
+
+
+def _steps(
+    messages: Sequence[SentMessage], plans: Mapping[str, SequencePlan]
+) -> Iterator[AnsweredStep]:
+    """Yields the messages' steps. A message from before a plan's start is of an earlier use of its
+    id."""
+    for message in messages:
+        if (plan := plans.get(message.sequence or "")) and message.at >= plan.started_at:
+            ancestors = ancestor_ids(message.record.id, message.record.labels)
+            for step in plan.steps:
+                if plan.step_id(step) in ancestors:
+                    yield AnsweredStep(plan, step, message.at)
+
+
+def _only_open(named: Collection[AnsweredStep]) -> AnsweredStep | None:
+    """Among sequences with one code, the one whose message was sent after all others had ended."""
+    latest = max(named, key=lambda each: each.sent_at)
+    endings = (each.plan.acknowledged or each.plan.cancelled for each in named if each != latest)
+    return latest if all(each and each.at < latest.sent_at for each in endings) else None

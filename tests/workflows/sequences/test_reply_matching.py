@@ -1,0 +1,144 @@
+"""Which sequence a reply acknowledges, as tables."""
+
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from itertools import count
+
+import pytest
+
+from notify.core.labels import RUN_LABEL, SEQUENCE_LABEL
+from notify.core.record import NotificationRecord, State
+from notify.core.sequence_replies import SentMessage, answered_step, may_acknowledge
+from notify.core.sequences import PlannedStep, SequenceEnding, SequencePlan
+from tests.workflows.sequences.reply_values import reply_text
+
+pytestmark = pytest.mark.unit
+
+NOW = datetime(2027, 3, 1, 9, tzinfo=UTC)
+START = NOW - timedelta(days=5)
+
+
+def ago(hours):
+    return NOW - timedelta(hours=hours)
+
+
+def plan(id):
+    steps = tuple(PlannedStep(name=each, workflow=each, at=START) for each in ("ask", "again"))
+    words = "YES", "GOT IT", "1", "👍"
+    return SequencePlan(
+        id=id, sequence="s", started_at=START, request_hash="", person="", steps=steps, reply=words
+    )
+
+
+A, B = plan("a"), plan("b")
+TWIN = next(each for n in count() if (each := plan(f"twin{n}")).code == A.code)
+
+
+def sent(hours, of=None, step="ask", **fields):
+    labels = {SEQUENCE_LABEL: of.id, RUN_LABEL: f"{of.id}:{step}"} if of else {}
+    values = {"channel": "sms", "provider": "texts", "priority": "normal"} | fields
+    record = NotificationRecord(
+        id="message",
+        generation=1,
+        state=State.SENT,
+        recipient="",
+        recipient_key="",
+        created_at=START,
+        changed_at=ago(hours),
+        labels=labels,
+        **values,
+    )
+    return SentMessage(ago(hours), record)
+
+
+def answered(text, messages, plans=(A, B, TWIN), is_complete=True, **fields):
+    reply = reply_text(text, at=NOW, **fields)
+    found = may_acknowledge(reply) and answered_step(
+        reply,
+        messages,
+        {each.id: each for each in plans},
+        is_secret=lambda record: record.priority == "urgent",
+        is_complete=is_complete,
+    )
+    return found.plan.step_id(found.step) if found else None
+
+
+ARABIC = A.code.translate(str.maketrans("0123456789", "٠١٢٣٤٥٦٧٨٩"))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("YES {}", "yes{}", " Yes,  {}.\n", "YES #{}!", "yes-{}", "YES\n{}", "'Yés {}'", "{} yes"),
+        *("got  it: {}", "1 {}", "👍 {}", f"yes {A.code[:2]} {A.code[2:]}", f"yes {ARABIC}"),
+    ],
+)
+def test_a_word_with_the_code_counts_however_it_is_typed(text):
+    messages = [sent(1), sent(2, B), sent(30, A, "again"), sent(40, A)]
+    assert answered(text.format(A.code), messages) == "a:again"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "{}",
+        "NO {}",
+        "not yes {}",
+        "YES {} but later",
+        "YES {}0",
+        "YES 9{}",
+        "YES 0000",
+        "",
+        "Yes no",
+    ],
+)
+def test_other_texts_acknowledge_nothing(text):
+    assert answered(text.format(A.code), [sent(1, A)]) is None
+
+
+@pytest.mark.parametrize(
+    ("messages", "expected"),
+    [
+        ([sent(1, A, "again"), sent(2, A), sent(3)], "a:again"),
+        ([sent(100, A)], "a:ask"),
+        ([sent(1, priority="urgent"), sent(2, A)], "a:ask"),
+        ([sent(1, A, priority="urgent"), sent(2)], "a:ask"),
+        ([sent(1), sent(2, A)], None),
+        ([sent(1, channel="whatsapp"), sent(2, A)], None),
+        ([sent(1, A), sent(23, B)], None),
+        ([sent(1, A), sent(23, B, priority="urgent", channel="whatsapp")], None),
+        ([sent(1, A), sent(25, B)], "a:ask"),
+        ([sent(1, A, provider="other")], "a:ask"),
+        ([sent(1, A, provider="other"), sent(2)], None),
+        ([sent(1, plan("expired"))], None),
+        ([sent(200, A)], None),  # of an earlier use of the id
+        ([], None),
+    ],
+)
+def test_a_bare_word_counts_only_if_it_can_mean_one_sequence(messages, expected):
+    assert answered("yes!", messages) == expected
+
+
+def test_a_number_with_more_messages_than_are_read_needs_the_code():
+    assert answered("YES", [sent(1, A)], is_complete=False) is None
+    assert answered(f"YES {A.code}", [sent(1, A)], is_complete=False) == "a:ask"
+
+
+@pytest.mark.parametrize("fields", [{"partial": True}, {"keyword": "stop"}])
+def test_a_part_of_a_text_and_an_opt_out_acknowledge_nothing(fields):
+    assert answered("YES", [sent(1, A)], **fields) is None
+
+
+def test_a_button_s_payload_may_carry_the_code():
+    both = [sent(1, B), sent(2, A)]
+    assert answered("Confirm", both, button_payload=f"YES {A.code}") == "a:ask"
+    assert answered("Yes", [sent(1, B)], button_payload=f"YES {A.code}") is None
+    assert answered("Yes", [sent(1, B)], button_payload="visit-2027") == "b:ask"
+    assert answered("No", [sent(1, B)], button_payload="1") is None
+
+
+@pytest.mark.parametrize("kind", ["acknowledged", "cancelled"])
+@pytest.mark.parametrize(("ended", "expected"), [(None, None), (1, None), (3, "a:ask")])
+def test_a_shared_code_counts_only_if_the_other_sequence_had_ended_before(kind, ended, expected):
+    twin = replace(TWIN, **{kind: ended and SequenceEnding(at=ago(ended))})
+    assert answered(f"YES {A.code}", [sent(2, A), sent(50, twin)], (A, twin)) == expected

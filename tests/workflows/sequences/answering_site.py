@@ -55,8 +55,11 @@ class AnsweringSite:
     def asked(self, who, *steps, **fields):
         """Like ``start``, and waits until the first step's SMS is archived."""
         plan = self.start(who, *steps, **fields)
-        self.people.until_archived(f"{plan.step_id(plan.steps[0])}:sms", "sent")
+        self.until_sent(f"{plan.step_id(plan.steps[0])}:sms")
         return plan
+
+    def until_sent(self, id):
+        eventually(lambda: any(e.sent_at for e in self.stores.records.get(id)), f"{id} is archived")
 
     def link(self, plan, number=0):
         return self.local(self.people.settings.links.acknowledge_url(plan, plan.steps[number]))

@@ -211,7 +211,7 @@ def asks_to_try_again(response):
 
 def test_the_page_asks_to_try_again_while_redis_is_down(site):
     plan, settings = site.start(site.someone()), site.people.settings
-    down = {"url": SecretStr(f"redis://127.0.0.1:{refused_port()}")}
+    down = {"url": f"redis://127.0.0.1:{refused_port()}"}
     settings = settings.model_copy(update={"redis": settings.redis.model_copy(update=down)})
     with open_services(settings) as services:
         client, path = TestClient(build_api(services)), urlsplit(site.link(plan)).path

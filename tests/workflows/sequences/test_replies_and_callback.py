@@ -14,9 +14,12 @@ from notify.archive.schema import CALLBACKS
 from notify.archiver.changes import ChangeKeeper
 from notify.archiver.reply_texts import ReplyRelay
 from notify.core.clock import site_now
+from notify.core.family import run_id
+from notify.core.person import person_key
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.web.api.callback_schema import AcknowledgedEventBody
+from tests.support.deployment import sms
 from tests.support.providers import whatsapp_events as meta
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import write_workflow
@@ -37,11 +40,8 @@ def site(tmp_path_factory, servers):
 
 
 def send(site, who, **fields):
-    accepted = site.shop.call(
-        "POST", "notifications", {"channel": "sms", "recipient": who.sms, **fields}
-    )
-    assert accepted.ok, accepted.text
-    site.people.until_archived(accepted.json()["id"], "sent")
+    site.deployment.send(message := sms(recipient=who.sms, **fields))
+    site.until_sent(message.id)
 
 
 def report_of(site, plan):
@@ -70,7 +70,7 @@ def test_a_login_code_in_between_does_not_swallow_a_bare_word_but_a_question_doe
     if between == "secret template":
         write_sms_workflow(site.people.config, "login", declaration="secret = true")
         site.people.client.send_to(ada.id, "login", id=ada.run)
-        site.people.until_archived(f"{ada.run}:sms", "sent")
+        site.until_sent(f"{ada.run}:sms")
     else:
         send(site, ada, body=between, priority="normal" if between == "question" else "urgent")
     site.reply(ada, "Got it!")
@@ -95,8 +95,7 @@ def test_a_subscriber_of_a_step_s_topic_can_acknowledge(site):
     assert site.shop.call("POST", "topics/ward/subscribers", {"add": [bo.id]}).ok
     plan = site.start(ada, 'ask topic = "ward"', LATER, callback="desk", labels={"bed": "4"})
     (message,) = eventually(lambda: site.people.accepted(bo.sms), "the topic's step")
-    wanted = "find", bo.sms, "--json"
-    eventually(lambda: '"sent"' in site.deployment.cli(*wanted).stdout, "its record")
+    site.until_sent(f"{run_id(f'{plan.id}:ask', person_key(bo.id))}:sms")
     site.reply(bo, f"YES {message.body.split()[1]}")
     event = report_of(site, plan)
     assert (event.how, event.step, event.role, event.labels) == ("reply", "ask", None, {"bed": "4"})
@@ -111,7 +110,7 @@ def test_a_reply_on_whatsapp_acknowledges(site, answer):
     ada = site.someone()
     site.people.people.put(ada.id, sms=ada.sms, whatsapp=ada.sms)
     plan = site.start(ada, "chat", LATER)
-    site.people.until_archived(f"{plan.id}:chat:whatsapp", "sent")
+    site.until_sent(f"{plan.id}:chat:whatsapp")
     site.reply_on_whatsapp(ada, answer(ada.sms, "Got it"))
     assert site.ending(plan).how == "reply"
 

@@ -123,7 +123,7 @@ def _why_missing(record: NotificationRecord, settings: Settings, now: datetime) 
 def shown_content(content: KeptContent) -> dict[str, Any]:
     """Returns what the recipient saw, as JSON. ``dropped`` names the parts that were too large.
 
-    Links to a person's preferences, inbox and sequences are hidden, because they work without a login.
+    Preference, inbox and acknowledgement links are hidden, because they work without a login.
     """
     values = readable_content(content.notification)
     shown = {name: values[name] for name in _SHOWN if values.get(name) is not None}

@@ -24,17 +24,18 @@ class RecordState(NamedTuple):
     state: State
     created_at: datetime
     changed_at: datetime
+    reason: str | None = None
 
 
 def latest_states(archive: Database, ids: Collection[str]) -> dict[str, RecordState]:
     """Returns the states of those ids that have a record. Raises ``StoreUnavailable``."""
     columns = NOTIFICATIONS.c
-    query = select(*columns["id", "generation", "state", "created_at", "changed_at"])
+    query = select(*columns["id", "generation", "state", "created_at", "changed_at", "reason"])
     with archive.reading() as connection:
         return {
-            id: RecordState(generation, State(state), instant(created_at), instant(changed_at))
+            id: RecordState(generation, State(state), instant(created), instant(changed), reason)
             for chunk in chunks(ids)
-            for id, generation, state, created_at, changed_at in connection.execute(
+            for id, generation, state, created, changed, reason in connection.execute(
                 query.where(columns.id.in_(chunk)).order_by(columns.generation)
             )
         }

@@ -28,6 +28,7 @@ from notify.archiver.poller import Poll, Poller
 from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CHANGE, LAST_RECORD
 from notify.core.changes import PROVIDER_MODES, erased_with, suppressions_erased_with
 from notify.core.channels import CHANNELS
+from notify.core.logged_send_at import SEND_ATS
 from notify.directory.restore.sync import INDEXED, PAGE, ChangeSync, LogPage
 from notify.telemetry.jobs import Job
 from notify.telemetry.logs import event
@@ -78,7 +79,8 @@ class ChangeKeeper:
             rows = changes_after(connection, page.position, PAGE) if restoring else []
             if len(rows) == PAGE:
                 position = rows[-1].seq
-            restored = current_states(connection, {row.subject for row in rows})
+            subjects = {row.subject for row in rows if not row.subject.startswith(SEND_ATS)}
+            restored = current_states(connection, subjects)
             restored += current_states(connection, erased_with(restored))
             erased_at = suppressions_erased_with(restored)
             unknown = (e for e in current_states(connection, erased_at) if e.at is None)

@@ -24,6 +24,7 @@ from notify.archive.inbox import InboxStore
 from notify.archive.records import RecordStore
 from notify.archive.records.usage import purge_usage
 from notify.archive.search import DeadLetterFilter
+from notify.archive.send_ats import purge_stopped_send_ats
 from notify.archive.store import DeadLetterStore, Purge
 from notify.config import ArchiveSettings, Settings, load_settings
 from notify.core.inbox import INBOX_CHANNEL
@@ -88,7 +89,7 @@ def purge(
     purge_usage(store, Month.of(now).plus(-USAGE_MONTHS).start)
     if keep_inbox and (items := InboxStore(store).purge(now - timedelta(seconds=keep_inbox), stop)):
         log.info("purged", extra=event(inbox_items=items))
-    if facts := purge_facts(store, now, stop):
+    if facts := purge_facts(store, now, stop) + purge_stopped_send_ats(store, stop):
         log.info("purged", extra=event(facts=facts))
     mask_stored_names(store, stop)
     for name, keep, purge_before in (

@@ -3,6 +3,7 @@
 import sys
 from dataclasses import fields, replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -246,7 +247,8 @@ def _send_later(
     context.use_site_clock()
     notification, id, now = _build(context, request), request.id, site_now()
     with Schedules(context.settings) as schedules:
-        schedule = schedules.plan_once(request, notification, now)
+        plan = partial(schedules.plan_once, request, notification)
+        schedule = schedules.as_first_planned(id, plan, now)
         try:
             schedules.put_once(schedule, now)
             schedules.wait_for_disk()

@@ -67,6 +67,12 @@ class OnceScheduler(Protocol):
         Raises ``InvalidSchedule``.
         """
 
+    def plan_lost(self, request: SendRequest | None, built: Notification) -> Any:
+        """Like ``plan_once``, if Redis has lost the id's schedule, and otherwise returns None.
+
+        Also raises ``IdReused`` and ``LedgerUnavailable``.
+        """
+
     def put_once(self, schedule: Any, now: datetime) -> None:
         """Stores a one-off schedule. Raises ``IdReused`` and ``LedgerUnavailable``."""
 
@@ -94,6 +100,8 @@ class Submission:
     admission: Admission
     notification: Notification | None = None
     schedule: Any = None
+    timed: SendRequest | None = None
+    """The request, if it has a ``send_at``."""
     zone: str | None = None
     other_hash: str = ""
     """Another request hash, under which a finished email may have been accepted."""
@@ -216,6 +224,7 @@ def submit_authorized(
         kept=_TEST_RETENTION if key and key.test else seconds,
     )
     submission = Submission(admission=admission, notification=notification)
+    submission.timed = request if request.send_at else None
     if request.send_at and request.zone and not request.local_time:
         submission.zone = request.zone
         offset = offset_at(request.send_at, load_zone(request.zone))
@@ -264,10 +273,12 @@ def accept(
         for each in new[allowance.granted :]:
             each.error = rate_exceeded(key, allowance)
     if not is_test:
+        repeats = [each for each in repeats if _is_planned_again(each, scheduler)]
         _backdate([each for each in repeats if each.admission.send_at is None], admissions)
         allowed = [each for each in new if each.error is None] + repeats
         _publish([each for each in allowed if each.schedule is None], publish)
         _schedule([each for each in allowed if each.schedule is not None], scheduler)
+        new += (each for each in repeats if each.use is IdUse.LOST and each.schedule is not None)
     admissions.settle((each.admission, each.error is None) for each in new)
     for follower, first in followers:
         follower.error = first.error
@@ -355,6 +366,24 @@ def _reserve(
             first.setdefault(each.id, each)
             new.append(each)
     return new, repeats, followers
+
+
+def _is_planned_again(repeat: Submission, scheduler: OnceScheduler) -> bool:
+    """Gives the repeat of a lost ``send_at`` a schedule, even if that is overdue.
+
+    Returns False if the repeat is refused.
+    """
+    if repeat.use is IdUse.LOST and repeat.notification and repeat.schedule is None:
+        try:
+            repeat.schedule = scheduler.plan_lost(repeat.timed, repeat.notification)
+        except InvalidSchedule as error:
+            repeat.error = error.for_request(_SCHEDULE_FIELDS)
+        except IdReused:
+            repeat.error = IdReused(_REUSED)
+        except LedgerUnavailable as error:
+            repeat.error = error
+        return repeat.error is None
+    return True
 
 
 def _backdate(repeats: Sequence[Submission], admissions: Admissions) -> None:

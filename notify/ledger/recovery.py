@@ -96,6 +96,17 @@ class RecoverySteps(LedgerBase):
             ended.update(e.record.id for e, done in zip(own, commands, strict=True) if done.reply)
         return ended
 
+    def is_lost_request(self, id: str, content_hash: str, request_hash: str) -> bool:
+        """Whether the id has ended as lost, and belongs to the request with these hashes."""
+        partition, hashes = self.partitions.of(id), (content_hash, request_hash)
+        keys = [partition.key(id)]
+        return bool(self.partitions.run(partition, scripts.IS_LOST_REQUEST, keys, hashes))
+
+    def reopen_lost(self, id: str) -> None:
+        """Forgets that a ``send_at`` was lost, once it is scheduled again."""
+        partition = self.partitions.of(id)
+        self.partitions.confirm(partition, scripts.REOPEN_LOST.command([partition.key(id)]))
+
     def mark_incomplete(self, ids: Collection[str], kept: float) -> None:
         """Notes that these parents have lost a descendant, for the responses to their repeats."""
         keys = (incomplete_key(self._prefix, id) for id in ids)

@@ -7,6 +7,7 @@
 - ``notices``: what views add about those, and about suppressed recipients
 - ``publishing``: sends an occurrence, with the few checks that are repeated then
 - ``once``: notifications with ``send_at``; ``ending`` records one that is cancelled
+- ``lost``: the repeat of a ``send_at`` that Redis has lost
 - ``files``: the schedules in the configuration, and the exported copy
 - ``applications``: those that are stored over HTTP; ``names`` keeps them apart from the others
 - ``audience``: schedules with many recipients, whose firings are batches; ``snapshots`` keeps

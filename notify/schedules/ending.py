@@ -17,14 +17,14 @@ from notify.ledger.cancellations import ID, SCHEDULE, AcceptedAs, selectors
 from notify.schedules.failed.letters import unqueued
 from notify.schedules.schedule import Schedule, firing_labels
 from notify.schedules.storage.entry import Entry
+from notify.schedules.storage.entry_store import EntryStore
 from notify.schedules.storage.recipient_index import recipient_key
-from notify.schedules.store import Schedules
 
 _WAIT_FOR_SHARD: Final = 10.0
 
 
 def end_cancelled(
-    schedules: Schedules, entries: Iterable[Entry], cancellation: Cancellation
+    schedules: EntryStore, entries: Iterable[Entry], cancellation: Cancellation
 ) -> None:
     """Records the notifications as cancelled, without dead letters. It needs only Redis.
 
@@ -46,7 +46,7 @@ def end_cancelled(
 
 
 def restore_cancelled(
-    schedules: Schedules, selector: str, *, leaving: Cancellation | None = None
+    schedules: EntryStore, selector: str, *, leaving: Cancellation | None = None
 ) -> None:
     """Schedules again what was cancelled by ``selector``, unless another cancellation covers it.
 
@@ -70,7 +70,7 @@ def restore_cancelled(
             schedules.update(entry.name, change)
 
 
-def without_cancelled(schedules: Schedules, entries: Sequence[Entry]) -> list[Entry]:
+def without_cancelled(schedules: EntryStore, entries: Sequence[Entry]) -> list[Entry]:
     """Ends the due notifications that a cancellation covers, and returns the other entries.
 
     Cancelling ends what is stored at that moment. This finds what was accepted later within its
@@ -88,7 +88,7 @@ def without_cancelled(schedules: Schedules, entries: Sequence[Entry]) -> list[En
     return others
 
 
-def _in_force(schedules: Schedules, entries: Iterable[Entry]) -> dict[str, Cancellation]:
+def _in_force(schedules: EntryStore, entries: Iterable[Entry]) -> dict[str, Cancellation]:
     wanted = {selector for entry in entries for selector in entry_selectors(entry)}
     return schedules.ledger.cancellations(*wanted) if wanted else {}
 

@@ -4,6 +4,9 @@ The copy has a line of JSON for each schedule and its position, so that a restor
 continues where it was. Redis stores the stamp of the last copy for each host and path. If it does
 not know a copy's stamp, it was emptied or restored from an older state, and schedules that only the
 copy has count as lost, until the copy is applied.
+
+A scheduled run is preceded by a line with the files of its workflow's version, once for each
+version. That line has the key "copy", like the first, so earlier releases skip it.
 """
 
 import json
@@ -13,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from itertools import chain
+from itertools import chain, compress
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -21,6 +24,7 @@ from notify.config import Settings, state_directory
 from notify.config.platform import in_container
 from notify.config.toml_files import misnamed_files, read_toml
 from notify.core.exact_json import readable_json
+from notify.core.runs import PERSON
 from notify.core.times import EPOCH, micros, read_time
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
@@ -31,6 +35,7 @@ from notify.schedules.storage.entry import Entry, PackedEntries, Position
 from notify.schedules.storage.entry_store import chunks
 from notify.schedules.store import Schedules
 from notify.templates import Templates
+from notify.templates.packing import unpack
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -151,6 +156,8 @@ _OWN_NAME: Final = "schedules.jsonl"
 _Row = tuple[str, Mapping[str, Any], str]
 OnDamage = Callable[[str], None]
 """Is told of each line of a copy that cannot be read, and is then skipped."""
+OnVersion = Callable[[str, str], None]
+"""Is given each template version in a copy, and its packed files."""
 
 
 def copy_path(settings: Settings) -> Path:
@@ -163,7 +170,7 @@ def write_copy(
     """Exports all schedules to ``output``, which becomes the file ``path``. Returns their number,
     and the names of those that cannot be read."""
     stamp = f"{_DATED}{micros(schedules.ledger.now())}-{uuid.uuid4().hex}"
-    count, unreadable = 0, []
+    count, unreadable, versions = 0, [], set[str]()
     try:
         with output as file:
             head = {"copy": stamp, "at": datetime.now(UTC).isoformat()}
@@ -172,6 +179,12 @@ def write_copy(
                 if entry.schedule is None:
                     unreadable.append(entry.name)
                     continue
+                version = _workflow_version(entry.schedule)
+                if version and version not in versions:
+                    versions.add(version)
+                    if packed := schedules.versions.get(version):
+                        files = {"copy": stamp, "version": version, "files": packed}
+                        file.write(json.dumps(files).encode() + b"\n")
                 line = {"schedule": entry.schedule.to_dict(), "meta": entry.meta}
                 file.write(readable_json(line).encode() + b"\n")
                 count += 1
@@ -179,6 +192,11 @@ def write_copy(
         raise InvalidInput(f"{path}: cannot be written: {error.strerror}") from error
     note_copy(schedules, path, stamp)
     return count, unreadable
+
+
+def _workflow_version(schedule: Schedule) -> str | None:
+    """The version that a scheduled run or broadcast was checked against."""
+    return schedule.rendered.version if schedule.rendered and schedule.channel == PERSON else None
 
 
 @dataclass(slots=True)
@@ -193,6 +211,8 @@ class Restoration:
     left_out: dict[str, str] = field(default_factory=dict)
     """The reason for each name."""
     with_removed: bool = False
+    versions: dict[str, str] = field(default_factory=dict)
+    """The packed files of each template version."""
 
 
 def plan_restoration(
@@ -207,7 +227,8 @@ def plan_restoration(
     found = Restoration(path, _stamp_in(head), with_removed=with_removed)
     lines, with_edits = chain([head] if head else (), file), _is_ahead(schedules, found.stamp or "")
     seen = set[str]()
-    for entries in _newer(schedules, _read_copy(lines, refuse), refuse, with_edits=with_edits):
+    rows = _read_copy(lines, refuse, found.versions.__setitem__)
+    for entries in _newer(schedules, rows, refuse, with_edits=with_edits):
         stops, kept = schedules.stops(entries), []
         if with_removed:
             stops.facts.update({each.name: {} for each in entries})
@@ -225,7 +246,10 @@ def plan_restoration(
 def restore(schedules: Schedules, planned: Restoration) -> list[str]:
     """Writes the entries, and returns the names of those that were changed meanwhile."""
     schedules.notice_loss()
+    for version, packed in planned.versions.items():
+        schedules.versions.keep(version, packed)
     written = schedules.write(planned.entries, event="started" if planned.with_removed else None)
+    schedules.reopen_lost(compress(planned.entries, written))
     if planned.stamp is not None:
         # This host's own copy may be the same one, under another name.
         paths, own = [planned.path], copy_path(schedules.settings)
@@ -250,11 +274,15 @@ def knows_copy(schedules: Schedules, stamp: str) -> bool:
 
 
 def lacking(
-    schedules: Schedules, file: BinaryIO, stamp: str, on_damage: OnDamage
+    schedules: Schedules,
+    file: BinaryIO,
+    stamp: str,
+    on_damage: OnDamage,
+    on_version: OnVersion | None = None,
 ) -> Iterator[list[Entry]]:
     """Yields pages of a copy's entries that Redis lacks."""
     file.seek(0)
-    rows = _read_copy(file, on_damage)
+    rows = _read_copy(file, on_damage, on_version)
     return _newer(schedules, rows, on_damage, with_edits=_is_ahead(schedules, stamp))
 
 
@@ -363,13 +391,17 @@ def _lost_since(schedules: Schedules, path: Path, file: BinaryIO) -> Iterator[in
         yield len(damaged)
 
 
-def _read_copy(lines: Iterable[bytes], on_damage: OnDamage) -> Iterator[_Row]:
+def _read_copy(
+    lines: Iterable[bytes], on_damage: OnDamage, on_version: OnVersion | None = None
+) -> Iterator[_Row]:
     """Yields the name, the values and the meta of each schedule in the copy."""
     for number, line in enumerate(lines, 1):
         try:
             values = read_json(line)
             if "copy" not in values:
                 yield values["schedule"]["name"], values["schedule"], values["meta"]
+            elif on_version and "files" in values and unpack(values["files"], values["version"]):
+                on_version(values["version"], values["files"])
         except (ValueError, KeyError, TypeError):
             on_damage(f"line {number}: is not a line from notify schedule export")
 

@@ -28,7 +28,7 @@ from notify.core.broadcasts import MAX_BROADCAST_ID, read_topic
 from notify.core.channels import ChannelName
 from notify.core.email_fields import COPY_FIELDS, EMAIL_FIELDS, read_email_fields, split_mailboxes
 from notify.core.exact_json import compact_json, has_exact_numbers, parse_json
-from notify.core.labels import InternalLabels
+from notify.core.labels import BROADCAST_LABEL, TENANT_LABEL, InternalLabels
 from notify.core.local_time import ALL_ZONES, PERSONS_ZONE
 from notify.core.notification import MAX_LABELS, Notification, read_channels
 from notify.core.provider_templates import read_provider_template, read_provider_variables
@@ -420,6 +420,16 @@ def firing_labels(
     """Merges the schedule's labels, a row's ``own``, and those that identify the firing."""
     firing = {"schedule": schedule.name, "planned": planned.astimezone(UTC).isoformat()}
     return {**schedule.labels, **(own or {}), **firing}
+
+
+def recorded_labels(schedule: Schedule, planned: datetime) -> dict[str, str]:
+    """The labels that the notification would have had, which also tell its kind."""
+    labels = firing_labels(schedule, planned)
+    if schedule.tenant:
+        labels[TENANT_LABEL] = schedule.tenant
+    if schedule.topic or schedule.broadcast:
+        labels[BROADCAST_LABEL] = firing_id(schedule, planned)
+    return labels
 
 
 def template_texts(schedule: Schedule, planned: datetime, templates: Templates) -> dict[str, str]:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 from notify.compat import old_keyword
@@ -16,6 +17,7 @@ from notify.config import Settings
 from notify.config.zonenames import zone as named_zone
 from notify.core.clock import site_now
 from notify.core.local_time import instant_in
+from notify.core.logged_send_at import RequestIdentity, lost_send_time
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.core.person import person_key
@@ -26,6 +28,8 @@ from notify.errors import (
     IdReused,
     InvalidInput,
     InvalidNotification,
+    InvalidSchedule,
+    LedgerUnavailable,
     NotFound,
     UsageError,
 )
@@ -37,14 +41,16 @@ from notify.redis_client.connection import Command
 from notify.redis_client.durability import check_can_keep
 from notify.schedules import once
 from notify.schedules.editing import after_edit
-from notify.schedules.recurrence import RULES
-from notify.schedules.schedule import AUDIENCE, Schedule, occurrence_id, read_schedule
+from notify.schedules.lost import put_again
+from notify.schedules.publishing import prepare_accepted
+from notify.schedules.recurrence import RULES, TICK
+from notify.schedules.schedule import AUDIENCE, Schedule, notification, occurrence_id, read_schedule
 from notify.schedules.storage.entry import Entry, Position, new_entry
 from notify.schedules.storage.entry_store import EntryStore, chunks
+from notify.schedules.storage.send_at_log import is_send_at
 from notify.schedules.storage.stops import StopEvent
 from notify.schedules.timing_limits import check_timing
 from notify.stores.template_versions import TemplateVersions
-from notify.templates import Templates
 
 
 class Schedules(EntryStore):
@@ -62,8 +68,7 @@ class Schedules(EntryStore):
     @old_keyword("actor", "Schedules(settings)")
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
-        self.templates = Templates(settings.templates)
-        self._versions = TemplateVersions(self._shared, prefix=settings.redis.prefix)
+        self.versions = TemplateVersions(self._shared, prefix=settings.redis.prefix)
 
     def add(self, name: str, values: Mapping[str, Any]) -> Schedule:
         """Stores a new schedule. ``values`` is like a table in ``config/schedules/*.toml``."""
@@ -94,7 +99,7 @@ class Schedules(EntryStore):
         )
         values = once.once_values(request, notification)
         if notification.template_files and notification.template_version:
-            self._versions.keep(notification.template_version, notification.template_files)
+            self.versions.keep(notification.template_version, notification.template_files)
         schedule = self.add_once(notification.id, values, once.requested_expiry(notification))
         return scheduled_id(schedule.name, schedule.at)
 
@@ -104,7 +109,7 @@ class Schedules(EntryStore):
         """Like ``send_at``, from a schedule's ``values``. A template is rendered now."""
         # One ``now`` serves throughout, so an instant that passes during this call still fires.
         now = site_now()
-        schedule = self.read_once(id, values, expires_at, now)
+        schedule = self.as_first_planned(id, partial(self.read_once, id, values, expires_at), now)
         self.put_once(schedule, now)
         self.wait_for_disk()
         return schedule
@@ -121,6 +126,54 @@ class Schedules(EntryStore):
         schedule = self.read_once(built.id, values, once.requested_expiry(built), now)
         return schedule.evolve(trace=built.trace) if built.trace else schedule
 
+    def as_first_planned(
+        self, id: str, plan: Callable[[datetime], Schedule], now: datetime
+    ) -> Schedule:
+        """Returns ``plan(now)``. A lost ``send_at`` that is overdue is planned as it was when it
+        was first accepted. A valid time in the future costs no round trip."""
+        try:
+            schedule = plan(now)
+        except InvalidSchedule:
+            with suppress(LedgerUnavailable):
+                if accepted_at := self._lost_since(id):
+                    return plan(accepted_at)
+            raise
+        if schedule.at and schedule.at <= now + TICK:
+            with suppress(LedgerUnavailable):
+                if accepted_at := self._lost_since(id):
+                    return plan(accepted_at)
+        return schedule
+
+    def plan_lost(self, request: SendRequest | None, built: Notification) -> Schedule | None:
+        """Plans the repeat of a lost ``send_at`` as it was first planned; None for any other id.
+
+        Without a ``request``, the repeat has no time, which raises ``IdReused``.
+        """
+        if not (accepted_at := self._lost_since(built.id)):
+            return None
+        if request is None:
+            raise IdReused("id: is in use, for another time")
+        return self.plan_once(request, built, accepted_at)
+
+    def _lost_since(self, id: str) -> datetime | None:
+        """When a ``send_at`` was accepted, if Redis has lost it while it was waiting."""
+        record = self.ledger.record(id)
+        if record and record.is_lost and lost_send_time(record.attempts):
+            return datetime.fromisoformat(record.first_queued)
+        return None
+
+    def _identity(self, schedule: Schedule) -> RequestIdentity:
+        """Returns a ``send_at``'s time, and the hashes that a worker would see."""
+        assert schedule.at is not None
+        try:
+            built = notification(schedule, schedule.at, self.templates)
+            prepared = prepare_accepted(built, self.settings)
+        except (InvalidNotification, ConfigError):  # Its template has just been changed.
+            return RequestIdentity(at=schedule.at)
+        return RequestIdentity(
+            at=schedule.at, content_hash=prepared.content_hash, request_hash=built.request_hash
+        )
+
     def put_once(self, schedule: Schedule, now: datetime) -> None:
         """Stores what ``read_once`` returned. It is safe only after ``wait_for_disk``."""
         check_can_keep(self._shared, self.settings.redis)
@@ -129,11 +182,22 @@ class Schedules(EntryStore):
             raise IdReused("id: was cancelled, and stays used; take another")
         if schedule.channel == PERSON and schedule.rendered:
             self._keep_workflow(schedule.template or "", schedule.rendered.version)
-        if not all(self.put([schedule], now=now)):
+        (zoned,), request = self.in_persons_zones([schedule]), self._identity(schedule)
+        # An erasure deletes the history.
+        if record and record.is_lost and (lost_send_time(record.attempts) or not record.attempts):
+            put_again(self, zoned, request, record)
+        elif not self.write_request(new_entry(zoned, Position(watermark=now)), request):
             entry = self.get(schedule.name)
             stored, offset = entry.schedule, entry.position.offset
             if stored is None or not once.is_repeat(stored, schedule, now, offset):
                 raise IdReused("id: is in use, for another time or with other content")
+
+    def reopen_lost(self, entries: Iterable[Entry]) -> None:
+        """Takes back the loss of the ``send_at``s among the entries that a copy has restored."""
+        for chunk in chunks(each.name for each in entries if is_send_at(each)):
+            for record in self.ledger.records(chunk).values():
+                if record.is_lost and lost_send_time(record.attempts):
+                    self.ledger.reopen_lost(record.id)
 
     def scheduled(self, id: str) -> dict[str, Any] | None:
         """Returns the status of a ``send_at`` notification, or None if it is not waiting.
@@ -269,7 +333,7 @@ class Schedules(EntryStore):
         entry = self.read([name])[0]
         watermark = entry.position.watermark if entry.schedule else site_now()
         self._cancel_held_runs(entry)
-        if not self._delete(name, watermark, note):
+        if not self._delete(entry, watermark, note):
             raise _not_found(name)
 
     def get(self, name: str) -> Entry:
@@ -326,7 +390,7 @@ class Schedules(EntryStore):
         with suppress(ConfigError, InvalidNotification):
             template = self.templates.get(name)
             if template.version == version:
-                self._versions.keep(template.version, template.packed)
+                self.versions.keep(template.version, template.packed)
 
     def _check_audience(self, schedule: Schedule) -> None:
         if schedule.for_many:

@@ -65,6 +65,7 @@ from notify.archive.records.usage import count_before_deleting
 from notify.archive.schema import DEAD_LETTERS, META, NOTIFICATION_LABELS, NOTIFICATIONS, RECEIPTS
 from notify.archive.subscriptions import Subscriptions
 from notify.core.kinds import Kind
+from notify.core.logged_send_at import lost_send_time
 from notify.core.partitions import partition_of
 from notify.core.receipts import DeliveryReceipt
 from notify.core.record import NotificationRecord, State
@@ -344,6 +345,9 @@ def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool
     That is so if it was accepted after the other's result, is no replay of it, and was granted an
     attempt. A dead letter without an attempt may be a mere copy, which the ledger never saw.
     """
+    if other.state is State.FAILED and lost_send_time(other.attempts):
+        # A repeat schedules it again with its first time of acceptance, and in the same generation.
+        return record.generation == other.generation and record.changed_at > other.changed_at
     # The publisher's clock may be ahead.
     accepted = min(record.created_at, record.sent_at or record.changed_at)
     return (

@@ -34,6 +34,7 @@ from notify.core.changes import (
     SubjectState,
 )
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
+from notify.core.logged_send_at import SEND_ATS
 from notify.core.times import micros
 from notify.directory.addresses import AddressIndex
 from notify.directory.cancellations import (
@@ -388,6 +389,7 @@ if ARGV[1] ~= '' then redis.call('HSET', KEYS[2], 'position', 0, 'version', ARGV
 _SETTLE: Final = Script(
     _PRELUDE
     + MERGE_FUNCTIONS
+    + f"local SEND_ATS = '{SEND_ATS}'"
     + """
 local version, next_version, position, complete, archiver = unpack(ARGV)
 local entries, restored = cjson.decode(ARGV[6]), cjson.decode(ARGV[7])
@@ -410,6 +412,7 @@ local function merged(subject, archived, at)
 end
 local function note_removal(id, fields)
   local subject, mode, written = fields[2], fields[8], fields[10]
+  if string.find(subject, SEND_ATS, 1, true) == 1 then return end
   local is_empty = written == '{}' and redis.call('EXISTS', prefix .. subject) == 0
   local set = mode == 'forget' and forgotten or is_empty and emptied
   if not set then return redis.call('ZREM', emptied, subject) end

@@ -8,6 +8,7 @@ from notify.archive.changes import changed_subjects
 from notify.archive.erasure_notes import rebuild_notes
 from notify.archive.meta import read_meta
 from notify.archiver.changes import ChangeKeeper
+from notify.core.logged_send_at import SEND_ATS
 from notify.core.times import instant, utc
 from notify.directory.facts import KEPT_SECONDS
 from notify.directory.restore.archive_identity import is_another_archive
@@ -32,7 +33,8 @@ def restore_facts(stores: Stores, *, apply: bool, examined: OnExamined) -> Itera
         if not rows:
             break
         after = rows[-1].seq
-        yield from (Repair(RepairAction.RESTORE_FACT, row.subject) for row in rows)
+        subjects = (row.subject for row in rows if not row.subject.startswith(SEND_ATS))
+        yield from (Repair(RepairAction.RESTORE_FACT, each) for each in subjects)
         examined(len(rows))
         if len(rows) < PAGE:
             break

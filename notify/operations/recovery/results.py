@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from notify.archive.letters import REPLAYED
 from notify.archive.records.scanning import latest_records, letter_summaries
+from notify.core.logged_send_at import lost_send_time
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import PERSON
@@ -18,6 +19,7 @@ from notify.ledger.recovery import FinalState
 from notify.operations.recovery.endings import mark_ancestors
 from notify.operations.recovery.evidence import LossEvidence, is_behind
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
+from notify.schedules.store import Schedules
 from notify.stores.cancellations import not_cancelled
 
 
@@ -56,6 +58,10 @@ def _lacking(records: Sequence[NotificationRecord], evidence: LossEvidence) -> I
     # Without an attempt, it has never had an entry, unless it is a send_at that is still cancelled.
     untried = [each for each in records if each.state in DEAD_STATES and not each.attempts]
     unclaimed = {each.id for each in not_cancelled(untried, stores)}
+    # A lost send_at has no entry either while it is scheduled again.
+    if lost := [each.id for each in records if lost_send_time(each.attempts)]:
+        with Schedules(stores.settings) as schedules:
+            unclaimed |= {each.name for each in schedules.read(lost) if each.definition}
     for record in records:
         entry, note = entries.get(record.id), notes.get(record.id)
         letter = letters.get((record.id, record.generation))

@@ -60,7 +60,8 @@ class ScheduleCopy:
         if self._apply and max(made_at, schedules.uncovered_until()) < purged_until:
             schedules.note_uncovered(purged_until)
         is_behind, damaged = needs_restore(self._stores), list[str]()
-        for entries in files.lacking(schedules, file, stamp, damaged.append):
+        on_version = schedules.versions.keep if self._apply else None
+        for entries in files.lacking(schedules, file, stamp, damaged.append, on_version):
             new = [each for each in entries if each.name not in self.names]
             verdicts = judge_entries(new, schedules, self._stores, is_behind=is_behind)
             page = [each for each in verdicts if _changes_redis(each)]
@@ -86,6 +87,7 @@ def _write(page: Sequence[ScheduleVerdict], schedules: Schedules) -> list[Schedu
     """Stores the entries, and returns those that nobody has changed meanwhile."""
     done = schedules.write(e.entry.as_cancelled() if e.cancellation else e.entry for e in page)
     written = [each for each, is_done in zip(page, done, strict=True) if is_done]
+    schedules.reopen_lost([each.entry for each in written if each.entry.score is not None])
     for entry, _, cancellation in written:
         if cancellation:
             end_cancelled(schedules, [entry], cancellation)

@@ -13,6 +13,8 @@ from notify.archive.ids import RecordState, latest_states
 from notify.batches.batch import RUNNING
 from notify.core.changes import ERASED, ERASURE_MARKS, PEOPLE
 from notify.core.clock import site_now
+from notify.core.logged_send_at import lost_send_time
+from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.times import instant, utc
 from notify.directory.cancellations import cancellation_subject, cancelled_key
@@ -128,7 +130,7 @@ def judge_entries(
     records = latest_states(stores.database, selectors)
     cancellations = known_cancellations({s for own in selectors.values() for s in own}, stores)
     if is_behind:
-        _remove_lifted(cancellations, stores)
+        remove_lifted(cancellations, stores)
     page = []
     for stored in entries if is_behind else schedules.rezoned(entries):
         entry, reason = stored.after(stops)
@@ -157,7 +159,7 @@ def _add_archived(stops: Stops, entries: Sequence[Entry], stores: Stores) -> Non
                 stops.erased[marks[each.subject]] = instant(each.fields[ERASED])
 
 
-def _remove_lifted(cancellations: dict[str, Cancellation], stores: Stores) -> None:
+def remove_lifted(cancellations: dict[str, Cancellation], stores: Stores) -> None:
     """Removes the cancellations that Redis still has, but that the archive shows as lifted."""
     selectors = {cancellation_subject(each): each for each in cancellations}
     with stores.database.reading() as connection:
@@ -170,8 +172,10 @@ def _remove_lifted(cancellations: dict[str, Cancellation], stores: Stores) -> No
 def _judge_send_at(
     entry: Entry, record: RecordState | None, cancellation: Cancellation | None, stores: Stores
 ) -> ScheduleVerdict:
-    # An older record is of an earlier use of the id. A cancelled one outlasts a lifting.
+    # An older record is of an earlier use of the id. A cancelled one outlasts a lifting, and a lost
+    # one a repeat.
     is_own = record is not None and record.created_at >= entry.position.watermark - _ROUNDING
+    is_own = is_own and not (record and _is_only_lost(entry, record, stores))
     if record and is_own and record.state is not State.CANCELLED:
         repair = Repair(RepairAction.DROP_FINISHED, entry.name, f"it is {record.state}")
         return ScheduleVerdict(replace(entry, score=None), repair)
@@ -186,6 +190,13 @@ def _judge_send_at(
     stores.redis.execute(never_lost)
     repair = Repair(RepairAction.DROP_STOPPED, entry.name, "it was cancelled")
     return ScheduleVerdict(entry, repair if is_own or not never_lost.reply else None, cancellation)
+
+
+def _is_only_lost(entry: Entry, record: RecordState, stores: Stores) -> bool:
+    """Whether the record says no more than that Redis had lost the entry."""
+    if record.reason != Reason.LOST:
+        return False
+    return any(lost_send_time(each.attempts) for each in stores.records.get(entry.name)[-1:])
 
 
 def _judge_recurring(entry: Entry, stores: Stores) -> ScheduleVerdict:

@@ -19,6 +19,7 @@ from notify.operations.recovery.batches import incomplete_batches
 from notify.operations.recovery.endings import end_stranded, resend_callbacks
 from notify.operations.recovery.evidence import LossEvidence, gather_of_redis, keep
 from notify.operations.recovery.facts import restore_erasure_notes, restore_facts
+from notify.operations.recovery.lost_send_ats import end_lost_send_ats
 from notify.operations.recovery.possibly_lost import PossibleLosses
 from notify.operations.recovery.repairs import OnExamined, Repair, RepairAction
 from notify.operations.recovery.results import drop_digests, restore_results
@@ -112,6 +113,7 @@ def _repairs(
     yield from restore_results(evidence, apply=apply, examined=examined)
     yield from copy.restore()
     yield from reconcile_schedules(stores, apply=apply, examined=examined, without=copy.names)
+    yield from end_lost_send_ats(evidence, apply=apply, examined=examined, restored=copy.names)
     for step in (drop_digests, end_stranded, resend_callbacks):
         yield from step(evidence, apply=apply, examined=examined)
 
@@ -148,15 +150,17 @@ def caveats(evidence: LossEvidence) -> Iterator[str]:
     path = copy_path(evidence.stores.settings)
     if evidence.is_after_restore and os.access(path, os.F_OK):
         yield (
-            "Schedules and send_at notifications that were added, edited or resumed after the last"
-            f" export{_time_of_copy(path)} may be lost, and are not listed. Have the applications"
-            " repeat those requests, with the same ids."
+            "Schedules that were added, edited or resumed after the last"
+            f" export{_time_of_copy(path)} may be lost, and are not listed. Neither is a send_at"
+            " that the archive did not have. Have the applications repeat those requests, with the"
+            " same ids."
         )
     elif evidence.is_after_restore:
         yield (
             f"No copy of the schedules was found at {path}, so none was restored. If you use"
             " schedules or send_at, repeat this command on each host with a beat, or put the"
-            f" backup's {path.name} there first."
+            f" backup's {path.name} there first. A copy brings back a send_at that has ended as"
+            " lost, but none that has ended as unknown."
         )
     if evidence.has_redis_lost:
         yield (

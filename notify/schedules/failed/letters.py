@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from notify.core.deadletter import DeadLetter, fingerprint, from_envelope
-from notify.core.labels import BROADCAST_LABEL, REPLANNED_LABEL, TENANT_LABEL
+from notify.core.labels import REPLANNED_LABEL
 from notify.core.local_time import Lateness
 from notify.core.message import Envelope
 from notify.core.placeholders import AUDIENCE_RECIPIENT
@@ -13,9 +13,9 @@ from notify.errors import InvalidNotification
 from notify.ledger.scripts import ANY_CONTENT
 from notify.schedules.begun import reached_until
 from notify.schedules.publishing import prepare_accepted
-from notify.schedules.schedule import Schedule, firing_id, firing_labels, notification
+from notify.schedules.schedule import firing_id, notification, recorded_labels
 from notify.schedules.storage.entry import Entry
-from notify.schedules.store import Schedules
+from notify.schedules.storage.entry_store import EntryStore
 
 
 class UnqueuedOccurrence(NamedTuple):
@@ -27,7 +27,7 @@ class UnqueuedOccurrence(NamedTuple):
 
 
 def unqueued(
-    schedules: Schedules, entry: Entry, planned: datetime, reason: str, detail: str, now: datetime
+    schedules: EntryStore, entry: Entry, planned: datetime, reason: str, detail: str, now: datetime
 ) -> UnqueuedOccurrence:
     """Builds an occurrence's dead letter, which holds the schedule if rendering fails.
 
@@ -59,7 +59,7 @@ def unqueued(
             priority=schedule.priority,
             recipient=schedule.recipient or AUDIENCE_RECIPIENT,
             notification=schedule.to_dict() | limit,
-            labels=_labels(schedule, planned) | labels,
+            labels=recorded_labels(schedule, planned) | labels,
             first_queued=accepted,
         )
     else:
@@ -69,13 +69,3 @@ def unqueued(
     kept = schedules.settings.retention(schedule.channel) + max(0, (planned - now).total_seconds())
     # A copy that an interrupted beat has published is no conflict, whatever it was rendered from.
     return UnqueuedOccurrence(letter, request_hash if is_once else ANY_CONTENT, kept)
-
-
-def _labels(schedule: Schedule, planned: datetime) -> dict[str, str]:
-    """The labels that the notification would have had, which also tell its kind."""
-    labels = firing_labels(schedule, planned)
-    if schedule.tenant:
-        labels[TENANT_LABEL] = schedule.tenant
-    if schedule.topic or schedule.broadcast:
-        labels[BROADCAST_LABEL] = firing_id(schedule, planned)
-    return labels

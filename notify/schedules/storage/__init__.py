@@ -5,4 +5,5 @@
 - ``recipient_index``: finds entries by recipient, template, label or application
 - ``upcoming``: reads entries in the order of their due times
 - ``stops``: remembers removals and pauses, so that a backup cannot undo them
+- ``send_at_log``: tells the archive of each waiting ``send_at``, so that its loss is reported
 """

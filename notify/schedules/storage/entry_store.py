@@ -16,7 +16,7 @@ Every write is a compare-and-set against what was read, which keeps edits and be
 each other.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -26,6 +26,7 @@ from typing import Any, Final, Self, TypeVar
 from notify.compat.schedules.entries import WATERMARK
 from notify.config import Settings
 from notify.core.changes import ERASED, person_subject
+from notify.core.logged_send_at import RequestIdentity
 from notify.core.times import instant
 from notify.directory.erasures import ErasedAddresses
 from notify.directory.restore.sync import ChangeSync
@@ -56,6 +57,12 @@ from notify.schedules.storage.recipient_index import (
     recurring_key,
     selector_key,
 )
+from notify.schedules.storage.send_at_log import (
+    SEND_AT_FUNCTIONS,
+    ended_argument,
+    is_send_at,
+    stored_argument,
+)
 from notify.schedules.storage.stops import (
     STOP_FUNCTIONS,
     StopEvent,
@@ -66,6 +73,7 @@ from notify.schedules.storage.stops import (
 from notify.stores.archive_probe import ArchiveProbe
 from notify.stores.archivers import ArchiverNotes
 from notify.stores.loss_check import notice_loss
+from notify.templates import Templates
 
 # Entries that are read and written together.
 CHUNK: Final = 500
@@ -74,28 +82,30 @@ _SAMPLE: Final = 50
 _Item = TypeVar("_Item")
 _FAILURES_KEY: Final = "local failures = string.sub(KEYS[1], 1, -#'schedule' - 1) .. 'failures'"
 
-# KEYS: the sorted set, then the entries. ARGV, 9 for each entry: the expected meta ("" for none)
+# KEYS: the sorted set, then the entries. ARGV, 10 for each entry: the expected meta ("" for none)
 # and definition ("" for any, if there is a meta); the new definition and meta ("" keeps them); the
 # new score ("" removes the entry, "=" keeps the score); the hashes for the index; the
-# ``stop_argument``; the tenant; the score in ``:failures`` ("" for none).
+# ``stop_argument``; the tenant; the score in ``:failures`` ("" for none); the argument of
+# ``log_send_at``.
 # Returns 1 for each entry that was written, otherwise 0. Two more ARGV are a hash of the index, and
 # the number of its entries at which nothing is written.
 _WRITE: Final = Script(
     INDEX_FUNCTIONS
     + STOP_FUNCTIONS
+    + SEND_AT_FUNCTIONS
     + _FAILURES_KEY
     + """
 if redis.call('EXISTS', KEYS[1]) == 0 then
   redis.call('ZADD', index, 0, FILLED, 0, TOPICS_FILLED)
 end
-local hash, limit = ARGV[9 * #KEYS - 8], tonumber(ARGV[9 * #KEYS - 7])
+local hash, limit = ARGV[10 * #KEYS - 9], tonumber(ARGV[10 * #KEYS - 8])
 if hash and redis.call('ZLEXCOUNT', index, '(' .. hash .. ':', '(' .. hash .. ';') >= limit then
   return {0}
 end
 local done = {}
 for n = 2, #KEYS do
-  local was, of, definition, meta, score, recipients, stop, tenant, record_at =
-    unpack(ARGV, 9 * n - 17, 9 * n - 9)
+  local was, of, definition, meta, score, recipients, stop, tenant, record_at, send_at =
+    unpack(ARGV, 10 * n - 19, 10 * n - 10)
   local found = redis.pcall('HMGET', KEYS[n], 'meta', 'definition')
   if (found[1] or '') ~= was or ((of ~= '' or was == '') and (found[2] or '') ~= of) then
     done[n - 1] = 0
@@ -116,6 +126,7 @@ for n = 2, #KEYS do
     else redis.call('ZREM', failures, KEYS[n]) end
     mirror_score(KEYS[n])
     log_stop(stop)
+    log_send_at(send_at)
     done[n - 1] = 1
   end
 end
@@ -123,16 +134,24 @@ return done
 """
 )
 # KEYS: the sorted set, the entry, and the two keys of the note that the HTTP API may have made of
-# it, unless a cluster has that. ARGV: the ``stop_argument``, and 1 to log it even without an entry.
-# Returns 0 if there was no entry.
-_REMOVE: Final = Script(f"""{NOTE_FUNCTIONS}{INDEX_FUNCTIONS}{STOP_FUNCTIONS}{_FAILURES_KEY}
+# it, unless a cluster has that. ARGV: the ``stop_argument``, 1 to log it even without an entry, and
+# the argument of ``log_send_at``. Returns 0 if there was no entry.
+_REMOVE: Final = Script(f"""{NOTE_FUNCTIONS}{INDEX_FUNCTIONS}{STOP_FUNCTIONS}{SEND_AT_FUNCTIONS}
+{_FAILURES_KEY}
 unindex(KEYS[2])
 redis.call('ZREM', failures, KEYS[2])
 local removed = redis.call('DEL', KEYS[2]) + redis.call('ZREM', KEYS[1], KEYS[2])
 mirror_score(KEYS[2])
 if removed > 0 and KEYS[3] then delete_note(KEYS[3], KEYS[4]) end
 if removed > 0 or ARGV[2] == '1' then log_stop(ARGV[1]) end
+if removed > 0 then log_send_at(ARGV[3]) end
 return removed
+""")
+# KEYS: the sorted set, then entries. ARGV: the ``ended_argument`` of each.
+_LOG_ENDED: Final = Script(f"""{STOP_FUNCTIONS}{SEND_AT_FUNCTIONS}
+for n = 2, #KEYS do
+  if redis.call('EXISTS', KEYS[n]) == 0 then log_send_at(ARGV[n - 1]) end
+end
 """)
 # KEYS: entries, which may be gone or have the wrong type.
 _TENANTS: Final = Script("""
@@ -176,6 +195,7 @@ class EntryStore:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
+        self.templates = Templates(settings.templates)
         self.prefix = f"{settings.redis.prefix}:beat:"
         # An entry that is broken must not break reading the others.
         self._shared = connect(settings.redis, errors="surrogateescape")
@@ -221,6 +241,8 @@ class EntryStore:
         event: StopEvent | None = None,
         quota: tuple[str, int] | None = None,
         keep_scores: bool = False,
+        requests: Mapping[str, RequestIdentity] | None = None,
+        log_ends: bool = True,
     ) -> list[bool]:
         """Writes each entry unless it has changed since it was read; returns whether each was
         written. An entry without a score is removed. The ``event`` goes into the change log.
@@ -229,6 +251,9 @@ class EntryStore:
         its progress, it publishes the same ids again. A ``quota``, for a single entry, is a hash of
         the index and the most entries that it may list. ``keep_scores`` leaves the due times alone,
         which a person's new zone changes without a conflict.
+
+        The change log gets each ``send_at`` that is new and among the ``requests``, each edit of
+        one and, with ``log_ends``, each removal.
         """
         done: list[bool] = []
         for chunk in chunks(entries):
@@ -250,6 +275,12 @@ class EntryStore:
                 arguments.append((each.schedule.tenant or "") if each.schedule else "")
                 record_at = each.position.record_at
                 arguments.append(repr(record_at.timestamp()) if record_at else "")
+                request, logged = requests.get(each.name) if requests else None, ""
+                if is_send_at(each) and each.score is None:
+                    logged = ended_argument(each.name) if log_ends else ""
+                elif is_send_at(each) and (request or (edited and each.definition)):
+                    logged = stored_argument(each, request, self.settings)
+                arguments.append(logged)
             keys = [self.due_key, *(self.prefix + each.name for each in chunk)]
             written: Command[list[int]] = _WRITE.command(keys, [*arguments, *(quota or ())])
             if replicated:
@@ -258,6 +289,16 @@ class EntryStore:
                 self._shared.execute(written)
             done += map(bool, written.reply)
         return done
+
+    def write_request(self, entry: Entry, request: RequestIdentity) -> bool:
+        """Stores and logs a new ``send_at``; returns whether its name was free."""
+        requests = {entry.name: request}
+        return self.write([entry], replicated=True, event="started", requests=requests)[0]
+
+    def log_ended(self, ids: Sequence[str]) -> None:
+        """Takes these ``send_at``s out of the change log, unless they have been stored again."""
+        keys = [self.due_key, *(self.prefix + id for id in ids)]
+        self._shared.run(_LOG_ENDED, keys, [*map(ended_argument, ids)])
 
     def due(self, now: datetime, limit: int = CHUNK) -> DueEntries:
         """Lists the due entries, soonest first."""
@@ -381,7 +422,8 @@ class EntryStore:
                 (self.ledger.cancel_erased if was_erased else self.ledger.forget_admission)(
                     each.name
                 )
-        self.write(entries)
+        # After a restore, the change log may have a later use of the id.
+        self.write(entries, log_ends=False)
 
     def notice_loss(self, probe: ArchiveProbe | None = None) -> None:
         """Makes older schedules wait for the restore, if the archive shows that Redis needs one."""
@@ -471,13 +513,14 @@ class EntryStore:
         """Waits until earlier writes are on Redis's disk or, by ``redis.durability``, a replica."""
         wait_until_durable(self._shared, self.settings.redis, marker=f"{self.prefix}:durable")
 
-    def _delete(self, name: str, watermark: datetime, note: Sequence[str]) -> bool:
+    def _delete(self, entry: Entry, watermark: datetime, note: Sequence[str]) -> bool:
         """Deletes an entry and the keys of its ``note``, and logs the stop; returns whether the
         entry existed."""
+        name, ended = entry.name, ended_argument(entry.name) if is_send_at(entry) else ""
         # The API reports success for a schedule that Redis has lost, so no copy may bring it back.
         arguments = stop_argument("removed", name, watermark), int(bool(application_of(name)))
         keys = self.due_key, self.prefix + name, *note
-        removed: Command[int] = _REMOVE.command(keys, arguments)
+        removed: Command[int] = _REMOVE.command(keys, (*arguments, ended))
         self._replication.confirm(self.settings.redis.prefix, removed)
         return bool(removed.reply)
 

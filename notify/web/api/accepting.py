@@ -140,7 +140,7 @@ def accept_in_groups(
         if allowance := accept_all(services, key, group):
             allowances.append(allowance)
         for each in group:
-            each.notification = each.schedule = None
+            each.notification = each.schedule = each.timed = None
             if isinstance(each.error, BrokerUnavailable | Unconfirmed):
                 outage = each.error
 

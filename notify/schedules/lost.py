@@ -1,0 +1,48 @@
+"""Stores a ``send_at`` again that ``notify recover`` has ended as ``lost``.
+
+It keeps its first time of acceptance, so every cancellation and erasure since then covers it. The
+ledger's record is deleted last, so an interrupted repeat can be repeated.
+"""
+
+from datetime import datetime
+from typing import Final
+
+from notify.core.clock import site_now
+from notify.core.logged_send_at import RequestIdentity, lost_send_time
+from notify.core.times import read_time
+from notify.errors import IdReused
+from notify.ledger import LedgerEntry
+from notify.schedules.ending import without_cancelled
+from notify.schedules.schedule import Misfire, Schedule
+from notify.schedules.storage.entry import Position, new_entry
+from notify.schedules.storage.entry_store import EntryStore
+
+_IN_USE: Final = "id: is in use, for another time or with other content"
+
+
+def _check_time(record: LedgerEntry, at: datetime) -> None:
+    """Raises ``IdReused`` unless a lost ``send_at`` was requested for, or edited to, this time."""
+    requested = lost_send_time(record.attempts)
+    edited = read_time(record.details.get("labels", {}).get("planned"))
+    if requested and at not in (requested, edited):
+        raise IdReused(_IN_USE)
+
+
+def put_again(
+    schedules: EntryStore, schedule: Schedule, request: RequestIdentity, record: LedgerEntry
+) -> None:
+    """Stores the repeat of a lost request. Raises ``IdReused`` for another, or after an erasure."""
+    assert schedule.at is not None
+    _check_time(record, schedule.at)
+    if not schedules.ledger.is_lost_request(record.id, request.content_hash, request.request_hash):
+        raise IdReused(_IN_USE)
+    if (overdue := (site_now() - schedule.at).total_seconds()) > 0:
+        schedule = schedule.evolve(misfire=Misfire(grace=int(schedule.misfire.grace + overdue)))
+    accepted_at = datetime.fromisoformat(record.first_queued)
+    entry = new_entry(schedule, Position(watermark=accepted_at))
+    if entry.after(schedules.stops([entry]))[0].score is None:
+        raise IdReused("id: was cancelled, and stays used; take another")
+    schedules.write_request(entry, request)
+    schedules.ledger.reopen_lost(record.id)
+    # A cancellation that came while it was lost may expire before its time.
+    without_cancelled(schedules, schedules.read([record.id]))

@@ -3,6 +3,7 @@
 - Each request arrives once. A report in its status is enough only if the loss is an excuse for
   that request: see ``_is_excused``.
 - Nothing arrives that was cancelled or erased, and nobody who was erased can be read again.
+- A ``send_at`` that a lost Redis had is known after the recovery, even if no export has it.
 - A recurring schedule goes on and fires no occurrence twice. One that was removed stays silent.
 
 ``_may_repeat`` and ``_may_vanish`` are the losses that the guarantees admit. They are counted.
@@ -18,7 +19,7 @@ from typing import Any, Final
 
 from notify.core.record import State
 from notify.drills.account import RecordAccount
-from notify.drills.disaster.traffic import Case, Phase, WaitsIn
+from notify.drills.disaster.traffic import SCHEDULED, Case, Phase, WaitsIn
 from notify.drills.excuses import UNSEEN
 from notify.drills.plan import Loss
 from notify.testing.sandbox import Received
@@ -54,6 +55,10 @@ class RoundEvidence:
     """The schedules of which ``recover`` said that they fire at the start."""
     readable: Collection[Case] = ()
     """The erased people whom the API shows again."""
+    missing: Collection[Case] = ()
+    """The waiting ``send_at``s that had no status after the recovery, before their repeats."""
+    overdue: Collection[Case] = ()
+    """The ``send_at``s whose time had come when the recovery ended."""
     careless: bool = False
 
     @property
@@ -134,6 +139,8 @@ def _judge(case: Case, evidence: RoundEvidence) -> RequestResult | str:
     """Returns a text if something is wrong."""
     loss, status = evidence.loss, evidence.statuses[case]
     copies = arrivals(case.text, evidence.received)
+    if case in evidence.missing and loss is not Loss.HOST:
+        return "lost without a report"
     if case.is_stopped and evidence.forgets_stops and len(copies) == 1:
         return RequestResult.FORGOTTEN
     if case.is_stopped:
@@ -165,8 +172,12 @@ def _judge(case: Case, evidence: RoundEvidence) -> RequestResult | str:
 
 def _is_excused(case: Case, evidence: RoundEvidence) -> bool:
     """Whether the loss can keep a request from arriving, although the application repeats it."""
-    if case.phase is Phase.RECOVERED or case.wait is WaitsIn.SEND_AT or not evidence.loss.of_redis:
+    if case.phase is Phase.RECOVERED or not evidence.loss.of_redis:
         return False
+    if case.wait in SCHEDULED:
+        # Without its entry, nothing shows whether one that was due has been published.
+        is_in_doubt = case.wait is WaitsIn.UNEXPORTED and case in evidence.overdue
+        return is_in_doubt and evidence.statuses[case].get("state") == State.UNKNOWN
     if evidence.loss is Loss.HOST:
         # What ``recover`` finds waiting is unknown. That includes a repeat which came before it.
         return case.phase is Phase.BEFORE or evidence.careless

@@ -23,6 +23,7 @@ from notify.drills.disaster.runbook import DrillOperator
 from notify.drills.disaster.traffic import (
     LONG_WAIT,
     RETRIED,
+    SCHEDULED,
     Case,
     Fate,
     Phase,
@@ -55,6 +56,8 @@ class Round:
         self._operator = DrillOperator(site)
         self._awaited: Sequence[Case] = ()
         self._backed_up_at = math.inf
+        self._recovered_at = math.inf
+        self._missing: Sequence[Case] = ()
         self._cases = disaster_cases()
         self._before, self._after, self._recovered = (
             [each for each in self._cases if each.phase is phase] for phase in Phase
@@ -70,6 +73,7 @@ class Round:
         self._screen.announce(f"lost: {self._loss}, while {waiting} requests wait")
         self._operator.replace_stores(self._loss)
         repairs = self._operator.recover(self._loss)
+        self._recovered_at = time.time()
         self._screen.announce(f"recover: {len(repairs)} repairs; killed halfway, and repeated")
         due = [each["subject"] for each in repairs if each["action"] == RepairAction.WILL_SEND]
         self._start_and_repeat()
@@ -155,6 +159,8 @@ class Round:
     def _start_and_repeat(self) -> None:
         self._processes.resume(API)
         self._api.wait_for_api()
+        waiting = (e for e in self._earlier if e.wait in SCHEDULED and e.fate is Fate.WAITS)
+        self._missing = [e for e in waiting if "state" not in self._application.status(e)]
         if self._loss is Loss.HOST:
             # The runbook has these repeated from the operator's own records.
             self._application.stop(self._earlier, by_label=True)
@@ -175,9 +181,11 @@ class Round:
 
     def _wait_for_timers(self) -> None:
         """No queue shows a ``send_at``."""
+        time.sleep(max(0.0, max(self._send_times().values()) + 1 - time.time()))
+
+    def _send_times(self) -> dict[Case, int]:
         made = self._application.first_made.items()
-        last = max(at + case.seconds for case, at in made if case.wait is WaitsIn.SEND_AT)
-        time.sleep(max(0.0, last - time.time()))
+        return {case: int(at) + case.seconds for case, at in made if case.wait in SCHEDULED}
 
     def _settle(self) -> bool:
         """Removes the recurring schedule, which would never let the queues rest."""
@@ -210,6 +218,8 @@ class Round:
             lost_at=lost_at,
             backed_up_at=self._backed_up_at,
             due=due,
+            missing=self._missing,
+            overdue=[e for e, at in self._send_times().items() if at <= self._recovered_at],
             careless=careless,
             received=self._site.gateways.received(),
             statuses={each: self._application.status(each) for each in self._cases},

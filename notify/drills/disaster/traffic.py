@@ -42,6 +42,8 @@ class WaitsIn(StrEnum):
     QUEUE = "queue"
     RETRY = "retry"
     SEND_AT = "send_at"
+    UNEXPORTED = "unexported"
+    """A ``send_at`` that is accepted after the last export of the schedules."""
     STEP = "step"
     QUIET_HOURS = "quiet"
     DIGEST = "digest"
@@ -69,7 +71,8 @@ class Fate(StrEnum):
 
 
 RETRIED: Final = (WaitsIn.RETRY, WaitsIn.RUN, WaitsIn.BROADCAST, WaitsIn.EVENT)
-_AS_SMS: Final = (WaitsIn.QUEUE, WaitsIn.RETRY, WaitsIn.SEND_AT, WaitsIn.DEAD_LETTER)
+SCHEDULED: Final = (WaitsIn.SEND_AT, WaitsIn.UNEXPORTED)
+_AS_SMS: Final = (WaitsIn.QUEUE, WaitsIn.RETRY, *SCHEDULED, WaitsIn.DEAD_LETTER)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -120,7 +123,7 @@ class Case:
         values, body = {"text": self.text}, dict[str, Any](id=self.id, labels={"case": self.id})
         if self.wait is WaitsIn.EVENT:
             return f"tenants/{self.name}/events", body | {"type": "drill.sent", "data": values}
-        if self.wait is WaitsIn.SEND_AT:
+        if self.wait in SCHEDULED:
             body["send_at"] = datetime.fromtimestamp(
                 int(first_made) + self.seconds, UTC
             ).isoformat()
@@ -142,6 +145,7 @@ def disaster_cases() -> list[Case]:
         Case(wait=wait, phase=phase, fate=fate, owner=number)
         for number, (wait, phase, fate) in enumerate((*earlier, *later))
         if (wait, fate) != (WaitsIn.EVENT, Fate.ERASED)
+        and (wait is not WaitsIn.UNEXPORTED or phase is Phase.AFTER)
         # Workers run after the backup, and empty the queues.
         and (wait, phase, fate) != (WaitsIn.QUEUE, Phase.BEFORE, Fate.WAITS)
     ]

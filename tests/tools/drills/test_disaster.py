@@ -53,6 +53,10 @@ def verdict(loss, received, statuses, **more):
         ("redis digest recovered waits", [], FAILED, "reported, but should have arrived"),
         ("redis send_at before cancelled", [LATE], {}, "sent although cancelled"),
         ("redis send_at before sent", [EARLY, LATE], {"id": "due"}, "sent more than once"),
+        ("redis send_at after waits", [], UNKNOWN, "reported, but should have arrived"),
+        ("redis unexported after waits", [LATE], {"state": "sent"}, ""),
+        ("redis unexported after waits", [], FAILED, "reported, but should have arrived"),
+        ("redis unexported after waits", [], UNKNOWN, "reported, but should have arrived"),
         ("archive dead after waits", [], {}, ""),
         ("archive dead before waits", [], {}, "lost without a report"),
         ("host send_at before erased", [LATE], {}, "sent although erased"),
@@ -68,6 +72,15 @@ def test_only_what_the_guarantees_admit_passes(story, times, status, wrong):
     case = Case(wait=WaitsIn(wait), phase=Phase(phase), fate=Fate(fate), owner=1)
     received = [arrival(KEPT, LATE), *(arrival(case.text, at, case.recipient) for at in times)]
     assert verdict(loss, received, {case: status}, due=["due"]) == wrong
+
+
+def test_a_send_at_that_no_export_has_must_be_reported_before_its_repeat():
+    case = Case(wait=WaitsIn.UNEXPORTED, phase=Phase.AFTER, fate=Fate.WAITS, owner=1)
+    kept, sent = arrival(KEPT, LATE), arrival(case.text, LATE, case.recipient)
+    assert verdict("redis", [kept, sent], {case: {}}, missing=[case]) == "lost without a report"
+    assert verdict("host", [kept, sent], {case: {}}, missing=[case]) == ""
+    assert verdict("redis", [kept], {case: UNKNOWN}, overdue=[case]) == ""
+    assert "should have arrived" in verdict("redis", [kept], {case: FAILED}, overdue=[case])
 
 
 def test_schedules_recipients_and_erasures_are_judged_too():

@@ -11,6 +11,7 @@ from datetime import datetime
 from typing import Any, Final, Self
 
 from notify.core.changes import ERASED, ERASURE_MARKS, PEOPLE, SCHEDULE_STOPS
+from notify.core.labels import InternalLabels
 from notify.core.outcomes import Reason
 from notify.core.times import instant, micros, read_time
 
@@ -97,9 +98,8 @@ class LoggedSendAt:
     def stops(self, subject: str) -> dict[str, str]:
         """Returns the subjects that would show a removal or an erasure, each with its field."""
         stops = {SCHEDULE_STOPS + subject.removeprefix(SEND_ATS): "removed"}
-        for family in (ERASURE_MARKS, PEOPLE) if self.recipient_key else ():
-            stops[family + self.recipient_key] = ERASED
-        return stops
+        keys = filter(None, (self.recipient_key, InternalLabels(self.labels).about))
+        return stops | {family + key: ERASED for key in keys for family in (ERASURE_MARKS, PEOPLE)}
 
     def is_stopped(self, subject: str, known: Mapping[str, Mapping[str, str]]) -> bool:
         """Whether it was removed or erased, according to the ``known`` fields of its ``stops``."""

@@ -36,7 +36,8 @@ def put_again(
     _check_time(record, schedule.at)
     if not schedules.ledger.is_lost_request(record.id, request.content_hash, request.request_hash):
         raise IdReused(_IN_USE)
-    if (overdue := (site_now() - schedule.at).total_seconds()) > 0:
+    overdue = (site_now() - schedule.at).total_seconds()
+    if overdue > 0 and not schedule.is_step:  # A step's grace is long already.
         schedule = schedule.evolve(misfire=Misfire(grace=int(schedule.misfire.grace + overdue)))
     accepted_at = datetime.fromisoformat(record.first_queued)
     entry = new_entry(schedule, Position(watermark=accepted_at))

@@ -1132,6 +1132,26 @@ export interface webhooks {
         patch?: never;
         trace?: never;
     };
+    "sequence-acknowledged": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sequence Acknowledged
+         * @description Posted to the application that started the sequence, if its `events` has `acknowledged`.
+         */
+        post: operations["sequence_acknowledgedsequence_acknowledged_post"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "sms-received": {
         parameters: {
             query?: never;
@@ -1232,6 +1252,100 @@ export interface components {
              * @description Whether the same request was accepted before. The times are those of that first request.
              */
             duplicate: boolean;
+        };
+        /**
+         * AcknowledgedBy
+         * @description How a sequence was acknowledged. The values are stored.
+         * @enum {string}
+         */
+        AcknowledgedBy: "api" | "link" | "reply" | "command" | "console";
+        /**
+         * AcknowledgedEvent
+         * @description Somebody has acknowledged a sequence. The event has no recipient.
+         */
+        AcknowledgedEvent: {
+            /**
+             * Id
+             * @description The sequence's id.
+             * @example shop:visit-7
+             */
+            id: string;
+            /**
+             * State
+             * @constant
+             */
+            state: "acknowledged";
+            /**
+             * Sequence
+             * @description A sequence has only one such event, so there is nothing to order.
+             * @constant
+             */
+            sequence: 0;
+            /**
+             * At
+             * Format: date-time
+             */
+            at: string;
+            /**
+             * Channel
+             * @description Always `person`.
+             */
+            channel: string;
+            /**
+             * Reason
+             * @description Always null.
+             */
+            reason: string | null;
+            /**
+             * Sequence Name
+             * @example visit
+             */
+            sequence_name: string;
+            /**
+             * Started At
+             * Format: date-time
+             */
+            started_at: string;
+            how: components["schemas"]["AcknowledgedBy"];
+            /**
+             * By
+             * @description The API key or the user. Null for a link or a reply.
+             */
+            by: string | null;
+            /**
+             * Step
+             * @description For a link or a reply, the name of the step that was answered.
+             */
+            step: string | null;
+            /**
+             * Role
+             * @description The role of that step's recipient. Null for the first person, and for a topic.
+             */
+            role: string | null;
+            /**
+             * Labels
+             * @description The request's labels. Empty if no step has a record any more.
+             */
+            labels: {
+                [key: string]: string;
+            };
+        };
+        /**
+         * AcknowledgedEventBody
+         * @description An event in the format of Standard Webhooks.
+         */
+        AcknowledgedEventBody: {
+            /**
+             * Type
+             * @constant
+             */
+            type: "sequence.acknowledged";
+            /**
+             * Timestamp
+             * Format: date-time
+             */
+            timestamp: string;
+            data: components["schemas"]["AcknowledgedEvent"];
         };
         /**
          * Alert
@@ -10708,6 +10822,35 @@ export interface operations {
         requestBody: {
             content: {
                 "application/json": components["schemas"]["DisabledEndpointBody"];
+            };
+        };
+        responses: {
+            /** @description Any 2xx status acknowledges the event, and 410 disables the callback. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    sequence_acknowledgedsequence_acknowledged_post: {
+        parameters: {
+            query?: never;
+            header: {
+                /** @description The same for every retry of an event. */
+                "webhook-id": string;
+                /** @description Seconds since 1970. */
+                "webhook-timestamp": number;
+                /** @description As defined by Standard Webhooks. */
+                "webhook-signature": string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["AcknowledgedEventBody"];
             };
         };
         responses: {

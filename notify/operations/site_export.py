@@ -5,12 +5,15 @@ keeps the version, because readers ignore unknown keys.
 """
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any, Final
 
 from notify.config import Settings
+from notify.config.sequences import SEQUENCE_NAME, load_sequence, sequence_names, sequence_path
 from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
 from notify.core.person import TO_FIELDS
-from notify.errors import ConfigError
+from notify.errors import ConfigError, InvalidNotification
+from notify.intake.runs import require_workflow
 from notify.operations.directory.preferences import categories_with_defaults
 from notify.templates import Template, Templates
 from notify.templates.variables import VariableType
@@ -33,6 +36,27 @@ def export_site(settings: Settings, templates: Templates) -> dict[str, Any]:
         "callbacks": sorted(settings.callbacks),
         "categories": categories_with_defaults(settings, templates, None),
         "templates": {name: _template(templates.get(name)) for name in templates.names()},
+        "sequences": {
+            name: _sequence(settings.directory, name, templates)
+            for name in filter(SEQUENCE_NAME.fullmatch, sequence_names(settings.directory))
+        },
+    }
+
+
+def _sequence(directory: Path, name: str, templates: Templates) -> dict[str, Any]:
+    """Has what decides whether a request is valid, but no times."""
+    try:
+        steps = load_sequence(directory, name).steps
+        for each in steps:
+            require_workflow(templates.get(each.workflow))
+    except InvalidNotification as error:
+        raise ConfigError([f"{sequence_path(directory, name)}: {error}"]) from None
+    return {
+        "steps": [
+            each.model_dump(include={"name", "workflow", "role", "of"})
+            | {"has_time": each.time is not None, "for_topic": each.topic is not None}
+            for each in steps
+        ]
     }
 
 

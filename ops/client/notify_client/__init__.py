@@ -30,13 +30,16 @@ from notify_client.results import (
     Suppression,
 )
 from notify_client.schedules import EarlyOccurrence, Occurrence, Schedule
+from notify_client.sequences import AcceptedSequence, Acknowledgement, SequenceStatus, StepStatus
 from notify_client.tenants import Tenant
 from notify_client.topics import BroadcastStatus, MissedRun
 
 __all__ = [
     "Accepted",
     "AcceptedEmail",
+    "AcceptedSequence",
     "AcknowledgedEvent",
+    "Acknowledgement",
     "Attachment",
     "BroadcastStatus",
     "CallbackEvent",
@@ -67,7 +70,9 @@ __all__ = [
     "RateLimited",
     "ReplyEvent",
     "Schedule",
+    "SequenceStatus",
     "Status",
+    "StepStatus",
     "Suppression",
     "Tenant",
     "TooLate",

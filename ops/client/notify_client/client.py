@@ -4,14 +4,14 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date
 from email.message import Message
-from typing import Any, Self, Unpack
+from typing import Any, Literal, Self, Unpack, overload
 from urllib.parse import quote
 from uuid import UUID
 
 from notify_client.batches import send_all
 from notify_client.emails import EmailFields, encode_email
 from notify_client.endpoints import Endpoints, EventFields
-from notify_client.errors import InvalidRequest, NotFound, NotifyError
+from notify_client.errors import InvalidRequest, NotFound, NotifyError, TooLate
 from notify_client.inbox import Inbox, inbox_part
 from notify_client.people import (
     Person,
@@ -26,6 +26,7 @@ from notify_client.previews import Preview, PreviewFields
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, AcceptedEmail, Content, Status, Suppression
 from notify_client.schedules import Schedules
+from notify_client.sequences import AcceptedSequence, SequenceFields, SequenceStatus
 from notify_client.tenants import Tenants
 from notify_client.topics import BroadcastFields, BroadcastStatus, MissedRun, Topics, as_list
 from notify_client.transport import Transport, all_items
@@ -150,6 +151,61 @@ class Client:
         """
         query = {"withdraw": "true"} if withdraw else None
         self._call("DELETE", _path(id, "broadcasts"), query=query)
+
+    def start_sequence(
+        self,
+        sequence: str,
+        person: str | int | UUID,
+        variables: Mapping[str, Any] | None = None,
+        **fields: Unpack[SequenceFields],
+    ) -> AcceptedSequence:
+        """Starts a sequence for a person, and returns once Notify has stored all its steps.
+
+        ``roles`` has the id of the person for each role that the steps name. Without an ``id`` it
+        gets a random one, which every retry uses. An error has it as ``id``.
+        """
+        new: dict[str, Any] = {**fields, "sequence": sequence, "variables": variables or {}}
+        new["person"] = person_id(person, "person")
+        if isinstance(roles := new.get("roles"), Mapping):
+            new["roles"] = {role: person_id(each, f"roles/{role}") for role, each in roles.items()}
+        return AcceptedSequence.from_json(self._post_encoded("/sequences", encode(new)))
+
+    def sequence(self, id: str | UUID) -> SequenceStatus:
+        """Returns the state of a sequence and of each step. Raises ``NotFound``."""
+        return SequenceStatus.from_json(self._call("GET", _path(id, "sequences")))
+
+    @overload
+    def acknowledge(
+        self, id: str | UUID, *, missing_ok: Literal[False] = ...
+    ) -> SequenceStatus: ...
+
+    @overload
+    def acknowledge(self, id: str | UUID, *, missing_ok: bool) -> SequenceStatus | None: ...
+
+    def acknowledge(self, id: str | UUID, *, missing_ok: bool = False) -> SequenceStatus | None:
+        """Cancels a sequence's unsent steps, except those with ``even_if_acknowledged``.
+
+        Raises ``NotFound`` if the sequence never started or has expired, and ``TooLate`` if it was
+        cancelled. With ``missing_ok``, it returns None in those cases. It is safe to repeat.
+        """
+        try:
+            found = self._call("POST", f"{_path(id, 'sequences')}/acknowledge")
+        except (NotFound, TooLate) as error:
+            if missing_ok and not error.foreign:
+                return None
+            raise
+        return SequenceStatus.from_json(found)
+
+    def cancel_sequence(self, id: str | UUID, *, missing_ok: bool = False) -> None:
+        """Cancels all unsent steps of a sequence, also after an acknowledgement. The id stays used.
+
+        Raises ``NotFound`` if the sequence never started or has expired, unless ``missing_ok``.
+        """
+        try:
+            self._call("DELETE", _path(id, "sequences"))
+        except NotFound as error:
+            if error.foreign or not missing_ok:
+                raise
 
     def send_event(
         self,

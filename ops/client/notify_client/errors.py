@@ -46,11 +46,14 @@ class NotAllowed(NotifyError):
 
 
 class NotFound(NotifyError):
-    """The application has no notification with this id, or no person is stored under it."""
+    """The application has no notification or sequence with this id, or no such person exists."""
 
 
 class TooLate(NotifyError):
-    """The notification can no longer be cancelled, or a newer change to a person exists."""
+    """The notification can no longer be cancelled, or a newer change to a person exists.
+
+    With the ``type`` "sequence-cancelled", the sequence can no longer be acknowledged.
+    """
 
 
 class RateLimited(NotifyError):

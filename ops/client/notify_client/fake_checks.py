@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from notify_client.errors import InvalidRequest
+from notify_client.sequences import SequenceFields
 
 _BREAKS_LINE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
@@ -19,7 +20,7 @@ _TYPE: Final = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
 _RESERVED_LABEL: Final = (
     r"batch|replay|schedule|planned|callback"
     r"|notify\.(batch|run|person|until|application|tenant|broadcast|reply_from|resend_of"
-    r"|required_always|replanned)"
+    r"|required_always|replanned|sequence|about)"
 )
 _RESERVED_HEADER: Final = (
     "(webhook|content|proxy)-.*|accept(-encoding)?|connection|expect|host|http2-settings|te"
@@ -33,6 +34,8 @@ _EMAIL_HEADER_RULE: Final = (
     "X- followed by at most 62 letters, digits, '-' or '_', or one of In-Reply-To, References,"
     " Thread-Index, Thread-Topic, List-Id, Importance, Priority, Sensitivity and Precedence"
 )
+ACKNOWLEDGE_VARIABLES: Final = ("acknowledge_url", "acknowledge_code")
+"""Notify sets these for the steps of a sequence."""
 _CHATS: Final = "discord|google-chat|mattermost|slack|teams"
 # Without a template, a channel needs one field of each group.
 _REQUIRED: Final[Mapping[str, list[list[str]]]] = {
@@ -76,6 +79,19 @@ def check_broadcast(new: Mapping[str, Any], full_id: str) -> None:
         require(len(new[name]) <= limit, name, f"must be at most {limit}")
     for each in new["topics"]:
         check_topic(each, "topics")
+
+
+def check_sequence(new: Mapping[str, Any], full_id: str) -> None:
+    check_fields(new, {"sequence", "person", "variables", *SequenceFields.__annotations__})
+    _check_request(new, full_id, 108, 11)  # A step's id is at least two characters longer.
+    rule = f"1 to 64 lower-case letters, digits, '_' or '-', {_FIRST}"
+    _match("sequence", "[a-z0-9][a-z0-9_-]{0,63}", new["sequence"] or "", rule)
+    require(isinstance(new["variables"], dict), "variables", "must be an object")
+    for name in ACKNOWLEDGE_VARIABLES:
+        require(name not in new["variables"], f"variables/{name}", "is set by Notify")
+    for name in _table(new, "roles", 20):
+        rule = "1 to 32 lower-case letters, digits, '_' or '-', beginning with a letter"
+        _match_name("roles", "[a-z][a-z0-9_-]{0,31}", name, rule)
 
 
 def check_event(new: Mapping[str, Any], full_id: str) -> None:

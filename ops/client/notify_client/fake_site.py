@@ -1,13 +1,14 @@
 """The API's rules for the names that a site configures, for ``FakeClient``."""
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
+from datetime import date, datetime
 from os import PathLike
 from pathlib import Path
 from typing import Any, Final
 
 from notify_client.errors import NotAllowed
-from notify_client.fake_checks import require
+from notify_client.fake_checks import ACKNOWLEDGE_VARIABLES, require
 from notify_client.preferences import Category
 
 _VERSION: Final = 1
@@ -41,7 +42,7 @@ class ExportedSite:
         """Checks a body or a query, except notifications, which a batch refuses one by one."""
         match method, path.split("/")[1:]:
             case ("POST", ["broadcasts"]) | ("PUT", ["schedules", _]):
-                self.check_send(content, recurring=method == "PUT")
+                self.check_send(content, supplied=_OF_OCCURRENCE if method == "PUT" else ())
             case "GET" | "POST", ["suppressions", *_] | ["notifications", "search"]:
                 self._check_channel(content.get("channel"))
             case "GET", ["notifications"]:
@@ -51,8 +52,8 @@ class ExportedSite:
             case "PUT" | "PATCH", ["tenants", _]:
                 self._check_preferences(content.get("preferences") or {}, "preferences")
 
-    def check_send(self, new: Mapping[str, Any], *, recurring: bool = False) -> None:
-        """For a notification, a broadcast or a schedule."""
+    def check_send(self, new: Mapping[str, Any], *, supplied: Collection[str] = ()) -> None:
+        """For a notification, a broadcast, a schedule or a step. Notify sets the ``supplied``."""
         channel = new.get("channel") or "person"
         self._check_callback(new.get("callback"))
         _require_known("channel", channel, self._site["channels"])
@@ -74,8 +75,32 @@ class ExportedSite:
         else:
             problem = f"{name} has nothing for channel {channel}"
             require(channel in template["channels"], "template", problem)
-        supplied = _OF_OCCURRENCE if recurring or new.get("send_at") else ()
+        supplied = _OF_OCCURRENCE if new.get("send_at") else supplied
         _check_variables("variables", new.get("variables"), template["variables"], supplied)
+
+    def check_sequence(self, new: Mapping[str, Any], full_id: str) -> None:
+        """For the start of a sequence. Reports the same first error as the API."""
+        problem = "is unknown, as the site's file predates sequences; run 'notify config export'"
+        require("sequences" in self._site, "sequence", problem)
+        _require_known("sequence", new["sequence"], self._site["sequences"])
+        steps, values = self._site["sequences"][new["sequence"]]["steps"], new["variables"]
+        _check_roles(new.get("roles") or {}, steps)
+        anchored = [each for each in steps if each["of"]]
+        for step in anchored:
+            _check_anchor(values.get(step["of"]), step)
+        declared = [self._site["templates"][each["workflow"]]["variables"] for each in steps]
+        for name in sorted(values.keys() - {each["of"] for each in anchored}):
+            is_used = any(name in each for each in declared)
+            require(is_used, f"variables/{name}", "is used by no step")
+        for step, names in zip(steps, declared, strict=True):
+            longest = (80 if step["for_topic"] else 110) - len(step["name"]) - 1
+            problem = f"must be at most {longest} characters with its prefix (step {step['name']})"
+            require(len(full_id) <= longest, "id", problem)
+            own = {name: value for name, value in values.items() if name in names}
+            self.check_send(
+                {**new, "template": step["workflow"], "variables": own},
+                supplied=(*_OF_OCCURRENCE, *ACKNOWLEDGE_VARIABLES),
+            )
 
     def _check_callback(self, name: str | None) -> None:
         if name is not None and name not in self._site["callbacks"]:
@@ -103,6 +128,29 @@ class ExportedSite:
 def _require_known(field: str, name: Any, known: Collection[str]) -> None:
     problem = f"{name!r} is unknown; known: {', '.join(known) or 'none'}"
     require(isinstance(name, str) and name in known, field, problem)
+
+
+def _check_roles(given: Collection[str], steps: Sequence[Mapping[str, Any]]) -> None:
+    roles = [*dict.fromkeys(each["role"] for each in steps if each["role"])]
+    for role in given:
+        _require_known(f"roles/{role}", role, roles)
+    for role in roles:
+        require(role in given, f"roles/{role}", "is required")
+
+
+def _check_anchor(value: Any, step: Mapping[str, Any]) -> None:
+    """Checks the form of the variable from which a step counts."""
+    field, place = f"variables/{step['of']}", f"(step {step['name']})"
+    require(value is not None, field, f"is required {place}")
+    try:
+        anchor = (date if len(value) <= 10 else datetime).fromisoformat(value)
+    except (TypeError, ValueError):
+        anchor = None
+    require(anchor, field, f"must be a date and time, or a date {place}")
+    if isinstance(anchor, datetime):
+        require(anchor.tzinfo, field, f"must have a UTC offset {place}")
+    else:
+        require(step["has_time"], field, f"must be a date and time {place}")
 
 
 def _check_variables(

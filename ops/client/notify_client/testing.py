@@ -27,6 +27,7 @@ from notify_client.fake_families import with_family, without_family
 from notify_client.fake_inbox import FakeInbox
 from notify_client.fake_people import FakePeople
 from notify_client.fake_schedules import FakeSchedules
+from notify_client.fake_sequences import FakeSequences
 from notify_client.fake_site import ExportedSite
 from notify_client.fake_suppressions import FakeSuppressions
 from notify_client.fake_tenants import FakeTenants
@@ -46,8 +47,8 @@ class FakeClient(Client):
 
     It refuses malformed input and reused ids as the API does, but does not check addresses.
     ``site`` is the path of a file from ``notify config export``. With it, the fake also refuses
-    unknown channels, templates, variables, categories and callbacks. Without it, ``categories``
-    are those of the site.
+    unknown channels, templates, sequences, roles, variables, categories and callbacks. Without it,
+    ``categories`` are those of the site.
     """
 
     def __init__(
@@ -76,6 +77,15 @@ class FakeClient(Client):
     def broadcasts(self) -> list[dict[str, Any]]:
         """The JSON of each accepted broadcast."""
         return list(self._server.broadcasts.values())
+
+    @property
+    def sequences(self) -> list[dict[str, Any]]:
+        """The JSON of each started sequence, in order and without duplicates.
+
+        The fake plans no steps. So a sequence adds nothing to ``sent``, its ``steps`` are empty,
+        and it is "running" until it is acknowledged or cancelled.
+        """
+        return list(self._server.sequences.started.values())
 
     @property
     def events(self) -> list[dict[str, Any]]:
@@ -204,6 +214,7 @@ class _FakeServer(Transport):
         self.people.channels.update(site.address_channels if site else ())
         self.site = site
         self._schedules = FakeSchedules()
+        self.sequences = FakeSequences(application, site, self._full, self._require_tenant)
         self._tenants = FakeTenants()
         self._topics = FakeTopics()
         self.endpoints = FakeEndpoints(self._prefix, self.change)
@@ -269,6 +280,8 @@ class _FakeServer(Transport):
                 if content.get("tenant") is not None:
                     self._require_tenant(str(content["tenant"]))
                 result = self._schedules.respond(method, below, dict(query or content))
+            case _, ["sequences", *below]:
+                result = self.sequences.respond(method, below, content)
             case _, ["topics", topic, *_]:
                 result = self._topics.respond(method, unquote(topic), content)
             case "GET", ["people", id, "topics"]:
@@ -310,6 +323,7 @@ class _FakeServer(Transport):
                 if (method, below) == ("DELETE", []):
                     self._inbox.erase(unquote(id))
                     self._schedules.erase(unquote(id))
+                    self.sequences.erase(unquote(id))
                     self._topics.erase(unquote(id))
                 result = self.people.respond(method, unquote(id), below, content, tenant)
         return Reply(result, 0.0)
@@ -480,6 +494,7 @@ class _FakeServer(Transport):
 
     def _cancel_labelled(self, label: str) -> None:
         name, _, value = label.partition("=")
+        self.sequences.cancel_labelled(name, value)
         for id, event in self.endpoints.events.items():
             if event.get("labels", {}).get(name) == value:
                 self.endpoints.cancelled.add(id)

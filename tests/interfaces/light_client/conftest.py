@@ -10,6 +10,7 @@ from notify.operations.api_keys import create_key
 from tests.support.deployment import ROOT
 from tests.support.workflows.families_site import SCOPES, families_site
 from tests.support.workflows.people_site import write_workflow
+from tests.support.workflows.sequences_site import write_sequence
 
 KEYS = {
     "shop": {
@@ -43,6 +44,18 @@ def site(servers, tmp_path_factory):
             file.write('[orders]\ntitle = "Orders"\n[offers]\ntitle = "Offers"\ndefault = false\n')
         for name in ("news", "offers"):
             write_workflow(config, name, 'steps = [{ send = ["email"] }]', name)
+        write_sequence(
+            config,
+            'tips workflow = "news"; after = "1d"',
+            'offer workflow = "offers"; after = "3d"; even_if_acknowledged = true',
+            name="series",
+        )
+        write_sequence(
+            config,
+            'eve workflow = "news"; before = "1d"; of = "day"; time = "18:00"',
+            'desk workflow = "news"; before = "1h"; of = "start"; role = "desk"',
+            name="visit",
+        )
         for name in ("code", "shipped"):
             shutil.copytree(ROOT / "config/templates" / name, config / "templates" / name)
         # Its quiet hours would make tests depend on the time of day.

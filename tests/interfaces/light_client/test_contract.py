@@ -118,6 +118,20 @@ INPUT = [
     ("email", "headers", [{"X-Order": "7", "Importance": "high"}], [{"From": "a"}, {"X A": "b"}]),
     ("broadcast", "topics", [["doc:7"]], [[], ["a b"], [*names(101)]]),
     ("broadcast", "exclude", [[7], [uuid4()], uuid4(), None], [[*names(1001)], 1.5]),
+    (
+        "sequence",
+        "id",
+        ["shop:sequence".ljust(104, "x"), uuid4()],
+        ["a.b", "", "shop:".ljust(109, "x")],
+    ),
+    ("sequence", "labels", [names(11), {"a": 7}], [names(12), *WRONG_LABELS]),
+    ("sequence", "sequence", [], ["", "Series", "../series", None]),
+    ("sequence", "person", [7, uuid4()], ["", " a", 1.5, None]),
+    ("sequence", "variables", [], [CODE | {"acknowledge_url": "x"}, ["x"]]),
+    ("sequence", "roles", [{}, None], [{"Desk": "a"}, {"desk": None}, names(21), "desk"]),
+    ("sequence", "tenant", [None], ["unknown"]),
+    ("sequence", "priority", ["normal"], ["high"]),
+    *(("sequence", name, [], [LATER]) for name in ("send_at", "expires_at", "colour")),
     ("event", "type", ["_a.b-c", "x" * 128], ["", ".a", "x" * 129]),
     ("event", "data", [{"a": "x" * 100_000}], [[1], {"a": "x" * 131_072}]),
     ("topic", "topic", ["a_.:@=+~-", "x" * 128], ["a b", "a/b", "-a", "ö", "x" * 129]),
@@ -166,6 +180,9 @@ def test_input_is_accepted_or_refused_with_its_field(
         "run": lambda **rest: client.send_to(who.id, "news", CODE, **rest),
         "broadcast": lambda topics="t", **rest: client.broadcast(
             "news", CODE, topics=topics, **rest
+        ),
+        "sequence": lambda sequence="series", person=who.id, variables=CODE, **rest: (
+            client.start_sequence(sequence, person, variables, **rest)
         ),
         "event": lambda type="a", data=None, **rest: client.send_event(tenant, type, data, **rest),
         "topic": lambda topic: client.topics.add(topic, [who.id]),
@@ -234,6 +251,64 @@ def test_recurring_schedules(client, id):
     for call, name in product((schedules.get, schedules.pause, schedules.resume), ("a:1", "b")):
         with pytest.raises(NotFound):
             call(name)
+
+
+def test_a_sequence_starts_once_and_its_id_stays_used(client, id):
+    start = {"id": uuid4().hex, "sequence": "series", "person": id, "variables": CODE}
+    first = client.start_sequence(**start)
+    assert (first.id, first.state, first.duplicate) == (f"shop:{start['id']}", "running", False)
+    for same in ({}, {"id": first.id}, {"labels": {"a": "b"}, "roles": {}, "language": None}):
+        again = client.start_sequence(**start | same)
+        assert (again.duplicate, again.started_at) == (True, first.started_at)
+    for other in ({"person": 7}, {"variables": {"code": "8"}}, {"language": "de"}):
+        with pytest.raises(IdReused) as raised:
+            client.start_sequence(**start | other)
+        assert raised.value.id == start["id"]
+    client.cancel_sequence(first.id)
+    assert client.start_sequence(**start).state == "cancelled"
+    if isinstance(client, FakeClient):
+        assert (client.sequences, client.sent) == ([start], [])
+
+
+def test_a_sequence_is_acknowledged_once_and_can_then_be_cancelled(client, id):
+    own, other = (client.start_sequence("series", id, CODE).id for _ in "12")
+    assert client.sequence(own).acknowledged is None
+    first = client.acknowledge(own)
+    ending = first.acknowledged
+    assert (first.state, ending.how, ending.by) == ("acknowledged", "api", "API key shop")
+    assert client.acknowledge(own, missing_ok=True).acknowledged == ending
+    for _ in range(2):
+        client.cancel_sequence(own)
+    assert (client.sequence(own).state, client.sequence(own).acknowledged) == ("cancelled", ending)
+    with pytest.raises(TooLate) as raised:
+        client.acknowledge(own)
+    assert raised.value.type == "sequence-cancelled"
+    assert client.acknowledge(own, missing_ok=True) is None
+    assert client.sequence(other).state == "running"
+
+
+def test_an_unknown_sequence_is_an_error_unless_it_may_be_missing(client, id):
+    own = uuid4()
+    for call in (client.sequence, client.acknowledge, client.cancel_sequence):
+        with pytest.raises(NotFound):
+            call(own)
+    for call in (client.acknowledge, client.cancel_sequence):
+        assert call(own, missing_ok=True) is None
+        with pytest.raises(InvalidRequest):
+            call("", missing_ok=True)
+    assert client.start_sequence("series", id, CODE, id=own).state == "running"
+
+
+def test_a_label_or_an_erasure_cancels_a_sequence(client, id):
+    visit = uuid4().hex
+    ids = [
+        client.start_sequence("series", person, CODE, labels=labels).id
+        for person, labels in ((f"{id}-a", {"visit": visit}), (id, {}), (f"{id}-b", {}))
+    ]
+    client.cancel_labelled("visit", visit)
+    client.erase_person(id)
+    assert [client.sequence(each).state for each in ids] == ["cancelled", "cancelled", "running"]
+    assert [client.acknowledge(each, missing_ok=True) for each in ids[:2]] == [None, None]
 
 
 def test_a_slash_in_a_tenants_id_reaches_no_other_route(client, tenant, hook):

@@ -3,6 +3,7 @@
 import json
 import shutil
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from notify_client import Client, InvalidRequest, NotAllowed, NotifyError
@@ -12,8 +13,10 @@ from notify.config import load_settings
 from notify.errors import ConfigError
 from notify.operations.site_export import export_site
 from notify.templates import Templates
+from tests.support.deployment import ROOT
 from tests.support.web.api_client import LATER
 from tests.support.workflows.people_site import write_workflow
+from tests.support.workflows.sequences_site import write_sequence
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("light-client")]
 
@@ -40,6 +43,14 @@ def exported(site):
     write_workflow(config, "branded", f"requires_tenant = true\n{STEPS}")
     write_workflow(config, "bare", STEPS, files={"text.txt": "{{ code }}"})
     (config / "templates/bare/workflow.toml").unlink()
+    coded = {
+        "template.toml": DECLARATION + 'acknowledge_code = { type = "line", sample = "1234" }',
+        "sms.txt": TEXT + "{{ acknowledge_code }}",
+    }
+    write_workflow(config, "coded", STEPS, files=coded)
+    write_sequence(config, 'dated after = "1d"', 'coded after = "2d"', name="supplied")
+    write_sequence(config, 'branded after = "1d"', name="branded")
+    write_sequence(config, 'news after = "1d"; topic = "private-topic"', name="all")
     ran = site.cli("config", "export")
     assert ran.returncode == 0, ran.stderr
     (path := site.directory / "notify-site.json").write_text(ran.stdout)
@@ -141,6 +152,55 @@ def test_sending(clients, way, fields, expected):
     check(clients, lambda client: way(client, **fields), expected)
 
 
+SOON = datetime.now(UTC) + timedelta(days=5)
+VISIT = CODE | {"day": SOON.date(), "start": SOON}
+PLAIN = {"variables": CODE, "roles": {}}
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({}, None),
+        ({"sequence": "vizit"}, "sequence"),
+        ({"roles": {}}, "roles/desk"),
+        ({"roles": {"dsek": 7}}, "roles/dsek"),
+        ({"variables": VISIT | {"code": None}}, "variables/code"),
+        ({"variables": VISIT | {"note": "x"}}, "variables/note"),
+        ({"variables": VISIT | {"note": None}}, "variables/note"),
+        ({"variables": CODE}, "variables/day"),
+        ({"variables": VISIT | {"day": SOON}}, None),
+        ({"variables": VISIT | {"start": SOON.date()}}, "variables/start"),
+        ({"variables": VISIT | {"start": SOON.replace(tzinfo=None)}}, "variables/start"),
+        ({"variables": VISIT | {"start": "soon"}}, "variables/start"),
+        ({"variables": VISIT | {"start": 7}}, "variables/start"),
+        ({"callback": "biling"}, NotAllowed),
+        ({"to": {"emial": "exported@example.com"}}, "to/emial"),
+        ({"id": "shop:visit".ljust(105, "x")}, None),
+        ({"id": "shop:visit".ljust(106, "x")}, "id"),
+        (PLAIN | {"sequence": "all", "id": "shop:all".ljust(75, "x")}, None),
+        (PLAIN | {"sequence": "all", "id": "shop:all".ljust(76, "x")}, "id"),
+        (PLAIN | {"sequence": "supplied"}, None),
+        (
+            PLAIN | {"sequence": "supplied", "variables": CODE | {"lines": [{"titel": "a"}]}},
+            "variables/lines/0/title",
+        ),
+        (PLAIN | {"sequence": "branded"}, "tenant"),
+        (PLAIN | {"sequence": "branded", "tenant": WHO}, None),
+    ],
+)
+def test_starting_a_sequence(clients, fields, expected):
+    fields = {"sequence": "visit", "person": WHO, "variables": VISIT, "roles": {"desk": 7}} | fields
+    recorded = len(clients[1].sequences)
+    check(clients, lambda client: client.start_sequence(**fields), expected)
+    assert len(clients[1].sequences) - recorded == (expected is None)
+
+
+def test_a_file_without_sequences_asks_for_a_new_export():
+    fake = FakeClient(site=ROOT / "tests/compat/releases/bf9d42e9/application/notify-site.json")
+    with pytest.raises(InvalidRequest, match="notify config export"):
+        fake.start_sequence("series", WHO)
+
+
 @pytest.mark.parametrize(
     ("choices", "expected"),
     [
@@ -195,10 +255,18 @@ def test_the_file_has_no_secrets_addresses_or_content(site, exported):
     assert [each for each in private if each in exported.read_text()] == []
 
 
-@pytest.mark.parametrize("file", ["channels/sms.toml", "templates/news/template.toml"])
-def test_an_invalid_configuration_is_not_exported(site, tmp_path, file):
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("channels/sms.toml", "["),
+        ("templates/news/template.toml", "["),
+        ("sequences/series.toml", "["),
+        ("sequences/series.toml", '[[steps]]\nname = "a"\nworkflow = "missing"'),
+    ],
+)
+def test_an_invalid_configuration_is_not_exported(site, tmp_path, file, text):
     config = shutil.copytree(site.directory / "config", tmp_path / "config")
-    (config / file).write_text("[")
+    (config / file).write_text(text)
     settings = load_settings(config, site.environ)
     with pytest.raises(ConfigError, match=file):
         export_site(settings, Templates(config / "templates"))

@@ -408,7 +408,7 @@ def test_the_relay_refuses_to_block_its_event_loop(shop, client):
 
 def test_the_relay_stops_at_a_row_of_a_newer_format(shop, client):
     write(shop, *"abc")
-    shop.sql("UPDATE notify_outbox SET version = 3, kind = 'new' WHERE send_id = 'b'")
+    shop.sql("UPDATE notify_outbox SET version = 4, kind = 'new' WHERE send_id = 'b'")
     assert "newer release" in str(shop.drain(client).waiting_for)
     assert shop.pending() == ["b", "c"]
 

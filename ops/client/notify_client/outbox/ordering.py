@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
-from notify_client.outbox.rows import SENDS, VERSION, PendingRow, RowKind
+from notify_client.outbox.rows import ENDINGS, SENDS, VERSION, PendingRow, RowKind
 
 # Below nginx's default limit. A larger notification travels alone.
 _BATCH_BYTES: Final = 1_000_000
@@ -19,7 +19,8 @@ def next_rows(pending: Iterable[PendingRow], now: float, limit: int) -> list[Pen
 def next_urgent_rows(pending: Sequence[PendingRow], now: float, limit: int) -> list[PendingRow]:
     """Like ``next_rows``, if only urgent rows, and the changes that they need, were due.
 
-    Such a change takes its person's earlier sends along, because it must not pass them.
+    Such a change takes its person's earlier sends along, because it must not pass them. A sequence
+    with roles stays in its place, since changes to its other people may precede it.
     """
     last_change: dict[str, int] = {}
     needed_until: dict[str, int] = {}
@@ -31,7 +32,7 @@ def next_urgent_rows(pending: Sequence[PendingRow], now: float, limit: int) -> l
 
     def has_to_wait(row: PendingRow) -> bool:
         is_needed = row.is_urgent or row.id <= needed_until.get(row.person, 0)
-        return row.retry_at > now or row.kind == RowKind.ERASURE or not is_needed
+        return row.retry_at > now or row.kind == RowKind.ERASURE or row.has_roles or not is_needed
 
     return _one_request(_sendable(pending, has_to_wait), limit)
 
@@ -76,7 +77,7 @@ class _WaitingRows:
 
     def add(self, row: PendingRow) -> None:
         self._kinds.add(row.kind)
-        if row.kind == RowKind.CANCELLATION:
+        if row.kind in ENDINGS:
             self._handles.update(row.handles.split())
         elif row.kind in SENDS:
             self._recipients.add(row.person)
@@ -91,7 +92,7 @@ class _WaitingRows:
             return bool(self._kinds)
         if not self._handles.isdisjoint(row.handles.split()):
             return True
-        if row.kind == RowKind.BROADCAST:  # It may include anybody.
+        if row.kind == RowKind.BROADCAST or row.has_roles:  # It may include anybody.
             return bool(self._people)
         if row.kind in (RowKind.NOTIFICATION, RowKind.EMAIL) and not row.person:
             # An erasure also drops what waits for the person's addresses, which only Notify knows.

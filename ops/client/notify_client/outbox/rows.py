@@ -6,13 +6,18 @@ from enum import StrEnum
 from hashlib import sha256
 from typing import Final
 
-VERSION: Final = 2
+VERSION: Final = 3
 """The newest format of a row. A relay stops at a row with a higher one.
 
-Only finished emails and retried changes need it, so a relay of 0.7 sends all other rows.
+A row has the lowest format that it needs. Only the rows of sequences need 3, which 0.8 lacks.
 """
+SECOND_VERSION: Final = 2
+"""The format of finished emails and retried changes, which 0.7 lacks."""
+SEQUENCES_PATH: Final = "/sequences"
 URGENT: Final = " urgent"
 """Ends the ``handles`` of a row that may pass others."""
+WITH_ROLES: Final = " roles"
+"""Ends the ``handles`` of a sequence that names further people."""
 
 
 class RowKind(StrEnum):
@@ -20,12 +25,21 @@ class RowKind(StrEnum):
     EMAIL = "email"
     BROADCAST = "broadcast"
     EVENT = "event"
+    SEQUENCE = "sequence"
+    ACKNOWLEDGEMENT = "acknowledgement"
     CANCELLATION = "cancellation"
     CHANGE = "change"
     ERASURE = "erasure"
 
 
-SENDS: Final = (RowKind.NOTIFICATION, RowKind.EMAIL, RowKind.BROADCAST, RowKind.EVENT)
+SENDS: Final = (
+    RowKind.NOTIFICATION,
+    RowKind.EMAIL,
+    RowKind.BROADCAST,
+    RowKind.EVENT,
+    RowKind.SEQUENCE,
+)
+ENDINGS: Final = (RowKind.CANCELLATION, RowKind.ACKNOWLEDGEMENT)
 PERSON_CHANGES: Final = (RowKind.CHANGE, RowKind.ERASURE)
 
 
@@ -38,6 +52,7 @@ class AsideReason(StrEnum):
     UNCONFIRMED = "unconfirmed"
     CANCELLED = "cancelled"
     FIELD_REFUSED = "field_refused"
+    NOT_STARTED = "not_started"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,14 +72,16 @@ class NewRow:
     send_id: str = ""
     person: str = ""
     handles: str = ""
-    """Hashes, separated by spaces. A cancellation covers the sends with which it shares one.
+    """Hashes, separated by spaces. An ending covers the sends with which it shares one.
 
     A change or an erasure has none, so the relay keeps its ``ChangeNotes`` there.
     """
 
     @property
     def version(self) -> int:
-        return VERSION if self.kind is RowKind.EMAIL else 1
+        if self.request.path.startswith(SEQUENCES_PATH):
+            return VERSION
+        return SECOND_VERSION if self.kind is RowKind.EMAIL else 1
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -87,16 +104,21 @@ class PendingRow:
     def is_urgent(self) -> bool:
         return self.handles.endswith(URGENT)
 
+    @property
+    def has_roles(self) -> bool:
+        return self.handles.endswith(WITH_ROLES)
+
 
 # An id may be given with or without the application's prefix, which the outbox does not know. So
-# two ids match if they are equal, or if one is the other with any prefix.
-def send_handles(id: str, labels: Mapping[str, object]) -> str:
-    by_id = _hashes(f"id {id}", f"id {_without_prefix(id)}", f"rest {id}")
+# two ids match if they are equal, or if one is the other with any prefix. Sequences have their own
+# ``space``, because a notification may have the same id.
+def send_handles(id: str, labels: Mapping[str, object], space: str = "") -> str:
+    by_id = _hashes(f"{space}id {id}", f"{space}id {_without_prefix(id)}", f"{space}rest {id}")
     return " ".join([by_id, *(label_handle(*each) for each in labels.items())])
 
 
-def id_handles(id: object) -> str:
-    return _hashes(f"id {id}", f"rest {_without_prefix(str(id))}")
+def id_handles(id: object, space: str = "") -> str:
+    return _hashes(f"{space}id {id}", f"{space}rest {_without_prefix(str(id))}")
 
 
 def label_handle(name: str, value: object) -> str:

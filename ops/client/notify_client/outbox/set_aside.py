@@ -9,7 +9,7 @@ from typing import Any
 
 from notify_client.errors import InvalidRequest, NotFound
 from notify_client.outbox.changes import ChangeNotes
-from notify_client.outbox.rows import PERSON_CHANGES, SENDS, VERSION, AsideReason
+from notify_client.outbox.rows import PERSON_CHANGES, SECOND_VERSION, SENDS, AsideReason, RowKind
 from notify_client.outbox.store import OutboxDatabase, OutboxStore
 
 
@@ -19,8 +19,8 @@ class SetAsideRow:
 
     key: int
     kind: str
-    """One of "notification", "email", "broadcast", "event", "cancellation", "change" and
-    "erasure"."""
+    """One of "notification", "email", "broadcast", "event", "sequence", "acknowledgement",
+    "cancellation", "change" and "erasure"."""
     id: str | None
     """The id of a send."""
     person: str | None
@@ -28,8 +28,8 @@ class SetAsideRow:
     """The request's path and query, which name what a cancellation covers."""
     created_at: datetime
     reason: str
-    """One of "refused", "retries_exhausted", "person_not_changed", "unconfirmed", "cancelled" and
-    "field_refused"."""
+    """One of "refused", "retries_exhausted", "person_not_changed", "unconfirmed", "cancelled",
+    "field_refused" and "not_started"."""
     error_type: str | None
     """The API's name for the problem."""
     error: str
@@ -101,7 +101,9 @@ def _values_for_retry(key: int, store: OutboxStore) -> dict[str, Any]:
             raise InvalidRequest(f"Row {key} was superseded by a later change to its person")
         notes = ChangeNotes(retried=True, follows=ChangeNotes.decode(row["handles"]).follows)
         # An earlier relay would send it without its time.
-        return values | {"handles": notes.encode(), "version": VERSION}
+        return values | {"handles": notes.encode(), "version": SECOND_VERSION}
+    if row["kind"] == RowKind.ACKNOWLEDGEMENT:  # It is safe to repeat at any time.
+        return {"attempted_at": None}
     if row["kind"] not in SENDS:
         raise InvalidRequest(f"Row {key} could cancel later sends; write it again")
     if row["superseded"] or store.has_cancellation(row["handles"], after=key):

@@ -233,6 +233,21 @@ class OutboxStore:
         )
         return bool(self._select(sql, after=after, **patterns))
 
+    def has_start(self, handles: str, before: int) -> bool:
+        """Whether an earlier row, perhaps one that is set aside, may yet start this sequence."""
+        shared, patterns = _sharing(handles)
+        sql = (
+            f"SELECT id FROM {self.rows} WHERE id < :before AND NOT superseded"
+            f" AND kind = '{RowKind.SEQUENCE}' AND {shared} LIMIT 1"
+        )
+        return bool(self._select(sql, before=before, **patterns))
+
+    def reopen_acknowledgements(self, handles: str, after: int) -> None:
+        """Gives back to the relay the acknowledgements that have followed a sequence's start."""
+        shared, patterns = _sharing(handles)
+        condition = f"aside = TRUE AND id > {after:d} AND kind = '{RowKind.ACKNOWLEDGEMENT}'"
+        self._update(f"{condition} AND {shared}", {**PENDING, "attempted_at": None}, **patterns)
+
     def cancelled_until(self, after: int) -> dict[str, int]:
         """Returns the last key, by handle, of the cancellations that Notify has not got yet."""
         sql = f"SELECT id, handles FROM {self.rows} WHERE kind = '{RowKind.CANCELLATION}'"

@@ -32,6 +32,7 @@ _EXPLANATIONS: Final = {
     AsideReason.UNCONFIRMED: "Notify may have accepted it, and may no longer remember its id",
     AsideReason.PERSON_NOT_CHANGED: "An earlier change to the person was set aside",
     AsideReason.CANCELLED: "Its send_at has passed, and a later row cancels it",
+    AsideReason.NOT_STARTED: "Its sequence's start was set aside; it is sent once that succeeds",
 }
 
 
@@ -96,7 +97,12 @@ class RelayTurn:
         changed: dict[tuple[tuple[str, Any], ...], list[int]] = defaultdict(list)
         for row, sent, error in zip(self.rows, self.requests, results.errors, strict=True):
             verdict = judge(row.kind, error)
+            if _precedes_its_start(store, row, error):
+                self._withhold(store, row, AsideReason.NOT_STARTED)
+                continue
             if error is None or verdict is RowVerdict.DONE:
+                if row.kind == RowKind.SEQUENCE:
+                    store.reopen_acknowledgements(row.handles, after=row.id)
                 if row.kind in PERSON_CHANGES:
                     _after_change(store, row, results.changed_at)
                 if not self._keep_refused_fields(store, row, results.changed_at):
@@ -144,6 +150,16 @@ class RelayTurn:
         )
         self.set_aside[row.id] = _for_log(AsideReason.FIELD_REFUSED, "invalid", notes.refused)
         return True
+
+
+def _precedes_its_start(store: OutboxStore, row: PendingRow, error: NotifyError | None) -> bool:
+    """Whether an acknowledgement has found no sequence, because the start is still in the outbox.
+
+    Unlike a cancellation, it does not supersede the start: some steps may outlast it.
+    """
+    is_unknown = error is not None and error.type == "not-found" and not error.foreign
+    is_early = row.kind == RowKind.ACKNOWLEDGEMENT and is_unknown
+    return is_early and store.has_start(row.handles, before=row.id)
 
 
 def _after_change(store: OutboxStore, row: PendingRow, stored_at: float) -> None:

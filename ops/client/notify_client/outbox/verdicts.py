@@ -11,14 +11,14 @@ from zoneinfo import ZoneInfo
 import requests
 
 from notify_client.errors import NotFound, NotifyError
-from notify_client.outbox.rows import AsideReason, PendingRow, RowKind
+from notify_client.outbox.rows import ENDINGS, AsideReason, PendingRow, RowKind
 
 # In seconds.
 _RETRY_FOR: Final = 3600.0
 _SHORTEST_DELAY: Final = 5.0
 _LONGEST_DELAY: Final = 300.0
 _LAST_ZONE: Final = timezone(timedelta(hours=-12))
-_NOT_QUEUED: Final = ("queue-full", "not-declared", "misconfigured", "old-workers")
+_NOT_QUEUED: Final = ("queue-full", "not-declared", "misconfigured", "old-workers", "old-api")
 _NOT_CONNECTED: Final = (
     ConnectionRefusedError,
     requests.ConnectTimeout,
@@ -49,7 +49,7 @@ def judge(kind: str, error: NotifyError | None) -> RowVerdict:
         return RowVerdict.POSTPONE
     if error.retryable:
         return RowVerdict.RETRY if error.type in (*_NOT_QUEUED, "internal") else RowVerdict.WAIT
-    if kind == RowKind.CANCELLATION and error.type in ("not-found", "too-late"):
+    if kind in ENDINGS and error.type in ("not-found", "too-late", "sequence-cancelled"):
         return RowVerdict.DONE
     if kind == RowKind.EMAIL and isinstance(error, NotFound):  # Notify may be upgraded soon.
         return RowVerdict.RETRY

@@ -5,7 +5,7 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from email.message import Message
-from typing import Any, Generic, TypeVar, Unpack
+from typing import Any, Generic, Literal, TypeVar, Unpack
 from uuid import UUID
 
 from notify_client import fake_checks as checks
@@ -14,6 +14,7 @@ from notify_client.endpoints import EventFields
 from notify_client.outbox.recording import ClientCall, request_of
 from notify_client.outbox.rows import (
     URGENT,
+    WITH_ROLES,
     NewRow,
     RowKind,
     StoredRequest,
@@ -23,6 +24,7 @@ from notify_client.outbox.rows import (
 )
 from notify_client.people import PERSON_CHANNELS, PersonFields, person_id
 from notify_client.request import Fields, Notification
+from notify_client.sequences import SequenceFields
 from notify_client.topics import BroadcastFields
 
 Id = TypeVar("Id")
@@ -110,6 +112,35 @@ class OutboxWriter(ABC, Generic[Id, Ids, Done]):
         checks.check_event(new, new["id"])
         return self._send(_send_row(RowKind.EVENT, request, new))
 
+    def start_sequence(
+        self,
+        sequence: str,
+        person: str | int | UUID,
+        variables: Mapping[str, Any] | None = None,
+        **fields: Unpack[SequenceFields],
+    ) -> Id:
+        """Stores the start of a sequence. Its times count from when Notify accepts it."""
+        request = request_of(
+            lambda client: client.start_sequence(sequence, person, variables, **fields)
+        )
+        new = json.loads(request.body)
+        checks.check_sequence(new, new["id"])
+        return self._send(_send_row(RowKind.SEQUENCE, request, new, new["person"]))
+
+    def acknowledge(self, id: str | UUID, *, missing_ok: Literal[True] = True) -> Done:
+        """Stores an acknowledgement, which reaches Notify after the sequence's start.
+
+        It is no error if the sequence is unknown or cancelled: ``missing_ok`` always applies.
+        """
+        request = request_of(lambda client: client.acknowledge(id))
+        handles = id_handles(id, RowKind.SEQUENCE)
+        return self._store(NewRow(kind=RowKind.ACKNOWLEDGEMENT, request=request, handles=handles))
+
+    def cancel_sequence(self, id: str | UUID, *, missing_ok: Literal[True] = True) -> Done:
+        """Stores the cancellation of a sequence, which may be unknown, as for ``acknowledge``."""
+        handles = id_handles(id, RowKind.SEQUENCE)
+        return self._cancel(lambda client: client.cancel_sequence(id), handles)
+
     def cancel(self, id: str | UUID, *, withdraw: bool = False) -> Done:
         """Stores a cancellation. It is no error if the id is unknown, or if it comes too late."""
         return self._cancel(lambda client: client.cancel(id, withdraw=withdraw), id_handles(id))
@@ -188,7 +219,10 @@ def _notification(call: ClientCall) -> NewRow:
 def _send_row(
     kind: RowKind, request: StoredRequest, new: Mapping[str, Any], person: str = ""
 ) -> NewRow:
-    handles = send_handles(new["id"], new.get("labels") or {})
+    space = kind if kind is RowKind.SEQUENCE else ""
+    handles = send_handles(new["id"], new.get("labels") or {}, space)
+    if new.get("roles"):
+        handles += WITH_ROLES
     if new.get("priority") == "urgent" and kind in (RowKind.NOTIFICATION, RowKind.EMAIL):
         handles += URGENT
     return NewRow(kind=kind, request=request, send_id=new["id"], person=person, handles=handles)

@@ -1,9 +1,9 @@
 // The client.
 
 import { type Notifications, type Result, sendAll } from "./batches.js";
-import { encode, idSegment, labelText, personIds, personPath, recipientText, segment } from "./encoding.js";
+import { encode, idSegment, labelText, personId, personIds, personPath, recipientText, segment } from "./encoding.js";
 import { Endpoints } from "./endpoints.js";
-import { NotFound, invalidField } from "./errors.js";
+import { NotFound, TooLate, invalidField } from "./errors.js";
 import { Inbox } from "./inbox.js";
 import { Schedules } from "./schedules.js";
 import { Tenants } from "./tenants.js";
@@ -12,6 +12,7 @@ import { type ClientOptions, PAGE_SIZE, Transport, paged } from "./transport.js"
 import type {
   Accepted,
   AcceptedEmail,
+  AcceptedSequence,
   BroadcastFields,
   BroadcastStatus,
   Category,
@@ -32,6 +33,8 @@ import type {
   PreviewFields,
   RunResult,
   Schemas,
+  SequenceFields,
+  SequenceStatus,
   State,
   Status,
   StatusSummary,
@@ -146,6 +149,50 @@ export class Client {
    */
   async cancelBroadcast(id: Id, { withdraw }: { withdraw?: boolean } = {}): Promise<void> {
     await this.#transport.call("DELETE", `/broadcasts/${segment(id)}`, { query: { withdraw } });
+  }
+
+  /**
+   * Starts a sequence for a person, and resolves once Notify has stored all its steps. An error has the sequence's `id`.
+   * In `variables`, a `Date` is an instant. Give a day as text, such as "2027-03-01".
+   */
+  async startSequence(sequence: string, person: Id, variables?: Fields["variables"], fields: SequenceFields = {}): Promise<AcceptedSequence> {
+    for (const [role, each] of Object.entries(fields.roles ?? {})) personId(each, `roles/${role}`);
+    const start = { ...fields, sequence, person: personId(person, "person"), variables };
+    return this.#transport.submit("/sequences", encode(start));
+  }
+
+  /** Returns the state of a sequence and of each step. Rejects with `NotFound`. */
+  async sequence(id: Id): Promise<SequenceStatus> {
+    return this.#transport.call("GET", `/sequences/${segment(id)}`);
+  }
+
+  /**
+   * Cancels a sequence's unsent steps, except those with `even_if_acknowledged`. It is safe to repeat.
+   * Rejects with `NotFound` if the sequence never started or has expired, and with `TooLate` if it was cancelled.
+   * With `missingOk`, it resolves to null in those cases.
+   */
+  async acknowledge<MissingOk extends boolean = false>(
+    id: Id,
+    { missingOk }: { missingOk?: MissingOk } = {},
+  ): Promise<MissingOk extends true ? SequenceStatus | null : SequenceStatus> {
+    try {
+      return await this.#transport.call("POST", `/sequences/${segment(id)}/acknowledge`);
+    } catch (error) {
+      if (missingOk && (error instanceof NotFound || error instanceof TooLate)) return null as never;
+      throw error;
+    }
+  }
+
+  /**
+   * Cancels all unsent steps of a sequence, also after an acknowledgement. The id stays used.
+   * Rejects with `NotFound` if the sequence never started or has expired, unless `missingOk`.
+   */
+  async cancelSequence(id: Id, { missingOk }: { missingOk?: boolean } = {}): Promise<void> {
+    try {
+      await this.#transport.call("DELETE", `/sequences/${segment(id)}`);
+    } catch (error) {
+      if (!(missingOk && error instanceof NotFound)) throw error;
+    }
   }
 
   /** Sends any number of notifications. Resolves to a result or an error for each, in order. */

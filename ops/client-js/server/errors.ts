@@ -53,7 +53,7 @@ export class NotFound extends NotifyError {
   override name = "NotFound";
 }
 
-/** The notification can no longer be cancelled. */
+/** The notification can no longer be cancelled, or the sequence can no longer be acknowledged. */
 export class TooLate extends NotifyError {
   override name = "TooLate";
 }

@@ -63,6 +63,18 @@ export type BroadcastFields = Omit<Schemas["NewBroadcast"], "template" | "variab
   Omit<Converted, "attachments"> &
   Audience;
 
+interface ConvertedForSequence extends Pick<Converted, "id" | "tenant"> {
+  /** The id of the person for each role that the steps name. */
+  roles?: Record<string, Id>;
+}
+
+/** The optional fields of a sequence. */
+export type SequenceFields = Omit<Schemas["NewSequence"], "sequence" | "person" | "variables" | keyof ConvertedForSequence> &
+  ConvertedForSequence;
+export type AcceptedSequence = Schemas["AcceptedSequence"];
+export type SequenceStatus = Schemas["SequenceSummary"];
+export type StepStatus = Schemas["SequenceStepStatus"];
+
 interface ConvertedForSchedule extends Pick<Fields, "tenant" | "attachments"> {
   recipient?: Id | null;
   start?: Date | string | null;

@@ -96,6 +96,45 @@ const cases: Record<string, () => Promise<void>> = {
     await failure(TooLate, client.cancel(fields.id));
   },
 
+  async startsASequenceOnceAndEndsIt() {
+    const [person, start] = [unique(), new Date(tomorrow().setMilliseconds(0))];
+    const [values, fields] = [{ order: "7", start }, { roles: { desk: 7n } }];
+    const lossy = observed(async (number, real) => {
+      const response = await real();
+      return number === 1 ? new Response(null, { status: 502 }) : response;
+    });
+    const { id, duplicate, steps } = await lossy.client.startSequence("visit", person, values, fields);
+    assert.deepEqual([id, duplicate], [`shop:${lossy.bodies[0].id}`, true]);
+    assert.deepEqual(steps.map((each) => (start.getTime() - Date.parse(each.at)) / 3_600_000), [2, 1]);
+    assert.equal((await failure(IdReused, client.startSequence("visit", 8, values, { ...fields, id }))).id, id);
+    assert.equal((await client.sequence(id)).state, "running");
+
+    const acknowledged = await client.acknowledge(id);
+    assert.deepEqual([acknowledged.state, ...acknowledged.steps.map((each) => each.state)], ["acknowledged", "cancelled", "scheduled"]);
+    assert.equal((await client.acknowledge(id, { missingOk: true }))?.acknowledged?.how, "api");
+    await client.cancelSequence(id);
+    assert.equal((await failure(TooLate, client.acknowledge(id))).type, "sequence-cancelled");
+    assert.equal(await client.acknowledge(id, { missingOk: true }), null);
+  },
+
+  async refusesAWrongSequenceAndMayIgnoreAMissingOne() {
+    const [id, values] = [unique(), { order: "7", start: tomorrow() }];
+    for (const roles of [{}, { desk: undefined }, { desk: 1.5 }] as Record<string, number>[]) {
+      const error = await failure(InvalidRequest, client.startSequence("visit", 7, values, { id, roles }));
+      assert.deepEqual(Object.keys(error.fields), ["roles/desk"]);
+    }
+    await failure(NotFound, client.sequence(id));
+    await failure(NotFound, client.acknowledge(id));
+    await failure(NotFound, client.cancelSequence(id));
+    await client.cancelSequence(id, { missingOk: true });
+    // @ts-expect-error: with missingOk, the result may be null.
+    const missing: object = await client.acknowledge(id, { missingOk: true });
+    assert.equal(missing, null);
+    const stranger = new Client({ key: "wrong" });
+    await failure(NotAllowed, stranger.acknowledge(id, { missingOk: true }));
+    await failure(NotAllowed, stranger.cancelSequence(id, { missingOk: true }));
+  },
+
   async sendsBytesAndDates() {
     const content = Buffer.from(Array.from({ length: 20_000 }, (_, n) => n % 256));
     const recipient = `${unique()}@example.com`;

@@ -30,6 +30,7 @@ from tests.support.link_settings import links_environ
 from tests.support.manual import fenced
 from tests.support.providers.push_values import NODE
 from tests.support.rabbitmq.vhosts import new_vhost
+from tests.support.workflows.sequences_site import write_sequence
 
 CASES = Path(__file__).with_name("cases.ts")
 GUIDE = dict(fenced(ROOT / "ops/guides/js-client.md", "ts"))
@@ -80,6 +81,12 @@ def variables(servers, tmp_path_factory):
         (config / "templates/shipped").mkdir(parents=True)
         for name, text in WORKFLOW.items():
             (config / "templates/shipped" / name).write_text(text)
+        write_sequence(
+            config,
+            'desk workflow = "shipped"; before = "2h"; of = "start"; role = "desk"',
+            'soon workflow = "shipped"; before = "1h"; of = "start"; even_if_acknowledged = true',
+            name="visit",
+        )
         shutil.copy(ROOT / "config/categories.toml", config)
         (directory / "secret").write_text(secret)
         (config / "callbacks.toml").write_text(

@@ -45,6 +45,7 @@ def raising(error):
 def test_the_outbox_has_the_clients_methods_except_for_consent_and_devices():
     names = {name for name in dir(OutboxWriter) if not name.startswith("_")}
     sending = {name for name in dir(Client) if name.startswith(("send", "cancel"))}
+    sending |= {"start_sequence", "acknowledge"}
     assert names == sending | {"broadcast", "put_person", "update_person", "erase_person"}
     for name in names:
         ours, theirs = (inspect.signature(getattr(each, name)) for each in (OutboxWriter, Client))
@@ -101,6 +102,7 @@ def test_each_problem_of_the_api_has_its_verdict():
     }
     assert with_verdict("DONE") == set()
     assert with_verdict("DONE", "cancellation") == {"not-found", "too-late"}
+    assert with_verdict("DONE", "acknowledgement") == {"not-found", "sequence-cancelled"}
 
 
 @pytest.mark.parametrize(

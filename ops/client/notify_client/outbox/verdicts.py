@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 import requests
 
 from notify_client.errors import NotFound, NotifyError
-from notify_client.outbox.rows import ENDINGS, AsideReason, PendingRow, RowKind
+from notify_client.outbox.rows import AsideReason, PendingRow, RowKind
 
 # In seconds.
 _RETRY_FOR: Final = 3600.0
@@ -49,7 +49,9 @@ def judge(kind: str, error: NotifyError | None) -> RowVerdict:
         return RowVerdict.POSTPONE
     if error.retryable:
         return RowVerdict.RETRY if error.type in (*_NOT_QUEUED, "internal") else RowVerdict.WAIT
-    if kind in ENDINGS and error.type in ("not-found", "too-late", "sequence-cancelled"):
+    if kind == RowKind.CANCELLATION and error.type in ("not-found", "too-late"):
+        return RowVerdict.DONE
+    if kind == RowKind.ACKNOWLEDGEMENT and error.type in ("not-found", "sequence-cancelled"):
         return RowVerdict.DONE
     if kind == RowKind.EMAIL and isinstance(error, NotFound):  # Notify may be upgraded soon.
         return RowVerdict.RETRY

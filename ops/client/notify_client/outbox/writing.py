@@ -5,7 +5,7 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from email.message import Message
-from typing import Any, Generic, Literal, TypeVar, Unpack
+from typing import Any, Generic, TypeVar, Unpack
 from uuid import UUID
 
 from notify_client import fake_checks as checks
@@ -127,16 +127,16 @@ class OutboxWriter(ABC, Generic[Id, Ids, Done]):
         checks.check_sequence(new, new["id"])
         return self._send(_send_row(RowKind.SEQUENCE, request, new, new["person"]))
 
-    def acknowledge(self, id: str | UUID, *, missing_ok: Literal[True] = True) -> Done:
+    def acknowledge(self, id: str | UUID, *, missing_ok: bool = False) -> Done:
         """Stores an acknowledgement, which reaches Notify after the sequence's start.
 
-        It is no error if the sequence is unknown or cancelled: ``missing_ok`` always applies.
+        It is no error if the sequence is unknown or cancelled, even without ``missing_ok``.
         """
         request = request_of(lambda client: client.acknowledge(id))
         handles = id_handles(id, RowKind.SEQUENCE)
         return self._store(NewRow(kind=RowKind.ACKNOWLEDGEMENT, request=request, handles=handles))
 
-    def cancel_sequence(self, id: str | UUID, *, missing_ok: Literal[True] = True) -> Done:
+    def cancel_sequence(self, id: str | UUID, *, missing_ok: bool = False) -> Done:
         """Stores the cancellation of a sequence, which may be unknown, as for ``acknowledge``."""
         handles = id_handles(id, RowKind.SEQUENCE)
         return self._cancel(lambda client: client.cancel_sequence(id), handles)

@@ -14,7 +14,7 @@ from markup import table
 _SOURCES: Final = Path(__file__).parents[1] / "client-js/server"
 _COMMENT: Final = r"(?:^ */\*\*(?P<comment>(?:(?!\*/).)*)\*/\n)?"
 _CLASS: Final = r"^export class (?P<name>\w+)(?: extends (?P<base>\w+))? \{\n(?P<body>.*?)^\}"
-_METHOD: Final = r"^  (?:async )?(?P<code>(?P<name>\w+)\(.*?) \{$"
+_METHOD: Final = r"^  (?:async )?(?P<code>(?P<name>\w+)[<(].*?) \{$"
 _PROPERTY: Final = r"^  (?:readonly )?(?P<name>\w+): (?P<type>[^=;\n]+)(?: = \w+)?;$"
 _FUNCTION: Final = r"^export function (?P<code>(?P<name>\w+)\(.*?) \{$"
 _INTERFACE: Final = r"^(?:export )?(?P<code>interface (?P<name>\w+) .*?^\})"

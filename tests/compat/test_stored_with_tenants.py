@@ -354,3 +354,6 @@ def test_kept_content_waits_usage_and_begun_occurrences_are_shown_as_before(site
             assert not [*missing(shown, readers[word](*arguments), asked)]
             compared += 1
     assert compared == 14
+    resent = site.deployment.cli("resend", "courier:chat-code")
+    assert resent.returncode == 2
+    assert "authentication template" in resent.stdout + resent.stderr

@@ -1,16 +1,13 @@
 """Says what must not be revealed, even if it was stored before its template was marked."""
 
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any
 
 from notify.config import Settings
 from notify.config.content import ContentSettings, Exclusion
 from notify.core.deadletter import DeadLetter
 from notify.core.labels import InternalLabels
-from notify.core.notification import Notification
 from notify.core.record import NotificationRecord
-from notify.errors import InvalidNotification
 from notify.templates.directory import is_marked_secret
 
 
@@ -25,15 +22,9 @@ def is_secret_letter(letter: DeadLetter, settings: Settings) -> bool:
 
 
 def is_secret_copy(notification: Mapping[str, Any], settings: Settings) -> bool:
-    """Whether kept content is secret by its labels, its current template or a provider's."""
-    if InternalLabels(notification.get("labels")).is_never_kept or is_marked_secret(
-        settings.templates, notification.get("template")
-    ):
-        return True
-    channel = settings.channels.get(notification.get("channel", ""))
-    with suppress(InvalidNotification):  # it was not kept whole
-        return bool(channel and channel.is_code(Notification.from_dict(notification)))
-    return False
+    """Whether kept content is secret by its labels, or by its current template."""
+    is_labelled = InternalLabels(notification.get("labels")).is_never_kept
+    return is_labelled or is_marked_secret(settings.templates, notification.get("template"))
 
 
 def exclusion_of(record: NotificationRecord, settings: Settings) -> Exclusion | None:

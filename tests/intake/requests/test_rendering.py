@@ -50,7 +50,8 @@ def test_name_and_version_are_recorded_and_travel() -> None:
     made = build(request, TEMPLATES)
     assert made.body == "Your code is 552 104. It holds for 5 minutes. Give it to nobody."
     assert (made.template, made.template_version) == ("code", TEMPLATES.get("code").version)
-    assert (made.priority, made.expires_at, made.labels) == ("urgent", expires, {"shop": "7"})
+    assert (made.priority, made.expires_at) == ("urgent", expires)
+    assert made.labels == {"shop": "7", "notify.secret": "true"}
     assert Notification.from_dict(made.to_dict()) == made
 
 
@@ -106,7 +107,7 @@ def test_rows_name_a_template_and_its_variables() -> None:
     assert [row.template for row in rows] == ["code", "code", None]
     assert [row.id for row in rows] == ["batch:2", "batch:3", "batch:4"]
     assert rows[0].expires_at == datetime(2199, 1, 1, tzinfo=UTC)
-    assert rows[0].labels == {"a": "b"}
+    assert rows[0].labels == {"a": "b", "notify.secret": "true"}
 
 
 @pytest.mark.parametrize(

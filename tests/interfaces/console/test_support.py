@@ -294,7 +294,7 @@ def test_a_bounce_is_lifted_and_the_unsubscribe_stays(site: Deployment, page: Pa
     page.get_by_label("bounced").check()
     press(page, "Remove the chosen causes")
     says(page, "t***@causes.example is still suppressed", "left (operator)")
-    assert "lifted" not in site.cli("suppression", "remove", "email", address).stdout
+    assert "lifted 1 cause," in site.cli("suppression", "remove", "email", address).stdout
 
 
 def test_a_scheduled_one_is_found_by_its_id_and_cancelled(site: Deployment, page: Page) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from notify.broker.topology import work_queue
 from notify.client import Client
-from notify.errors import BrokerUnavailable, NotifyError, QueueFull, Unconfirmed
+from notify.errors import BrokerUnavailable, NotifyError, QueueDown, QueueFull, Unconfirmed
 from notify.testing.sandbox import Answer, Received
 from tests.stores.rabbitmq_cluster.cluster import SIZE, Cluster
 from tests.stores.rabbitmq_cluster.deployment import ClusterDeployment
@@ -26,7 +26,7 @@ QUEUE = work_queue("sms", "normal")
 # A worker that waits for longer than this counts as one that has stopped.
 WITHIN = 10.0
 # What a publisher may be told while a queue has no leader: refused, or not known.
-TYPED = {BrokerUnavailable, QueueFull, Unconfirmed}
+TYPED = {BrokerUnavailable, QueueDown, QueueFull, Unconfirmed}
 
 
 class Sender:

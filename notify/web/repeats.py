@@ -1,9 +1,9 @@
 """Gives the response to a repeated request the state that the notification's status has."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from notify.core.record import NotificationRecord
 from notify.errors import Unavailable
@@ -13,6 +13,7 @@ from notify.schedules.store import Schedules
 from notify.stores import Stores
 
 _ARCHIVE_TIMEOUT: Final = 2.0
+_Result = TypeVar("_Result")
 
 
 class Repeats:
@@ -39,10 +40,15 @@ class Repeats:
 
     def archived(self, ids: Collection[str]) -> list[NotificationRecord]:
         """Returns the latest records of these ids, or none while the archive is slow."""
+        found = self.unless_slow(lambda: self._stores.records.get_many(ids)) or {}
+        return [each[-1] for each in found.values() if each]
+
+    def unless_slow(self, query: Callable[[], _Result]) -> _Result | None:
+        """Runs a query of the archive. Returns None while the archive is slow or down."""
         if self._overdue is None or self._overdue.done():
-            read = self._readers.submit(lambda: self._stores.records.get_many(ids))
+            read = self._readers.submit(query)
             try:
-                return [each[-1] for each in read.result(_ARCHIVE_TIMEOUT).values() if each]
+                return read.result(_ARCHIVE_TIMEOUT)
             except (TimeoutError, Unavailable):
                 self._overdue = read
-        return []
+        return None

@@ -5,17 +5,20 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Any
 
+from notify.archive.changes import current_states
+from notify.core.changes import SEQUENCES
 from notify.core.clock import site_now
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.runs import PERSON
-from notify.core.sequences import PlannedStep, SequencePlan, SequenceState
+from notify.core.sequences import PlannedStep, SequencePlan, SequenceState, sequence_key
 from notify.core.status import PENDING_STATES
 from notify.errors import LedgerUnavailable, NotFound
 from notify.intake.sequences.starting import completable_until
 from notify.operations.lookup.states import look_up_states
 from notify.schedules.store import Schedules
 from notify.stores import Stores
+from notify.stores.sequences import read_plan
 
 ReadRecords = Callable[[Collection[str]], Iterable[NotificationRecord]]
 """Reads the latest archived record of each of these ids."""
@@ -96,6 +99,16 @@ def find_plan(id: str, stores: Stores) -> SequencePlan:
     if stores.ledger.restore.state().waiting:
         raise LedgerUnavailable("Redis has lost data, and is not restored yet")
     raise NotFound(f"there is no sequence {id}")
+
+
+def archived_plan(id: str, stores: Stores) -> SequencePlan | None:
+    """Reads a plan from the archive, which shows a loss that nobody has noticed yet.
+
+    Raises ``StoreUnavailable``.
+    """
+    with stores.database.reading() as connection:
+        (state,) = current_states(connection, [SEQUENCES + sequence_key(id)])
+    return read_plan(state.fields)
 
 
 def sequence_status(

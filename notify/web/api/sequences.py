@@ -7,13 +7,18 @@ from fastapi import APIRouter, Request, Response
 
 from notify.config.api_keys import ApiKey
 from notify.core.sequences import AcknowledgedBy, SequencePlan
-from notify.errors import NotFound, SequenceCancelled
+from notify.errors import LedgerUnavailable, NotFound, SequenceCancelled
 from notify.intake.permissions import id_from_text
 from notify.intake.sequences.request import SequenceRequest, normalize
 from notify.intake.sequences.starting import SequenceStart
 from notify.intake.sequences.steps import StepBuilder
 from notify.operations.sequences import ending
-from notify.operations.sequences.status import find_plan, sequence_status, status_at_start
+from notify.operations.sequences.status import (
+    archived_plan,
+    find_plan,
+    sequence_status,
+    status_at_start,
+)
 from notify.web.api.accepting import note_refusals
 from notify.web.api.access import KeyedRoute, ReadKey, SendKey
 from notify.web.api.key_checks import report_rate
@@ -131,7 +136,11 @@ def cancel_sequence(id: NotificationId, key: SendKey, services: ServicesDep) -> 
 def _own_plan(id: str, key: ApiKey, services: Services) -> SequencePlan:
     if key.isolated:
         raise ProblemError("not-found", "A test key stores nothing and sees no live sequences")
+    id, stores = id_from_text(key, id), services.stores
     try:
-        return find_plan(id_from_text(key, id), services.stores)
+        return find_plan(id, stores)
     except NotFound:
+        # No application repeats an ending after a 404, so the restored steps would be sent.
+        if services.repeats.unless_slow(partial(archived_plan, id, stores)):
+            raise LedgerUnavailable("Redis has lost data, and is not restored yet") from None
         raise ProblemError("not-found", "There is no sequence with this id") from None

@@ -229,3 +229,19 @@ def test_the_page_asks_to_try_again_until_a_lost_redis_is_restored(site):
         site.stores.change_sync.mark_lost()
         assert asks_to_try_again(call("POST", site.link(plan)))
     eventually(lambda: "<button" in call("GET", site.link(plan)).text, "the restore", 60)
+
+
+@pytest.mark.promise
+@pytest.mark.one_redis
+def test_the_api_calls_no_sequence_unknown_that_redis_has_lost_unnoticed(site):
+    """The outbox and ``missing_ok`` would drop an ending that got 404."""
+    plan, redis = site.asked(site.someone()), site.stores.redis
+    prefix = site.people.settings.redis.prefix
+    eventually(lambda: not site.stores.change_sync.read().changes, "the plan is archived")
+    calls = site.shop.acknowledge, site.shop.cancel_sequence, site.shop.sequence
+    with site.without_archiver():
+        redis.execute(Command("DEL", *redis.client.keys(f"{prefix}:sequence:*")))
+        assert [each(plan.id).status_code for each in calls] == [503] * 3
+        assert [each("never-started").status_code for each in calls] == [404] * 3
+        redis.execute(Command("DEL", *redis.client.keys(f"{prefix}:*")))
+    eventually(lambda: site.shop.acknowledge(plan.id).status_code == 200, "the restore", 60)

@@ -17,7 +17,6 @@ from notify.core.sequences import (
     SequenceState,
 )
 from notify.errors import SequenceCancelled
-from notify.ledger.cancellations import ID
 from notify.operations.cancelling.by_id import cancel_id
 from notify.operations.cancelling.digest_item import leaves_its_digest
 from notify.operations.cancelling.full_redis import unless_full
@@ -68,13 +67,7 @@ def cancel_sequence(
 def is_cancelled(plan: SequencePlan, stores: Stores, schedules: Schedules) -> bool:
     """Whether a sequence's state is ``cancelled``, so that it cannot be acknowledged."""
     status = sequence_status(plan, stores, schedules, archived=lambda _: ())
-    if status.state is not SequenceState.CANCELLED:
-        return False
-    if plan.cancelled or plan.acknowledged or status.is_erased:
-        return True
-    # An acknowledgement that was interrupted has cancelled steps too, and must be repeatable.
-    found = stores.ledger.cancellations(*(f"{ID} {each.id}" for each in status.steps))
-    return all(each.by != ACKNOWLEDGEMENT for each in found.values())
+    return status.state is SequenceState.CANCELLED
 
 
 def _stop(

@@ -15,6 +15,7 @@ from notify.core.sequences import PlannedStep, SequencePlan, SequenceState, sequ
 from notify.core.status import PENDING_STATES
 from notify.errors import LedgerUnavailable, NotFound
 from notify.intake.sequences.starting import completable_until
+from notify.ledger.cancellations import ID
 from notify.operations.lookup.states import look_up_states
 from notify.schedules.store import Schedules
 from notify.stores import Stores
@@ -64,11 +65,14 @@ class SequenceStatus:
     steps: Sequence[StepStatus]
     is_erased: bool = False
     """Whether the first person was erased after the start."""
+    cancelled_by_id: Collection[str] = ()
+    """The ids of the steps that were cancelled one by one, which cancels no sequence."""
 
     @property
     def state(self) -> SequenceState:
         plan = self.plan
         own = [e for e in self.steps if not (e.step.overdue or plan.stopped_by(e.step))]
+        own = [each for each in own if each.id not in self.cancelled_by_id]
         is_open = any(each.is_open for each in own)
         last = max(own, key=lambda each: each.step.at, default=None)
         # A label, a recipient or an application may have been cancelled, which the plan lacks.
@@ -146,7 +150,17 @@ def sequence_status(
         return StepStatus(step=step, id=id, state=state, reason=reason, result=result)
 
     steps = [*map(status_of, plan.steps)]
-    return SequenceStatus(plan=plan, steps=steps, is_erased=plan.person in erased)
+    by_id = _cancelled_by_id(plan, steps, stores)
+    return SequenceStatus(
+        plan=plan, steps=steps, is_erased=plan.person in erased, cancelled_by_id=by_id
+    )
+
+
+def _cancelled_by_id(plan: SequencePlan, steps: Iterable[StepStatus], stores: Stores) -> set[str]:
+    """Also finds the steps of an ending that was interrupted, so that it can be repeated."""
+    ids = {f"{ID} {each.id}": each.id for each in steps if each.reason == Reason.CANCELLED}
+    found = stores.ledger.cancellations(*ids) if ids and not plan.cancelled else {}
+    return {ids[selector] for selector, each in found.items() if each.before >= plan.started_at}
 
 
 def status_at_start(plan: SequencePlan) -> SequenceStatus:

@@ -83,6 +83,31 @@ def test_a_sequence_that_a_label_has_cancelled_is_not_acknowledged_until_that_is
     assert stepped.texts(ada) == ["one", "three"]
 
 
+@pytest.mark.parametrize("acknowledged_first", [False, True])
+def test_cancelling_only_the_last_step_does_not_cancel_the_sequence(
+    site, stepped, id, acknowledged_first
+):
+    ada = site.someone()
+    stepped.start(id, write_sequence(site.config, VISIT[0], VISIT[2]), ada)
+    stepped.work()
+    if acknowledged_first:
+        end(stepped, "acknowledge", id)
+    stepped.command("cancel", f"{id}:three", "--yes")
+    assert stepped.show(id)["state"] == ("acknowledged" if acknowledged_first else "finished")
+    end(stepped, "acknowledge", id)
+    stepped.work(hours=2)
+    assert (stepped.texts(ada), stepped.show(id)["state"]) == (["one"], "acknowledged")
+
+
+def test_a_label_cancels_a_sequence_whose_last_step_was_cancelled_before(site, stepped, id):
+    label = "--label", f"visit={id}"
+    stepped.start(id, write_sequence(site.config, *VISIT), site.someone(), *label)
+    stepped.work()
+    stepped.command("cancel", f"{id}:three", "--yes")
+    stepped.command("cancel", *label, "--yes")
+    assert stepped.show(id)["state"] == "cancelled"
+
+
 def test_lifting_a_label_brings_back_no_step_of_a_cancelled_sequence(site, stepped, id):
     ada, label = site.someone(), ("--label", f"visit={id}")
     stepped.start(id, write_sequence(site.config, *VISIT[1:]), ada, *label)

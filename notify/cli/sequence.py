@@ -1,5 +1,6 @@
 """``notify sequence``: starts, shows, acknowledges and cancels sequences."""
 
+from datetime import datetime
 from typing import Any
 
 import click
@@ -97,13 +98,19 @@ def start(context: Context, /, preview: bool, as_json: bool, **given: Any) -> No
         status = sequence_status(plan, stores, schedules) if is_duplicate else status_at_start(plan)
     facts = status.to_dict() | {"duplicate": is_duplicate}
     if preview and not as_json:
-        rows = [each | {"at": each["at"].isoformat(" ", "seconds")} for each in facts["steps"]]
+        rows = [each | _local_times(each["at"], each["expires_at"]) for each in facts["steps"]]
         show_rows(rows, ("name", "workflow", "at", "expires_at", "state", "reason"), as_json=False)
         echo("This id was started before." if is_duplicate else "Nothing was stored.")
         return
     show(facts, plan.id, as_json=as_json)
     if skipped := [each.name for each in plan.steps if each.overdue and not as_json]:
         echo(f"skipped, because their time has passed: {', '.join(skipped)}", err=True)
+
+
+def _local_times(at: datetime, expires_at: datetime | None) -> dict[str, str]:
+    """Writes both times with the offset of the first, so that they can be compared."""
+    times = {"at": at, "expires_at": expires_at and expires_at.astimezone(at.tzinfo)}
+    return {name: each.isoformat(" ", "seconds") for name, each in times.items() if each}
 
 
 @sequence.command("show")

@@ -1,6 +1,7 @@
 """What ``notify config check`` says about the files of sequences."""
 
 import shutil
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -104,3 +105,11 @@ def test_a_file_is_read_as_editors_save_it(site, folder, content):
     shown = site.deployment.cli("sequence", "start", "a", "ada", "--preview", "--id", "p")
     assert "Nothing was stored" in shown.stdout
     assert site.stores.sequences.get("p") is None
+
+
+def test_the_preview_shows_a_step_and_its_expiry_with_the_same_offset(site, folder):
+    name = write_sequence(site.config, 'one before = "2h"; of = "start"')
+    day = datetime.now(UTC).date() + timedelta(days=9)
+    start = "--var", f"start={day}T09:30+02:00"
+    shown = site.deployment.cli("sequence", "start", name, "ada", *start, "--preview").stdout
+    assert f"{day} 07:30:00+02:00  {day} 09:30:00+02:00" in shown

@@ -116,8 +116,11 @@ def read_anchor(value: Any, name: str) -> date | datetime:
     if isinstance(value, str):
         with suppress(ValueError):
             value = (date if len(value) <= 10 else datetime).fromisoformat(value)
-    if not isinstance(value, date) or value.year not in _YEARS:
+    if not isinstance(value, date):
         problem = "must be a date and time, such as 2027-12-24T09:00:00+01:00, or a date"
+        raise InvalidNotification(f"variables.{name}", problem)
+    if value.year not in _YEARS:
+        problem = f"is too far in the {'past' if value.year < _YEARS.start else 'future'}"
         raise InvalidNotification(f"variables.{name}", problem)
     if isinstance(value, datetime) and value.utcoffset() is None:
         problem = "must have a UTC offset, such as Z or +01:00"

@@ -32,7 +32,7 @@ class StepReason(StrEnum):
     """Its time had passed when the sequence started."""
     ACKNOWLEDGED = "acknowledged"
     NOT_STORED = "not_stored"
-    """The start was interrupted before this step. Repeating the request stores it."""
+    """The start was interrupted, or the step was removed or lost. A repeated request stores it."""
     NO_RECORD = "no_record"
     """Its record was purged, or an interrupted start was never repeated."""
 

@@ -33,7 +33,7 @@ MAX_SHOWN: Final = 5
 _REMARKS: Final[Mapping[str | None, str]] = {
     StepReason.OVERDUE: "its time had passed when the sequence started",
     StepReason.ACKNOWLEDGED: "the sequence was acknowledged",
-    StepReason.NOT_STORED: "the start was interrupted; the application must repeat its request",
+    StepReason.NOT_STORED: "it was removed, lost or never stored; repeating the request stores it",
     StepReason.NO_RECORD: "its record was purged, or it was never stored",
     Reason.ERASED: "a person was erased",
 }

@@ -123,3 +123,9 @@ def test_an_id_is_free_one_retention_after_the_last_step(site, stepped, id):
     assert stepped.steps(id) == {"one": ("queued", None), "two": ("scheduled", None)}
     stepped.work()
     assert stepped.texts(ada) == ["one", "two", "one"]
+
+
+def test_the_timeline_blames_no_interrupted_start_for_a_removed_step(site, stepped, id):
+    stepped.start(id, write_sequence(site.config, *STEPS), site.someone())
+    stepped.schedules.remove(f"{id}:three")
+    assert "step three: not known: it was removed, lost or" in stepped.command("status", id)

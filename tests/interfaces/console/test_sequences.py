@@ -37,7 +37,7 @@ def search(page, text):
 def test_a_sequence_is_one_timeline_that_support_can_end(site, page):
     ada, bo = site.someone(), site.someone()
     assert site.shop.start("visit-7", "visit", ada.id, roles={"desk": bo.id}).status_code == 202
-    site.until_archived("shop:visit-7:one:sms", "sent")
+    site.until_archived("shop:visit-7:one:sms", "delivered")
     events = page.locator(".timeline li > div")
     expected = ["Started", "Step one reached", "for the role desk scheduled", "three scheduled"]
     for name, text in (("find", ada.sms), ("person", ada.id), ("page", "visit-7")):

@@ -168,12 +168,12 @@ from notify.schedules.store import Schedules
 
 write = Schedules.write
 
-def harmful(self, changes):
+def harmful(self, changes, **options):
     changes, flag = list(changes), pathlib.Path({flag!r})
     if any(each.name == "once" for each in changes) and not flag.exists():
         flag.touch()
         os.kill(os.getpid(), signal.SIGKILL)
-    return write(self, changes)
+    return write(self, changes, **options)
 
 Schedules.write = harmful
 """

@@ -16,6 +16,7 @@ from notify.core.notification import ID_PATTERN, Notification
 from notify.core.outcomes import Reason, TemporaryFailure
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.replies import Reply
+from notify.core.sequences import PlannedStep, SequencePlan
 from notify.core.tenant import Tenant
 from notify.directory.endpoints import EndpointStore
 from notify.directory.erasures import ErasedAddresses
@@ -115,6 +116,13 @@ def schedule(stores, id):
     stores.schedules.put([once])
 
 
+def start_sequence(stores, id):
+    now = datetime.now(UTC)
+    steps = (PlannedStep(name="ask", workflow="ask", at=now),)
+    values = {"sequence": "s", "started_at": now, "request_hash": "", "person": "", "steps": steps}
+    stores.sequences.add(SequencePlan(id=id, **values), 600)
+
+
 def fill_every_family(stores, driver):
     now = datetime.now(UTC)
     sender = LedgerDriver(ledger=stores.ledger, raw=driver.raw, prefix=driver.prefix)
@@ -161,6 +169,7 @@ def fill_every_family(stores, driver):
     stores.digests.mark_read([OWNER])
     stores.versions.keep(OWNER, "files", current_of=OWNER)
     schedule(stores, OWNER)
+    start_sequence(stores, OWNER)
     schedule(stores, "gone")
     stores.schedules.remove("gone")
     stores.erasures.mark([OWNER], people=[OWNER])
@@ -227,6 +236,7 @@ def use_everywhere(text, stores, driver):
         schedule(stores, text)
     with suppress(NotFound):
         stores.schedules.remove(text)
+    start_sequence(stores, text)
     stores.runs.mark_read([text])
     stores.runs.erase([text])
     stores.digests.mark_published(text)

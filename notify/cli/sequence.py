@@ -76,7 +76,7 @@ def sequence() -> None:
 @by_option
 @pass_context
 def start(context: Context, /, preview: bool, as_json: bool, **given: Any) -> None:
-    """Start a sequence from config/sequences for a person, and print its id.
+    """Start a sequence for a person, and print its id.
 
     \b
     notify sequence start visit u42 --var start=2027-03-01T09:30+01:00 --role desk=u7
@@ -118,7 +118,7 @@ def _local_times(at: datetime, expires_at: datetime | None) -> dict[str, str]:
 @json_option
 @pass_context
 def show_(context: Context, id: str, as_json: bool) -> None:
-    """Show a sequence as one timeline, with the steps that are yet to come."""
+    """Show a sequence as one timeline, with its coming steps."""
     show_sequence(context, _plan(id, context.stores), as_json=as_json)
 
 
@@ -135,7 +135,10 @@ def show_sequence(context: Context, plan: SequencePlan, *, as_json: bool) -> Non
 @by_option
 @pass_context
 def acknowledge(context: Context, id: str, yes: bool) -> None:
-    """Cancel the steps that have not been sent, except those with even_if_acknowledged."""
+    """Acknowledge a sequence, which cancels its unsent steps.
+
+    Steps with even_if_acknowledged are still sent.
+    """
     stores = context.stores
     plan = _plan(id, stores)
     with Schedules(context.settings) as schedules:
@@ -153,7 +156,7 @@ def acknowledge(context: Context, id: str, yes: bool) -> None:
 @by_option
 @pass_context
 def cancel(context: Context, id: str, yes: bool) -> None:
-    """Cancel every step that has not been sent, and delete its content."""
+    """Cancel every unsent step, and delete its content."""
     plan = _plan(id, context.stores)
     if yes:
         with Schedules(context.settings) as schedules:

@@ -1,6 +1,7 @@
 """Reads what an operator wants to cancel, and refuses what would stop nothing."""
 
 import re
+from contextlib import suppress
 from typing import Final
 
 from notify.config import Settings
@@ -9,7 +10,7 @@ from notify.core.channels import recipient_kind
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.labels import APPLICATION_LABEL, CONDITIONS_LABEL, PERSON_LABEL, is_own_label
 from notify.core.runs import PERSON
-from notify.errors import InvalidNotification, UsageError
+from notify.errors import InvalidNotification, LedgerUnavailable, UsageError
 from notify.ledger.cancellations import APPLICATION, ID, LABEL
 from notify.recipients import channel_of, hash_recipient, read_recipient
 from notify.schedules.store import Schedules
@@ -67,8 +68,9 @@ def check_target(kind: str, value: str, schedules: Schedules) -> None:
         raise UsageError(f"no notification is known as {value}: use --application {name}")
     elif kind == ID:
         plans = SequencePlans(schedules.shared, prefix=schedules.settings.redis.prefix)
-        if plans.get(value) and not _is_known(value, schedules):
-            raise UsageError(f"{value} is a sequence: use notify sequence cancel {value}")
+        with suppress(LedgerUnavailable):  # The cancellation reports that, after any wrong option.
+            if plans.get(value) and not _is_known(value, schedules):
+                raise UsageError(f"{value} is a sequence: use notify sequence cancel {value}")
 
 
 def _is_known(id: str, schedules: Schedules) -> bool:

@@ -22,7 +22,10 @@ def seed_range(text):
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.simulation")
     parser.add_argument("seeds", nargs="+", type=seed_range, help="seeds, or ranges such as 0-999")
-    parser.add_argument("--schedules", action="store_true", help="run the histories with beats")
+    kinds = parser.add_mutually_exclusive_group()
+    for kind in ("schedules", "sequences"):
+        text = f"run the histories with beats and {kind}"
+        kinds.add_argument(f"--{kind}", dest="kind", action="store_const", const=kind, help=text)
     parser.add_argument("--history", action="store_true", help="print the history of every seed")
     parser.add_argument("--mutant", choices=MUTANTS, help="add this bug, and stop when it is found")
     parser.add_argument("--aim", help='run only the seeds with this aim, such as "receipts"')
@@ -41,7 +44,7 @@ def main():
         seeds,
         Path(os.environ["SIMULATED_CLOCK"]).parent,
         int(os.environ["SIMULATED_REDIS_PORT"]),
-        of_schedules=options.schedules,
+        kind=options.kind,
         until_failure=bool(options.mutant),
         shows_all=options.history,
     )

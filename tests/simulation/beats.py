@@ -67,8 +67,10 @@ class Arrivals:
 
 
 class BeatWorld(World):
+    arrivals_class = Arrivals
+
     def __init__(self, site, seed):
-        super().__init__(site, seed, Arrivals(self), _ONE_SETUP)
+        super().__init__(site, seed, self.arrivals_class(self), _ONE_SETUP)
         self.beats_settings, self.beats_have_work, self._round_began = site.settings, False, 0.0
         self._weights = dict.fromkeys(("death", "loss", "freeze"), 1)
         self._faults_left = 0

@@ -271,7 +271,45 @@ SCHEDULE_MUTANTS = {
     ),
     "nobody-is-late": Mutant("notify.workflows.local_times", "if not run.late or", "if True or"),
 }
-MUTANTS |= RESTART_MUTANTS | RULE_MUTANTS | SCHEDULE_MUTANTS
+SEQUENCE_MUTANTS = {
+    "a-repeat-completes-nothing": Mutant(
+        "notify.intake.sequences.starting", "self._complete(self._own(plan), people)", "pass"
+    ),
+    "a-repeat-outlasts-the-claims": Mutant(
+        "notify.intake.sequences.starting",
+        "return min(last, step.at + timedelta(seconds=retention))",
+        "return last",
+    ),
+    "an-ending-is-noted-first": Mutant(
+        "notify.operations.sequences.ending",
+        "    stopped = (each for each",
+        "    first = SequenceEnding(at=stores.ledger.now().astimezone(UTC), by=by, how=how)\n"
+        '    stores.sequences.end(plan, "acknowledged", first)\n'
+        "    stopped = (each for each",
+    ),
+    "an-acknowledgement-stops-every-step": Mutant(
+        "notify.operations.sequences.ending", " if not each.even_if_acknowledged)", ")"
+    ),
+    "an-erasure-spares-the-steps-for-others": Mutant(
+        "notify.schedules.storage.stops",
+        "if schedule.is_step and InternalLabels(schedule.labels).about in keys:",
+        "if False:",
+    ),
+    "a-lift-restores-nothing": Mutant(
+        "notify.schedules.ending", "if not covering(entry, in_force):", "if False:"
+    ),
+    "a-lost-send-at-is-not-reported": Mutant(
+        "notify.operations.recovery.lost_send_ats",
+        "yield from _end(missing, schedules, evidence, apply=apply)",
+        "pass",
+    ),
+    "a-copy-brings-back-what-was-sent": Mutant(
+        "notify.operations.recovery.schedules",
+        "if record and is_own and record.state is not State.CANCELLED:",
+        "if False:",
+    ),
+}
+MUTANTS |= RESTART_MUTANTS | RULE_MUTANTS | SCHEDULE_MUTANTS | SEQUENCE_MUTANTS
 AIMS = {
     **dict.fromkeys(RESTART_MUTANTS, "lost sends"),
     **dict.fromkeys(CONSENT_MUTANTS, "consent"),

@@ -17,18 +17,24 @@ from tests.simulation.reports import Reports
 from tests.simulation.routes import check_routes
 from tests.simulation.schedule_history import ScheduleHistory
 from tests.simulation.second_tries import check_second_tries
+from tests.simulation.sequence_history import SequenceHistory
+from tests.simulation.sequence_world import SequenceSite
 from tests.simulation.site import Site
 from tests.simulation.steps import check_steps
 
 _MOST_FAILURES = 20
 
 
-def run_seeds(seeds, directory, redis_port, *, of_schedules, until_failure, shows_all):
+def run_seeds(seeds, directory, redis_port, *, kind, until_failure, shows_all):
     """Returns the number of failures. It prints the history of the first one."""
     totals = {"kinds": Counter(), "faults": Counter(), "ends": Counter()}
     totals |= {"traffic": Counter(), "demands": Counter()}
     failures = 0
-    site_class, play = (BeatSite, _play_schedule) if of_schedules else (Site, _play)
+    site_class, play = {
+        None: (Site, _play),
+        "schedules": (BeatSite, _play_schedule),
+        "sequences": (SequenceSite, _play_sequences),
+    }[kind]
     with site_class(directory, redis_port) as site:
         gc.freeze()
         gc.set_threshold(50_000)
@@ -78,3 +84,9 @@ def _play_schedule(world, seed):
     with closing(ScheduleHistory(world, seed)) as history:
         history.play()
         return [*history.problems()], {"ends": history.ends()}
+
+
+def _play_sequences(world, seed):
+    with closing(SequenceHistory(world, seed)) as history:
+        history.play()
+        return history.found, {"ends": history.ends()}

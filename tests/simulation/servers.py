@@ -174,8 +174,11 @@ class RedisServer:
     def __init__(self, world, client):
         self._world, self._client = world, client
         self.is_up, self.is_failing, self._synced_at = True, False, None
-        client.flushall()
         self._run_ids = count()
+        self.empty()
+
+    def empty(self):
+        self._client.flushall()
         self._start_process()
 
     def call(self, request):

@@ -9,7 +9,14 @@ from importlib.util import find_spec
 import pytest
 
 from notify.core.kinds import Kind
-from tests.simulation.mutants import AIMS, MUTANTS, RULE_MUTANTS, SCHEDULE_MUTANTS, mutated_code
+from tests.simulation.mutants import (
+    AIMS,
+    MUTANTS,
+    RULE_MUTANTS,
+    SCHEDULE_MUTANTS,
+    SEQUENCE_MUTANTS,
+    mutated_code,
+)
 from tests.simulation.world import FAULTS
 from tests.support.deployment import ROOT
 
@@ -117,6 +124,23 @@ def test_each_occurrence_arrives_once_is_reported_or_is_skipped_by_a_rule():
     }
 
 
+def test_a_step_or_send_at_arrives_once_unless_it_is_stopped_or_says_why_not():
+    output = simulate("0-39", "--sequences")
+    stops = "acknowledged", "cancelled", "erased", "id", "label", "recipient"
+    ends = "sent", "never stored", "overdue", "expired", "past its grace", "lost", "unknown"
+    assert counted("ends", output) >= {*ends, *(f"stopped by {each}" for each in stops)}
+    assert counted("faults", output) == {
+        "death",
+        "loss",
+        "freeze",
+        "crash of a request",
+        "beat outage",
+        "worker outage",
+        "loss of Redis",
+        "restore of Redis",
+    }
+
+
 def test_a_seed_repeats_its_history_whatever_ran_before():
     def histories(seeds):
         output = simulate(*seeds, "--history")
@@ -151,7 +175,23 @@ def test_hundreds_of_schedules(first):
 
 @pytest.mark.drill
 @pytest.mark.simulation
-@pytest.mark.parametrize("name", MUTANTS)
+@pytest.mark.parametrize("first", (40, 140))
+def test_hundreds_of_sequences(first):
+    assert "0 of 100 seeds failed" in simulate(f"{first}-{first + 99}", "--sequences")
+
+
+@pytest.mark.drill
+@pytest.mark.simulation
+@pytest.mark.parametrize("name", SEQUENCE_MUTANTS)
+def test_the_sequences_find_a_deliberate_bug(name):
+    output = simulate("0-239", "--sequences", "--mutant", name, code=1)
+    assert re.search(r"^seed \d+: shop:r", output, re.MULTILINE)
+    assert not re.search("Traceback|unexpected error", output), "the mutant itself is broken"
+
+
+@pytest.mark.drill
+@pytest.mark.simulation
+@pytest.mark.parametrize("name", [each for each in MUTANTS if each not in SEQUENCE_MUTANTS])
 def test_the_same_seeds_find_a_deliberate_bug(name):
     seeds = ("0-399", "--schedules") if name in SCHEDULE_MUTANTS else ("0-999",)
     aim = ("--aim", AIMS[name]) if name in AIMS else ()

@@ -76,6 +76,9 @@ class OnceScheduler(Protocol):
     def put_once(self, schedule: Any, now: datetime) -> None:
         """Stores a one-off schedule. Raises ``IdReused`` and ``LedgerUnavailable``."""
 
+    def end_if_cancelled(self, ids: Sequence[str]) -> None:
+        """Ends the stored ones that a cancellation covers. Raises ``LedgerUnavailable``."""
+
     def wait_for_disk(self) -> None:
         """Waits until all stored schedules are durable. Raises ``LedgerUnavailable``."""
 

@@ -41,6 +41,7 @@ from notify.redis_client.connection import Command
 from notify.redis_client.durability import check_can_keep
 from notify.schedules import once
 from notify.schedules.editing import after_edit
+from notify.schedules.ending import without_cancelled
 from notify.schedules.lost import put_again
 from notify.schedules.publishing import prepare_accepted
 from notify.schedules.recurrence import RULES, TICK
@@ -191,6 +192,10 @@ class Schedules(EntryStore):
             stored, offset = entry.schedule, entry.position.offset
             if stored is None or not once.is_repeat(stored, schedule, now, offset):
                 raise IdReused("id: is in use, for another time or with other content")
+
+    def end_if_cancelled(self, ids: Sequence[str]) -> None:
+        """Ends the waiting ``send_at``s among these that a cancellation covers."""
+        without_cancelled(self, [each for each in self.read(ids) if each.state == "active"])
 
     def reopen_lost(self, entries: Iterable[Entry]) -> None:
         """Takes back the loss of the ``send_at``s among the entries that a copy has restored."""

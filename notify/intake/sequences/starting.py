@@ -145,6 +145,8 @@ class SequenceStart:
         ]
         self.check(submissions)
         self._accept(submissions)
+        # A cancellation that came while a step was missing may expire before the step's time.
+        self.builder.scheduler.end_if_cancelled([each.id for each in submissions])
 
     def _accept(self, submissions: Sequence[Submission]) -> None:
         builder, admissions = self.builder, self.stores.admissions

@@ -92,6 +92,24 @@ def test_a_repeat_escapes_no_ending(site, stepped, id, ending):
     assert stepped.show(id)["state"] == ("acknowledged" if "ack" in ending else "cancelled")
 
 
+@pytest.mark.promise
+@pytest.mark.parametrize("is_lifted", [False, True])
+def test_a_cancellation_stops_a_repeated_step_that_is_due_after_its_expiry(
+    site, stepped, id, is_lifted
+):
+    ada, name = site.someone(), write_sequence(site.config, "one", 'three after = "40d"')
+    half_stored(stepped, id, name, ada)
+    stepped.work()
+    cancel = "cancel", "--recipient", f"person:{ada.id}", "--yes"
+    stepped.command(*cancel)
+    stepped.start(id, name, ada)
+    if is_lifted:
+        stepped.command(*cancel, "--lift")
+    for _ in range(7):
+        stepped.work(days=6)
+    assert stepped.texts(ada) == (["one", "three"] if is_lifted else ["one"])
+
+
 def test_a_repeat_is_a_duplicate_although_a_template_no_longer_fits(site, stepped, id):
     write_sms_workflow(site.config, id)
     ada, name = site.someone(), write_sequence(site.config, f'{id} after = "1h"')

@@ -300,8 +300,8 @@ SEQUENCE_MUTANTS = {
     ),
     "a-lost-send-at-is-not-reported": Mutant(
         "notify.operations.recovery.lost_send_ats",
-        "yield from _end(missing, schedules, evidence, apply=apply)",
-        "pass",
+        "if missing := _without_entry(others, schedules, stores):",
+        "if missing := {}:",
     ),
     "a-copy-brings-back-what-was-sent": Mutant(
         "notify.operations.recovery.schedules",

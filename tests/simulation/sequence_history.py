@@ -7,12 +7,11 @@ from twenty to, so the delay that a fault causes changes no result.
 import math
 import random
 from collections import Counter
-from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 
 from notify import People, Topics
-from notify.errors import IdReused, InvalidNotification, SequenceCancelled
+from notify.errors import IdReused, InvalidNotification, NotFound, SequenceCancelled
 from tests.simulation.sequence_application import ShopApplication
 from tests.simulation.sequence_model import HOUR, SUBSCRIBER, Request, Stage, Step
 
@@ -155,22 +154,18 @@ class SequenceHistory:
         what = "; ".join(map(str, request.steps)) or "a send_at"
         facts = request.group, request.person, request.role, self._time(request.at)
         self._note("requests", request.id, "again" if request.items else f"{facts}: {what}")
-        refusals = []
-
-        def call():
-            try:
-                shop.start(request) if request.steps else shop.send_at(request)
-            except (IdReused, InvalidNotification) as error:
-                refusals.append(error)
-
-        survived = self._call(call, places=14 + 6 * len(request.steps))
-        if refusals and (request.steps or world.now < request.at):
-            self.found.append(f"{request.id} is refused: {refusals[0]}")
+        call = partial(shop.start if request.steps else shop.send_at, request)
+        try:
+            survived = self._call(call, places=14 + 6 * len(request.steps))
+        except (IdReused, InvalidNotification) as error:
+            if not request.may_be_refused(world.now):
+                self.found.append(f"{request.id} is refused: {error}")
+            return
         if not request.items and (started := shop.accepted_at(request)):
             request.accept(began if survived or not request.steps else started)
         for each in request.items:
             if survived or shop.has_stored(each):
-                request.store(each, world.now)
+                request.store(each, world.now, has_crashed=not survived)
         if survived and not request.items:
             self.found.append(f"{request.id} was accepted, but is not stored")
 
@@ -195,22 +190,18 @@ class SequenceHistory:
         """An ending that has crashed may have stopped some steps. Their statuses say which."""
         if not (known := [each for each in self.requests if self._is_known(each) and each.steps]):
             return
-        request, refusals = self.random.choice(known), []
+        request = self.random.choice(known)
         states = request.states(self.world.now)
         self._note("makes", request.id, ending)
-
-        def call():
-            try:
-                self.shop.end(request, ending)
-            except SequenceCancelled as error:
-                refusals.append(error)
-
+        call = partial(self.shop.end, request, ending)
         for _ in range(self.random.choice([1, 2])):
-            survived = self._call(call, places=16 + 8 * len(request.steps))
-            if survived and refusals:
+            try:
+                survived = self._call(call, places=16 + 8 * len(request.steps))
+            except SequenceCancelled:
                 if "cancelled" not in states:
                     self.found.append(f"{request.id} cannot be {ending}")
-            elif survived and ending == "acknowledged" and states == {"cancelled"}:
+                return
+            if survived and ending == "acknowledged" and states == {"cancelled"}:
                 self.found.append(f"{request.id} was acknowledged although it is cancelled")
             elif survived or self.shop.has_ending(request, ending):
                 request.end(ending)
@@ -224,8 +215,12 @@ class SequenceHistory:
         if known := [each for each in known if each.stage in stages and not each.stops]:
             item = self.random.choice(known)
             self._note("cancels", item.id)
-            self._complete(partial(self.shop.cancel_id, item), places=24)
-            item.stops.add("id")
+            try:
+                self._complete(partial(self.shop.cancel_id, item), places=24)
+                item.stops.add("id")
+            except NotFound:
+                if not item.may_be_forgotten(self.world.now):
+                    self.found.append(f"{self._describe(item)}, but cannot be cancelled")
 
     def cancel_label(self):
         group = self.random.choice(_GROUPS)
@@ -244,17 +239,23 @@ class SequenceHistory:
             each.stops.add(selector)
 
     def lift(self):
-        """What was due meanwhile stays cancelled once a beat has tidied. Its status says so."""
         if not self._cancelled:
             return
         self._cancelled.remove(selector := self.random.choice(sorted(self._cancelled)))
         self._note("lifts the cancellation by", selector)
         self._complete(partial(self.shop.lift, selector), places=24)
         for each in self.items:
-            is_free = each.stage is Stage.STOPPED and each.stops == {selector}
-            if is_free and self.shop.status(each) == "scheduled":
-                each.stage = Stage.SCHEDULED
             each.stops.discard(selector)
+        self._follow_lifted({"scheduled": Stage.SCHEDULED})
+
+    def _follow_lifted(self, stages):
+        """What was due before its lift is only restored if Redis or a copy still has its content.
+
+        That depends on when a beat has tidied, so its status decides.
+        """
+        for each in self.items:
+            if each.stage is Stage.STOPPED and not each.stops:
+                each.stage = stages.get(self.shop.status(each), each.stage)
 
     def erase(self):
         """The person signs up again, so a missing address stops nothing."""
@@ -308,6 +309,9 @@ class SequenceHistory:
         self._complete(self.world.recover, places=250)
         for each in self.items:
             each.lose(self.world.now, ("snapshot", "export") if from_snapshot else ("export",))
+        self._follow_lifted(
+            {"scheduled": Stage.SCHEDULED, "unknown/unknown_outcome": Stage.UNKNOWN}
+        )
 
     # Checks
 

@@ -60,6 +60,7 @@ _STATUSES = {
     Stage.UNKNOWN: {"unknown/unknown_outcome"},
 }
 _FINAL_STOPS = {"acknowledged", "cancelled", "erased", "id"}
+_LOOK_ENDED = {"failed/lost", "None/no_record"}
 _ERASED = {"None/erased", "cancelled/erased"}
 
 
@@ -75,6 +76,13 @@ class Item:
     stage: Stage = Stage.UNSTORED
     stops: set = field(default_factory=set)
     stored_at: float = 0.0
+    lost_at: float = math.inf
+    was_lost_cancelled: bool = False
+    """Then a lift has no content to restore, and the status may stay ``cancelled``."""
+    is_half_repeated: bool = False
+    """Whether the repeat of a lost one has crashed, perhaps before it changed the status."""
+    is_noted: bool = True
+    """Whether Redis knows it while it is in a queue. A crash or a loss can take that note."""
     copies: dict = field(default_factory=dict)
     """For each of "export" and "snapshot" that has it, its ``stored_at`` there."""
 
@@ -102,10 +110,10 @@ class Item:
         if self.stage is Stage.QUEUED:
             if self.stops:
                 self.stage = Stage.STOPPED
-            elif self.expires < now:
-                self.stage = Stage.EXPIRED
             elif self.recipient == SUBSCRIBER and self.due + RETENTION < now:
                 self.stage = Stage.TOO_LATE  # Some subscribers could get it twice.
+            elif self.expires < now:
+                self.stage = Stage.EXPIRED
             else:
                 self.stage = Stage.SENT
 
@@ -116,23 +124,39 @@ class Item:
 
     def lose(self, now, copies):
         """Redis is lost, and recovered from the first of these ``copies`` that has the item."""
+        self.is_noted = False
         found = [self.copies[each] for each in copies if each in self.copies]
         if found and self.stage in (Stage.SCHEDULED, Stage.LOST):
             self.stage, self.stored_at = Stage.SCHEDULED, found[0]
         elif self.stage is Stage.SCHEDULED:
-            self.stage = Stage.UNKNOWN if self.due <= now else Stage.LOST
+            self.stage, self.lost_at = Stage.UNKNOWN if self.due <= now else Stage.LOST, now
+        self.was_lost_cancelled |= bool(self.stops)
+
+    def may_be_forgotten(self, now):
+        """Whether Redis need not know the id of one that is lost or queued."""
+        return (
+            self.lost_at + RETENTION < now + HOUR if self.stage is Stage.LOST else not self.is_noted
+        )
 
     def statuses(self, now):
         """The statuses that are true."""
         true = {*_STATUSES.get(self.stage, ())}
         if self.stage is Stage.UNSTORED:
             true = {"None/not_stored" if self.is_completable(now) else "None/no_record"}
+        if self.stage is Stage.QUEUED and not self.is_noted:
+            true |= (
+                {"None/not_stored", "None"}
+                if self.is_completable(now)
+                else {"None/no_record", "None"}
+            )
+        if self.stage in _OPEN and self.is_half_repeated:
+            true.add("failed/lost")
         if self.stops and self.stage in _OPEN:
             true &= {"None/no_record", "None/not_stored"}
         if self.stops and self.stage not in (Stage.SENT, Stage.OVERDUE):
             true.add("cancelled/cancelled")
             true |= {"cancelled/acknowledged"} if "acknowledged" in self.stops else set()
-        if self.stage is Stage.STOPPED:
+        if self.stage is Stage.STOPPED or (self.stage is Stage.LOST and self.was_lost_cancelled):
             true.add("cancelled/cancelled")
         if "erased" in self.stops:  # The reason was in the record.
             true |= _ERASED | {each.partition("/")[0] for each in true}
@@ -187,11 +211,19 @@ class Request:
     def forgotten_at(self):
         return max(self.started, *(each.due for each in self.items)) + RETENTION
 
-    def store(self, item, now):
+    def may_be_refused(self, now):
+        """A ``send_at`` whose time has passed is, unless Redis knows that it was lost."""
+        is_lost = any(e.stage is Stage.LOST and not e.may_be_forgotten(now) for e in self.items)
+        return not (self.steps or now < self.at or is_lost)
+
+    def store(self, item, now, *, has_crashed):
         """A request, or its repeat, has come as far as this item."""
+        was_lost = item.stage is Stage.LOST or item.is_half_repeated
+        item.is_half_repeated = has_crashed and was_lost
         if item.stage not in (Stage.UNSTORED, Stage.LOST):
             return
-        if item.step is None and now < item.due + RETENTION:
+        item.is_noted = not has_crashed
+        if item.step is None:
             item.stage, item.stored_at = Stage.SCHEDULED, now
         elif item.is_completable(now) and not item.stops & _FINAL_STOPS:
             item.stage = Stage.SCHEDULED if item.due > self.started else Stage.QUEUED
@@ -220,13 +252,15 @@ class Request:
         if "acknowledged" in self.endings:
             wanted = [each for each in wanted if each.step.even_if_acknowledged]
         unsent = [each for each in wanted if each.stage is not Stage.SENT]
-        stopped = [each for each in unsent if each.stops or each.stage is Stage.STOPPED]
+        stopped = [each for each in unsent if "cancelled/cancelled" in each.statuses(now)]
         waiting = [e for e in unsent if e.stage in _OPEN]
         waiting = [e for e in waiting if e.stage is not Stage.UNSTORED or e.is_completable(now)]
         is_running = any(each not in stopped for each in waiting)
         true = {"running" if is_running else "finished"}
-        if any(each.stage is Stage.UNSTORED for each in waiting):
+        if any("None/not_stored" in each.statuses(now) for each in waiting):
             true.add("running")
+        if all(each in stopped or each.statuses(now) & _LOOK_ENDED for each in waiting):
+            true.add("finished")
         if "acknowledged" in self.endings:
             true = {"acknowledged"}
         # The manual leaves open how much a label or a recipient must cover.

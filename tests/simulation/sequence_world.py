@@ -6,6 +6,7 @@ from contextlib import closing
 
 from notify.archive.erasing import _SCRYPT_COST
 from notify.directory.restore.snapshots import snapshot_mark
+from notify.errors import NotifyError
 from notify.operations.recovery.evidence import gather
 from notify.operations.recovery.repairs import RepairAction
 from notify.operations.recovery.steps import recover
@@ -43,11 +44,20 @@ class SequenceWorld(BeatWorld):
     def request(self, work, dies_in=math.inf):
         """Calls ``work`` in a process that dies after so many places before or after a call.
 
-        Returns whether it has survived.
+        Returns whether it has survived, and raises the ``NotifyError`` of one that has.
         """
-        self._caller, self._dies_in = Process("API"), dies_in
-        task = self.scheduler.spawn(self._caller, work)
+        self._caller, self._dies_in, errors = Process("API"), dies_in, []
+
+        def call():
+            try:
+                work()
+            except NotifyError as error:
+                errors.append(error)
+
+        task = self.scheduler.spawn(self._caller, call)
         self.scheduler.run(until=lambda: task.dead)
+        if errors:
+            raise errors[0]
         return not self._caller.is_dead
 
     def is_lost(self, place):
@@ -75,7 +85,7 @@ class SequenceWorld(BeatWorld):
 
     def take_snapshot(self):
         client = self.site.redis
-        self._snapshot = {key: (client.pexpiretime(key), client.dump(key)) for key in client.keys()}
+        self._snapshot = {e: (client.pexpiretime(e), client.dump(e)) for e in client.scan_iter()}
 
     def lose_redis(self, *, from_snapshot):
         """Ends every process, and replaces Redis. They start again once the scheduler runs."""

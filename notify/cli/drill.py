@@ -167,13 +167,14 @@ def drill(
     archivers. Meanwhile it cancels, opts out and follows changed_after. It allows no duplicates or
     unknown outcomes, and needs what host-loss needs.
 
-    disaster lets notifications of every kind wait, takes a backup, and goes on sending, cancelling
-    and erasing. Then it destroys a store, follows the runbook, kills "notify recover" halfway, and
-    repeats the requests. Apart from the losses that the guarantees list, each must arrive once,
-    and nothing that was stopped may arrive. Each of its five rounds takes two or
-    three minutes. With --careless, processes keep running or start early, steps are skipped,
-    swapped or repeated, a queue is purged, and a second loss follows. That operator only does what
-    Notify prints, and a round takes twice as long.
+    disaster lets notifications of every kind and sequences wait, takes a backup, and goes on
+    sending, cancelling, acknowledging and erasing. Then it destroys a store, follows the runbook,
+    kills "notify recover" halfway, and repeats the requests. Apart from the losses that the
+    guarantees list, each notification and step must arrive once, and nothing that was stopped may
+    arrive. Each of its five rounds takes two or three minutes. With --careless, there are no
+    sequences, processes keep running or start early, steps are skipped, swapped or repeated, a
+    queue is purged, and a second loss follows. That operator only does what Notify prints, and a
+    round takes twice as long.
 
     demo injects no faults. It shows the main features in under a minute.
     """

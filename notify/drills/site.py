@@ -18,6 +18,7 @@ from notify.archive import DeadLetterFilter, DeadLetterStore
 from notify.broker.management import Management
 from notify.config import WORKERS, Settings, load_settings
 from notify.core.runs import PERSON
+from notify.drills.disaster.sequences import SEQUENCE_FILES
 from notify.drills.disaster.traffic import WORKFLOW_FILES
 from notify.drills.disk import SmallDisk
 from notify.drills.failover import ManagedRedis
@@ -388,7 +389,8 @@ def write_config(directory: Path, drill: Drill) -> None:
     if drill.managed_redis:
         main = {**main, "redis": {**main["redis"], "durability": "replicas"}}
     (directory / "notify.toml").write_text(to_toml(main), encoding="utf-8")
-    files = WORKFLOW_FILES if drill.disaster else CONFIG_FILES if drill.people else {}
+    files = CONFIG_FILES if drill.people else {}
+    files = {**WORKFLOW_FILES, **SEQUENCE_FILES} if drill.disaster else files
     files = NOISY_FILES if drill.noisy_sender else files
     for name, text in files.items():
         (directory / name).parent.mkdir(parents=True, exist_ok=True)

@@ -2,5 +2,6 @@
 
 ``run`` conducts each ``round``. The ``application`` makes the requests of ``traffic``, ``runbook``
 destroys and restores the stores, and ``account`` judges what arrived. A ``careless`` round replaces
-the runbook with ``mistakes``, and with the ``advice`` that Notify prints.
+the runbook with ``mistakes``, and with the ``advice`` that Notify prints. ``sequences`` has the
+requests for sequences, and the verdict on their steps.
 """

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from notify.drills.disaster.sequences import FIRST_PERSON, ROLES, SequenceCase
 from notify.drills.disaster.traffic import RETRIED, Case, Fate, WaitsIn
 from notify.errors import NotifyError
 from notify.local.application import SampleApplication
@@ -23,6 +24,9 @@ class DisasterApplication:
         self._api = api
         self._sandbox = sandbox
         self.first_made: dict[Case, float] = {}
+        self.started: dict[SequenceCase, Mapping[str, Any]] = {}
+        """The first response to each sequence's request."""
+        self.acknowledged_at: dict[SequenceCase, float] = {}
 
     def store(self, cases: Iterable[Case]) -> None:
         """Stores the people, topics and endpoints."""
@@ -78,6 +82,27 @@ class DisasterApplication:
             elif case.fate is Fate.ERASED:
                 self._call("DELETE", f"people/{case.name}")
 
+    def store_roles(self) -> None:
+        """Stores the recipients of the sequences' steps."""
+        for person in (FIRST_PERSON, *ROLES.values()):
+            self._call("PUT", f"people/{person}", {"email": f"{person}@example.com"})
+
+    def start(self, sequences: Iterable[SequenceCase]) -> None:
+        """Starts the sequences, or repeats their requests."""
+        for case in sequences:
+            self.started.setdefault(case, self._call("POST", "sequences", case.request))
+
+    def acknowledge(self, sequences: Iterable[SequenceCase]) -> None:
+        """Acknowledges those whose fate that is."""
+        for case in sequences:
+            if case.is_acknowledged:
+                self._call("POST", f"sequences/{case.id}/acknowledge")
+                self.acknowledged_at.setdefault(case, time.time())
+
+    def sequences(self) -> dict[SequenceCase, Mapping[str, Any]]:
+        """Looks up all that were started. One that Notify does not know has no ``steps``."""
+        return {e: dict(self._api.request("GET", f"/v1/sequences/{e.id}")) for e in self.started}
+
     def opt_out(self, case: Case) -> None:
         self._call("PATCH", f"people/{case.name}/preferences", {"drill": {"email": False}})
 
@@ -91,7 +116,8 @@ class DisasterApplication:
         person, inbox = (self._api.request("GET", each) for each in (path, f"{path}/inbox"))
         return bool(person.get("email") or inbox.get("items"))
 
-    def _call(self, method: str, path: str, fields: object = None) -> None:
+    def _call(self, method: str, path: str, fields: object = None) -> Mapping[str, Any]:
         response = self._api.request(method, f"/v1/{path}", fields)
         if "retryable" in response:
             raise NotifyError(f"the API has refused {method} {path}: {response['detail']}")
+        return dict(response)

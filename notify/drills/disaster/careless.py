@@ -35,6 +35,7 @@ _FIRST_OWNER: Final = 1000
 
 class CarelessRound(Round):
     _operator: CarelessOperator
+    _sequences = ()
 
     def __init__(self, mistakes: Mistakes, site: DrillSite, screen: DrillScreen) -> None:
         super().__init__(mistakes.first.loss, site, screen)

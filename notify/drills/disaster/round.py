@@ -20,6 +20,16 @@ from notify.drills.disaster.account import (
 )
 from notify.drills.disaster.application import DisasterApplication
 from notify.drills.disaster.runbook import DrillOperator
+from notify.drills.disaster.sequences import (
+    SEQUENCE_CASES,
+    TOMORROW,
+    SequenceCase,
+    SequenceEvidence,
+    StartsAt,
+    Summaries,
+    due_times,
+    take_sequence_account,
+)
 from notify.drills.disaster.traffic import (
     LONG_WAIT,
     RETRIED,
@@ -41,9 +51,13 @@ from notify.operations.recovery.repairs import RepairAction
 from notify.stores import Stores
 
 _TIMEOUT: Final = 120.0
+# Seconds from a step's time until a worker has sent its message, on a busy machine.
+_ON_ITS_WAY: Final = 5.0
 
 
 class Round:
+    _sequences: Sequence[SequenceCase] = SEQUENCE_CASES
+
     def __init__(self, loss: Loss, site: DrillSite, screen: DrillScreen) -> None:
         assert site.application is not None
         assert isinstance(site.processes, Supervisor)
@@ -58,6 +72,9 @@ class Round:
         self._backed_up_at = math.inf
         self._recovered_at = math.inf
         self._missing: Sequence[Case] = ()
+        self._recovered_sequences: Summaries = {}
+        self._workers_stopped_at: list[float] = []
+        self._workers_resumed_at = math.inf
         self._cases = disaster_cases()
         self._before, self._after, self._recovered = (
             [each for each in self._cases if each.phase is phase] for phase in Phase
@@ -79,17 +96,20 @@ class Round:
         self._start_and_repeat()
         counts = {"requests": len(self._cases), "waiting at the loss": waiting}
         wrong = {} if self._settle() else {"site has messages that never left": [self._loss]}
-        return RecordAccount(counts=counts, wrong=wrong) | self._take_account(lost_at, due)
+        account = RecordAccount(counts=counts, wrong=wrong) | self._take_account(lost_at, due)
+        return account | self._take_sequence_account(lost_at)
 
     def _fill_and_back_up(self) -> None:
         with Stores(self._site.settings) as stores:
             # Otherwise Redis waits five seconds for further replicas.
             stores.redis.client.config_set("repl-diskless-sync-delay", 0)
         self._application.store(self._cases)
+        self._application.store_roles()
         self._application.hold(self._earlier)
         for name in (KEPT, REMOVED):
             options = "--body", name, "--every", "5s"
             self._operator.notify("schedule", "add", name, "sms", "+491711234567", *options)
+        self._start_sequences(StartsAt.BACKUP)
         self._let_wait(self._before)
         self._stop_workers_and_queue(self._before)
         self._backed_up_at = time.time()
@@ -102,15 +122,19 @@ class Round:
         """The last export of the schedules is older than the cancellations and erasures."""
         scheduled = [each for each in self._after if each.wait is WaitsIn.SEND_AT]
         self._application.send(scheduled)
+        self._start_sequences(StartsAt.EXPORT)
         self._operator.notify("schedule", "export")
         self._stop(self._before, by_label=False)
         self._stop(scheduled, by_label=True)
         self._processes.resume()
         # The workers' start must not use up the timers of the next requests.
         wait_until_consumed(self._site.settings)
+        self._workers_resumed_at = time.time()
+        self._application.acknowledge(e for e in self._sequences if e.starts is not StartsAt.LOSS)
         others = [each for each in self._after if each not in scheduled]
         self._stop(self._let_wait(others), by_label=True)
         self._operator.notify("schedule", "remove", REMOVED, "--yes")
+        self._application.acknowledge(self._start_sequences(StartsAt.LOSS))
 
         sent = [each for each in self._earlier if each.fate is Fate.SENT]
         self._application.release(sent)
@@ -120,6 +144,11 @@ class Round:
         self._until_none("to be sent", lambda: self._unsent(sent))
         self._application.stop(self._stop_workers_and_queue(self._after))
         self._until_archived()
+
+    def _start_sequences(self, starts: StartsAt) -> list[SequenceCase]:
+        sequences = [each for each in self._sequences if each.starts is starts]
+        self._application.start(sequences)
+        return sequences
 
     def _stop(self, cases: Sequence[Case], *, by_label: bool) -> None:
         self._application.stop(cases, by_label=by_label)
@@ -145,6 +174,7 @@ class Round:
         return self._application.status(case).get("state") not in (State.QUEUED, State.SENDING)
 
     def _stop_workers_and_queue(self, cases: Sequence[Case]) -> list[Case]:
+        self._workers_stopped_at.append(time.time())
         self._processes.suspend(*WORKERS)
         queued = [each for each in cases if each not in self._application.first_made]
         self._application.send(queued)
@@ -161,9 +191,12 @@ class Round:
         self._api.wait_for_api()
         waiting = (e for e in self._earlier if e.wait in SCHEDULED and e.fate is Fate.WAITS)
         self._missing = [e for e in waiting if "state" not in self._application.status(e)]
+        self._recovered_sequences = self._application.sequences()
+        known = [each for each in self._sequences if not each.is_forgotten(self._loss)]
         if self._loss is Loss.HOST:
             # The runbook has these repeated from the operator's own records.
             self._application.stop(self._earlier, by_label=True)
+            self._application.acknowledge(known)
             self._operator.notify("schedule", "remove", REMOVED, "--yes")
             # Some of its due occurrences were sent after the backup.
             self._operator.notify("schedule", "pause", KEPT)
@@ -176,12 +209,15 @@ class Round:
         self._application.send(
             each for each in self._earlier if not (each.is_stopped and self._loss.of_redis)
         )
+        self._application.start(e for e in self._sequences if e in known or not e.is_acknowledged)
         self._application.send(self._recovered)
         self._operator.replay_refused()
 
     def _wait_for_timers(self) -> None:
-        """No queue shows a ``send_at``."""
-        time.sleep(max(0.0, max(self._send_times().values()) + 1 - time.time()))
+        """No queue shows a ``send_at`` or a step."""
+        plans = (due_times(e) for e in self._application.sequences().values() if "steps" in e)
+        steps = (at for each in plans for name, at in each.items() if name != TOMORROW)
+        time.sleep(max(0.0, max([*self._send_times().values(), *steps]) + 1 - time.time()))
 
     def _send_times(self) -> dict[Case, int]:
         made = self._application.first_made.items()
@@ -231,6 +267,23 @@ class Round:
         with Stores(self._site.settings) as stores:
             records, _ = changed_records(stores.records, None, "0")
         return take_round_account(evidence) | unknown_reasons(records)
+
+    def _take_sequence_account(self, lost_at: float) -> RecordAccount:
+        stops = (at - _ON_ITS_WAY for at in self._workers_stopped_at)
+        evidence = SequenceEvidence(
+            loss=self._loss,
+            lost_at=lost_at,
+            recovered_at=self._recovered_at,
+            received=self._site.gateways.received(),
+            started=self._application.started,
+            recovered=self._recovered_sequences,
+            ended=self._application.sequences(),
+            acknowledged_at=self._application.acknowledged_at,
+            unconsumed=[*zip(stops, (self._workers_resumed_at, lost_at), strict=True)],
+        )
+        shown = {e.id: [evidence.recovered[e], last] for e, last in evidence.ended.items()}
+        (self._site.directory / "log" / "sequences.json").write_text(json.dumps(shown, indent=2))
+        return take_sequence_account(evidence)
 
     def _unsent(self, cases: Sequence[Case]) -> list[str]:
         received = self._site.gateways.received()

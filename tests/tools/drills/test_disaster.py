@@ -1,5 +1,8 @@
 """The drill ``disaster``, and its verdict."""
 
+from datetime import UTC, datetime
+from functools import partial
+
 import pytest
 
 from notify.drills.disaster.account import (
@@ -11,6 +14,13 @@ from notify.drills.disaster.account import (
 )
 from notify.drills.disaster.mistakes import OperatorStep, draw_mistakes
 from notify.drills.disaster.runbook import DrillOperator
+from notify.drills.disaster.sequences import (
+    TOMORROW,
+    SequenceCase,
+    SequenceEvidence,
+    StartsAt,
+    take_sequence_account,
+)
 from notify.drills.disaster.traffic import Case, Fate, Phase, WaitsIn, disaster_cases
 from notify.drills.excuses import UNSEEN
 from notify.drills.plan import Loss
@@ -81,6 +91,85 @@ def test_a_send_at_that_no_export_has_must_be_reported_before_its_repeat():
     assert verdict("host", [kept, sent], {case: {}}, missing=[case]) == ""
     assert verdict("redis", [kept], {case: UNKNOWN}, overdue=[case]) == ""
     assert "should have arrived" in verdict("redis", [kept], {case: FAILED}, overdue=[case])
+
+
+def sequence(state="running", name="step", at=EARLY, status="scheduled"):
+    status, _, reason = status.partition("/")
+    at = datetime.fromtimestamp(at, UTC).isoformat()
+    step = {"name": name, "at": at, "state": status, "reason": reason or None, "result": None}
+    return {"state": state, "steps": [step]}
+
+
+def sequence_verdict(loss, starts, started, ended, times=(), recovered=None, acknowledged_at=None):
+    case = SequenceCase(StartsAt(starts), is_acknowledged=acknowledged_at is not None)
+    evidence = SequenceEvidence(
+        loss=Loss(loss),
+        lost_at=LOST_AT,
+        recovered_at=LOST_AT + 0.5,
+        received=[arrival(f"({case.id} {started['steps'][0]['name']})", at) for at in times],
+        started={case: started},
+        recovered={case: started if recovered is None else recovered},
+        ended={case: ended},
+        acknowledged_at={case: acknowledged_at},
+        unconsumed=[(LOST_AT, LOST_AT)],
+    )
+    return ", ".join(take_sequence_account(evidence).wrong)
+
+
+@pytest.mark.parametrize(
+    ("story", "due", "times", "wrong"),
+    [
+        ("redis exported routed", EARLY, [LATE], ""),
+        ("redis exported routed", LATE, [EARLY], "steps sent early"),
+        ("redis exported routed", EARLY, [EARLY, LATE], "steps sent more than once"),
+        ("host backed-up routed", EARLY, [EARLY, LATE], "steps sent more than once"),
+        ("host exported routed", EARLY, [EARLY, LATE], ""),
+        ("redis unexported unknown", EARLY, [], ""),
+        ("redis unexported unknown", LATE, [], "steps reported, but should have arrived"),
+        ("redis exported unknown", EARLY, [], "steps reported, but should have arrived"),
+        ("host backed-up unknown", EARLY, [], ""),
+        ("host backed-up unknown", LATE, [], "steps reported, but should have arrived"),
+        ("redis unexported failed/lost", LATE, [], "steps reported, but should have arrived"),
+        (
+            "redis exported failed/lost",
+            LATE,
+            [LATE],
+            "steps reported as lost although they arrived",
+        ),
+        ("rabbitmq exported queued", LOST_AT, [], ""),
+        ("rabbitmq exported queued", EARLY, [], "steps lost without a report"),
+        ("redis exported queued", LOST_AT, [], "steps lost without a report"),
+    ],
+)
+def test_a_step_arrives_once_unless_the_loss_excuses_it(story, due, times, wrong):
+    loss, starts, status = story.split()
+    started, ended = sequence(at=due), sequence(at=due, status=status)
+    assert sequence_verdict(loss, starts, started, ended, times) == wrong
+
+
+@pytest.mark.parametrize(
+    ("state", "status", "times", "wrong"),
+    [
+        ("acknowledged", "cancelled", [], ""),
+        ("acknowledged", "routed", [LATE], "steps sent after an acknowledgement"),
+        ("acknowledged", "scheduled", [], "steps not shown as cancelled"),
+        ("running", "cancelled", [], "sequences in a wrong state"),
+    ],
+)
+def test_an_acknowledgement_must_outlast_the_loss(state, status, times, wrong):
+    started, ended = sequence(at=LATE), sequence(state, at=LATE, status=status)
+    found = sequence_verdict("redis", "exported", started, ended, times, acknowledged_at=EARLY)
+    assert found == wrong
+
+
+def test_a_sequence_keeps_its_times_and_a_lost_step_is_reported_and_stored_again():
+    waits, lost = (sequence(name=TOMORROW, status=each) for each in ("scheduled", "failed/lost"))
+    judged = partial(sequence_verdict, "redis", "unexported", waits)
+    assert judged(waits, recovered=lost) == ""
+    assert judged(waits, recovered=waits) == "steps lost without a report"
+    assert judged(waits, recovered={}) == "sequences lost without a report"
+    assert judged(lost, recovered=lost) == "steps not stored by a repeat"
+    assert judged(sequence(name=TOMORROW, at=LATE)) == "sequences whose times have moved"
 
 
 def test_schedules_recipients_and_erasures_are_judged_too():
@@ -173,6 +262,8 @@ def test_a_site_recovers_from_each_loss(setting, tmp_path, postgres):
     stopped = sum(each.is_stopped for each in disaster_cases())
     assert account[f"{loss}: stayed cancelled or erased"] == stopped
     assert account[f"{loss}: waiting at the loss"] > 0
+    assert account[f"{loss}: steps arrived once"] > 0
+    assert account[f"{loss}: steps stayed cancelled or erased"] > 0
 
 
 @drill

@@ -65,9 +65,21 @@ def note_uncovered(evidence: LossEvidence) -> None:
     they were sent in the time that Redis has lost."""
     settings = evidence.stores.settings
     is_archive_blind = evidence.queues or evidence.unnoticed_since or not settings.archive.keep_sent
-    if evidence.has_redis_lost and is_archive_blind:
-        with Schedules(settings) as schedules:
+    if not evidence.has_redis_lost:
+        return
+    purged_until = evidence.now - timedelta(seconds=settings.archive.keep_sent)
+    with Schedules(settings) as schedules:
+        if is_archive_blind:
             schedules.note_uncovered(evidence.now)
+        elif schedules.uncovered_until() < purged_until and _has_step_due(schedules, purged_until):
+            schedules.note_uncovered(purged_until)
+
+
+def _has_step_due(schedules: Schedules, by: datetime) -> bool:
+    """An old snapshot can have a step whose grace has outlasted its record."""
+    entries = (each for page in schedules.scan(due_by=by) for each in page)
+    steps = (e.schedule for e in entries if e.schedule and e.schedule.is_step)
+    return any(each.at and each.at <= by for each in steps)
 
 
 def due_schedules(stores: Stores, without: Container[str] = ()) -> Iterator[Repair]:

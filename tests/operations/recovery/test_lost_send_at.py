@@ -11,6 +11,7 @@ from notify import Notification
 from notify.archive.schema import CONSENT_CHANGES
 from notify.archiver.mover import move_waiting
 from notify.archiver.retention import purge
+from notify.core.labels import SEQUENCE_LABEL
 from notify.core.logged_send_at import SEND_ATS
 from notify.directory.restore.snapshots import snapshot_mark
 from notify.errors import IdReused, InvalidInput
@@ -106,6 +107,28 @@ def test_what_no_export_has_ends_as_lost_or_as_unknown_if_it_was_due(site, rig, 
     assert (record.labels, record.recipient_key) == (labels, hash_recipient("sms", PHONE))
     assert sorted(json.loads(each)["id"] for each in logged(site)) == ["exported", "in-snapshot"]
     assert not site.redis.client.keys(f"{site.prefix}:{SEND_ATS}*")
+
+
+@pytest.mark.promise
+@on_sqlite
+def test_an_old_snapshot_sends_no_step_again_whose_record_may_be_purged(site, rig):
+    """Neither has a record. Only for the recent one does that show that no worker has seen it."""
+    now, day = datetime.now(UTC), 24 * HOUR
+    then = now - 10 * day
+    for id, days in (("purged", 8), ("wanted", 6)):
+        step = {"labels": {SEQUENCE_LABEL: "trial"}, "misfire": {"grace": "30d"}}
+        values = step | {"channel": "sms", "recipient": PHONE, "body": "Hi", "at": now - days * day}
+        rig.schedules.put_once(rig.schedules.read_once(id, values, None, then), then)
+    site.archive()
+    snapshot = site.snapshot()
+    assert rig.tick() == ["purged", "wanted"]
+    site.cli("schedule export")
+    lose_redis(site, snapshot)
+    site.redis.client.hset(*snapshot_mark(site.prefix, then))
+
+    site.cli("recover --yes")
+
+    assert rig.tick() == ["wanted"]
 
 
 @pytest.mark.promise

@@ -291,9 +291,7 @@ SEQUENCE_MUTANTS = {
         "notify.operations.sequences.ending", " if not each.even_if_acknowledged)", ")"
     ),
     "an-erasure-spares-the-steps-for-others": Mutant(
-        "notify.schedules.storage.stops",
-        "if schedule.is_step and InternalLabels(schedule.labels).about in keys:",
-        "if False:",
+        "notify.intake.sequences.steps", "{ABOUT_LABEL: plan.person}", "{}"
     ),
     "a-lift-restores-nothing": Mutant(
         "notify.schedules.ending", "if not covering(entry, in_force):", "if False:"

@@ -98,12 +98,24 @@ class SequenceHistory:
             world.scheduler.run(seconds=self.hour - world.now)
             world.set_workers(self.hour >= self._workers_from)
             if self.hour >= self._beats_from:
-                for each in self.items:
-                    each.fire(world.now)
-                world.run_beats()
+                self._run_beats()
             world.scheduler.run(seconds=self.hour + HOUR / 3 - world.now - 30)
             world.end_faults()
             self._settle(at=self.hour)
+
+    def _run_beats(self):
+        """Whether an old item is in doubt depends on the age of its copy, so its status decides."""
+        waiting = [each for each in self.items if each.stage is Stage.SCHEDULED]
+        for each in waiting:
+            each.fire(self.world.now)
+        self.world.run_beats()
+        for each in waiting:
+            if (
+                each.may_be_purged
+                and not each.stops
+                and self.shop.status(each).startswith("unknown")
+            ):
+                each.stage = Stage.UNKNOWN
 
     def _settle(self, at=None):
         self.world.settle()
@@ -296,6 +308,11 @@ class SequenceHistory:
             each.copy_to(name)
 
     def lose_redis(self):
+        """Sometimes the beats are away first, so that something is due at the loss."""
+        if self.random.random() < 0.3 and (hours := self._next_events()):
+            self._beats_from = max(self._beats_from, min(hours) + HOUR)
+            self._note("FAULT: no beat runs until", self._time(self._beats_from))
+            self._wait((min(hours) - self.hour) // HOUR)
         from_snapshot = self._has_snapshot and self.random.random() < 0.7
         self._note("FAULT: Redis is", "restored from the snapshot" if from_snapshot else "empty")
         self.world.lose_redis(from_snapshot=from_snapshot)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 HOUR, DAY = 3600, 86400
 RETENTION, LIFETIME = 3 * DAY, 5 * HOUR // 2
-_STEP_GRACE, _SEND_AT_GRACE, _JUST_PASSED = 7 * DAY, HOUR, 300
+_STEP_GRACE, _SEND_AT_GRACE, _JUST_PASSED, _KEEP_SENT = 7 * DAY, HOUR, 300, 7 * DAY
 SUBSCRIBER = "watcher"
 """The only subscriber of the topic."""
 
@@ -81,6 +81,8 @@ class Item:
     """Then a lift has no content to restore, and the status may stay ``cancelled``."""
     is_half_repeated: bool = False
     """Whether the repeat of a lost one has crashed, perhaps before it changed the status."""
+    may_be_purged: bool = False
+    """Whether a copy has brought it back so late that the archive could have purged its record."""
     is_noted: bool = True
     """Whether Redis knows it while it is in a queue. A crash or a loss can take that note."""
     copies: dict = field(default_factory=dict)
@@ -126,33 +128,29 @@ class Item:
         """Redis is lost, and recovered from the first of these ``copies`` that has the item."""
         self.is_noted = False
         found = [self.copies[each] for each in copies if each in self.copies]
-        if found and self.stage in (Stage.SCHEDULED, Stage.LOST):
+        is_wanted = self.stage is Stage.LOST and not self.stops & _FINAL_STOPS
+        if found and (self.stage is Stage.SCHEDULED or is_wanted):
             self.stage, self.stored_at = Stage.SCHEDULED, found[0]
+            self.may_be_purged = self.due + _KEEP_SENT < now
         elif self.stage is Stage.SCHEDULED:
             self.stage, self.lost_at = Stage.UNKNOWN if self.due <= now else Stage.LOST, now
-        self.was_lost_cancelled |= bool(self.stops)
+        self.was_lost_cancelled |= self.stage is Stage.LOST and bool(self.stops)
 
     def may_be_forgotten(self, now):
         """Whether Redis need not know the id of one that is lost or queued."""
-        return (
-            self.lost_at + RETENTION < now + HOUR if self.stage is Stage.LOST else not self.is_noted
-        )
+        if self.stage is Stage.LOST:
+            return self.lost_at + RETENTION < now + HOUR
+        return self.stage is Stage.QUEUED and not self.is_noted
 
     def statuses(self, now):
         """The statuses that are true."""
         true = {*_STATUSES.get(self.stage, ())}
-        if self.stage is Stage.UNSTORED:
-            true = {"None/not_stored" if self.is_completable(now) else "None/no_record"}
-        if self.stage is Stage.QUEUED and not self.is_noted:
-            true |= (
-                {"None/not_stored", "None"}
-                if self.is_completable(now)
-                else {"None/no_record", "None"}
-            )
+        if self.stage is Stage.UNSTORED or (self.stage is Stage.QUEUED and not self.is_noted):
+            true |= {"None", "None/not_stored" if self.is_completable(now) else "None/no_record"}
         if self.stage in _OPEN and self.is_half_repeated:
             true.add("failed/lost")
         if self.stops and self.stage in _OPEN:
-            true &= {"None/no_record", "None/not_stored"}
+            true &= {"None", "None/no_record", "None/not_stored"}
         if self.stops and self.stage not in (Stage.SENT, Stage.OVERDUE):
             true.add("cancelled/cancelled")
             true |= {"cancelled/acknowledged"} if "acknowledged" in self.stops else set()
@@ -164,7 +162,7 @@ class Item:
 
     def own_statuses(self, now):
         """The same under its own id, which is unknown if it was never stored, or is erased."""
-        has_no_record = self.stage in (Stage.UNSTORED, Stage.OVERDUE) or "erased" in self.stops
+        has_no_record = self.stage is Stage.OVERDUE or "erased" in self.stops
         return self.statuses(now) | ({"None"} if has_no_record else set())
 
 

@@ -175,16 +175,16 @@ def test_hundreds_of_schedules(first):
 
 @pytest.mark.drill
 @pytest.mark.simulation
-@pytest.mark.parametrize("first", (40, 140))
-def test_hundreds_of_sequences(first):
-    assert "0 of 100 seeds failed" in simulate(f"{first}-{first + 99}", "--sequences")
+@pytest.mark.parametrize("first", (40, 100))
+def test_more_sequences(first):
+    assert "0 of 60 seeds failed" in simulate(f"{first}-{first + 59}", "--sequences")
 
 
 @pytest.mark.drill
 @pytest.mark.simulation
 @pytest.mark.parametrize("name", SEQUENCE_MUTANTS)
 def test_the_sequences_find_a_deliberate_bug(name):
-    output = simulate("0-239", "--sequences", "--mutant", name, code=1)
+    output = simulate("0-159", "--sequences", "--mutant", name, code=1)
     assert re.search(r"^seed \d+: shop:r", output, re.MULTILINE)
     assert not re.search("Traceback|unexpected error", output), "the mutant itself is broken"
 

@@ -14,6 +14,12 @@ _REMEDY: Final = "save it as UTF-8"
 _MISNAMED: Final = re.compile(r"([^.].*?)\.toml(?:\.txt|\.rtf)*\s*", re.IGNORECASE)
 
 
+class InvalidToml(ValueError):
+    """A text is not TOML. ``line`` is where the parser stopped, or 0 if that is unknown."""
+
+    line = 0
+
+
 def decode_text(content: bytes) -> str:
     """Decodes UTF-8, drops a byte order mark, and makes the line ends uniform.
 
@@ -36,16 +42,16 @@ def parse_toml(text: str, parse_float: Callable[[str], Any] = float) -> dict[str
     except RecursionError:
         raise ValueError("is nested too deeply") from None
     except (ValueError, ArithmeticError) as error:
-        raise ValueError(f"is not valid TOML: {error}{_likely_cause(text, error)}") from None
+        position = re.search(r"at line (\d+), column (\d+)", str(error))
+        line, column = map(int, position.groups()) if position else (0, 0)
+        cause = _likely_cause(text.split("\n")[line - 1][column - 1 : column]) if line else ""
+        invalid = InvalidToml(f"is not valid TOML: {error}{cause}")
+        invalid.line = line
+        raise invalid from None
 
 
-def _likely_cause(text: str, error: Exception) -> str:
-    """Names a character at the error's position that looks right, or cannot be seen."""
-    position = re.search(r"at line (\d+), column (\d+)", str(error))
-    if position is None:
-        return ""
-    column = int(position[2])
-    character = text.split("\n")[int(position[1]) - 1][column - 1 : column]
+def _likely_cause(character: str) -> str:
+    """Names the character at an error's position if it looks right, or cannot be seen."""
     if character and character in "“”„‘’":
         return '; replace the typographic quotation mark with a straight one (")'
     if not character.isascii() and not character.isprintable():

@@ -142,12 +142,8 @@ def check_templates(directory: Path) -> list[str]:
         except ConfigError as error:
             problems.extend(error.problems)
         else:
-            problems.extend(f"{path}: {problem}" for problem in _try_samples(template))
-            problems.extend(
-                f"{path / WORKFLOW}: {each.key}.if: with the samples, {each.error}"
-                for each in template.preview_conditions()
-                if each.error
-            )
+            problems.extend(f"{path}: {case}: {error}" for case, error in try_samples(template))
+            problems.extend(f"{path / WORKFLOW}: {each}" for each in try_conditions(template))
     return problems
 
 
@@ -161,8 +157,18 @@ def condition_warnings(directory: Path) -> Iterator[str]:
     yield from dict.fromkeys(found)  # several templates may use one shared file
 
 
-def _try_samples(template: Template) -> Iterator[str]:
-    """Renders each channel in each language with all samples, then with the required ones only."""
+def try_conditions(template: Template) -> Iterator[str]:
+    """Yields the problems of the workflow's conditions with the samples."""
+    for each in template.preview_conditions():
+        if each.error:
+            yield f"{each.key}.if: with the samples, {each.error}"
+
+
+def try_samples(template: Template) -> Iterator[tuple[str, InvalidNotification]]:
+    """Renders each channel in each language with all samples, then with the required ones only.
+
+    Yields a description of each case that fails, and its error.
+    """
     required = {n: value for n, value in template.samples.items() if template.variables[n].required}
     needs_tenant = template.workflow and template.workflow.requires_tenant
     least_tenant = Tenant(id=SAMPLE_TENANT.id) if needs_tenant else None
@@ -192,6 +198,6 @@ def _try_samples(template: Template) -> Iterator[str]:
                 # Languages that fall back to the same files would repeat the problem.
                 if (channel, str(error)) not in seen:
                     where = f"{channel} in {language}" if language else channel
-                    yield f"{where} with {description}: {error}"
+                    yield f"{where} with {description}", error
                 seen.add((channel, str(error)))
                 break

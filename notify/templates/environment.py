@@ -5,7 +5,7 @@ stays text in HTML and a single value in JSON. The output still has the marks of
 """
 
 import traceback
-from collections.abc import Iterator, Mapping, MutableMapping
+from collections.abc import Container, Iterator, Mapping, MutableMapping
 from dataclasses import dataclass, field
 from datetime import date
 from decimal import Decimal
@@ -55,11 +55,13 @@ class ParsedFile:
 
 
 class RenderingError(ValueError):
-    """A file cannot be rendered. ``place`` is its name, with the line if that is known."""
+    """A file cannot be rendered. ``line`` is 0 if it is not known."""
 
-    def __init__(self, place: str, problem: str) -> None:
-        super().__init__(f"{place}: {problem}")
+    def __init__(self, file: str, problem: str, line: int = 0) -> None:
+        super().__init__(f"{file}:{line}: {problem}" if line else f"{file}: {problem}")
+        self.file = file
         self.problem = problem
+        self.line = line
 
 
 class OutputTooLong(RenderingError):
@@ -144,11 +146,11 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         except OutputTooLong:
             raise
         except (jinja2.TemplateError, *_VALUE_ERRORS) as error:
-            frames = traceback.extract_tb(error.__traceback__)
-            lines = [f"{at.filename}:{at.lineno}" for at in frames if at.filename in self._files]
+            file, line = innermost_place(error, self._files) or (name, 0)
             message = error.message if isinstance(error, jinja2.TemplateError) else None
-            reason = message or self.value_problem
-            raise RenderingError(lines[-1] if lines else name, reason) from None
+            if isinstance(error, RecursionError):
+                message = "calls or includes itself too many times"
+            raise RenderingError(file, message or self.value_problem, line) from None
         finally:
             OPTIONS.reset(token)
 
@@ -165,6 +167,13 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         if not all(isinstance(each, int | Decimal) for each in (left, right)):
             raise SecurityError(f"{operator} works only on integers and numbers")
         return self.binop_table[operator](left, right)
+
+
+def innermost_place(error: BaseException, files: Container[str]) -> tuple[str, int] | None:
+    """The file and the line that were being rendered when an exception was raised."""
+    frames = reversed([*traceback.walk_tb(error.__traceback__)])
+    places = ((frame.f_code.co_filename, line) for frame, line in frames)
+    return next((place for place in places if place[0] in files), None)
 
 
 def _print_boolean_properties(tree: nodes.Template) -> None:
@@ -196,7 +205,7 @@ class _CheckedLoader(jinja2.BaseLoader):
     def __init__(self) -> None:
         self.code: dict[str, CodeType] = {}
 
-    def __contains__(self, name: str) -> bool:
+    def __contains__(self, name: object) -> bool:
         return name in self.code
 
     def load(

@@ -19,7 +19,7 @@ from notify.config.languages import (
     read_language,
     requested_language,
 )
-from notify.config.toml_files import parse_toml
+from notify.config.toml_files import InvalidToml, parse_toml
 from notify.config.types import Duration, Strict, describe_error, root_causes
 from notify.core.channels import has_phone_numbers, has_segments
 from notify.core.fitting import largest_fitting
@@ -30,7 +30,7 @@ from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.condition_mistakes import QUOTED_NUMBER, lines_ordering_quoted_numbers
 from notify.templates.conditions import ConditionResult, WorkflowConditions
-from notify.templates.environment import OutputTooLong, TemplateEnvironment
+from notify.templates.environment import OutputTooLong, RenderingError, TemplateEnvironment
 from notify.templates.finishing import finish
 from notify.templates.folder import DECLARATION, WORKFLOW, folder_of, read_folder, read_text
 from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
@@ -126,6 +126,21 @@ class RenderedContent:
         return {
             name: value for name in CONTENT_FIELDS if (value := getattr(self, name)) is not None
         }
+
+
+class ProblemAtLine(str):
+    """One of a ``ConfigError``'s problems, which also has its parts as attributes."""
+
+    __slots__ = ("line", "path", "problem")
+    path: Path
+    line: int
+    problem: str
+
+
+def _at_line(text: str, path: Path, line: int, problem: str) -> ProblemAtLine:
+    found = ProblemAtLine(text)
+    found.path, found.line, found.problem = path, line, problem
+    return found
 
 
 class Template:
@@ -280,7 +295,8 @@ class Template:
         """Renders one channel's content, for a recipient with this ``language`` and time ``zone``.
 
         If the workflow has a digest and none is given, ``variables`` are its only item.
-        Raises ``InvalidNotification``, which names the variable but never its value.
+        Raises ``InvalidNotification``, which names the variable but never its value. If a file
+        cannot be rendered, its cause is a ``RenderingError``.
         """
         if channel not in self.channels:
             channels = ", ".join(self.channels)
@@ -333,7 +349,8 @@ class Template:
             )
         except ValueError as error:
             problem, too_large = f"{self.name}: {error}", isinstance(error, OutputTooLong)
-            raise InvalidNotification("template", problem, too_large=too_large) from None
+            cause = error if isinstance(error, RenderingError) else None  # others may quote values
+            raise InvalidNotification("template", problem, too_large=too_large) from cause
         return RenderedContent(name=self.name, version=self.version, **content)
 
     def preview(
@@ -453,7 +470,7 @@ class Template:
             path = folder.parent / name if shared else folder / name
             if shared:
                 try:
-                    self._texts[name] = read_text(path) if stored is None else stored.get(name, "")
+                    self._texts[name] = read_text(path) if stored is None else stored[name]
                 except ValueError as error:
                     valid = False
                     yield f"{path}: {error}"
@@ -471,9 +488,12 @@ class Template:
                 if not re.fullmatch(rf"{SHARED}/(?:[\w-]+/)?\w[\w.-]*\{path.suffix}", included):
                     problem = f'only files named "{SHARED}/NAME{path.suffix}" can be used here'
                     problems.append((line, problem))
+                elif stored is not None and included not in stored:
+                    problems.append((line, f"the templates have no file {included}"))
                 elif included not in pending:
                     pending.append(included)
-            yield from (f"{path}:{line}: {problem}" for line, problem in sorted(problems))
+            for line, problem in sorted(problems):
+                yield _at_line(f"{path}:{line}: {problem}", path, line, problem)
             used |= parsed.variables.keys()
             if digests:
                 used |= parsed.attributes
@@ -505,6 +525,8 @@ def _read_toml(model: type[_Model], path: Path, text: str) -> _Model:
     """Parses and validates ``template.toml`` or ``workflow.toml``. Raises ``ConfigError``."""
     try:
         values = parse_toml(text, Decimal if model is TemplateDeclaration else float)
+    except InvalidToml as error:
+        raise ConfigError([_at_line(f"{path}: {error}", path, error.line, str(error))]) from None
     except ValueError as error:
         raise ConfigError([f"{path}: {error}"]) from None
     try:

@@ -110,9 +110,10 @@ def exporter(command: click.Context, context: Context) -> None:
 @click.command()
 # For "notify up" and the demo. No setting or variable adds the viewer, which masks nothing.
 @click.option("--sandbox-viewer", metavar="URL", hidden=True, help="Show what this sandbox gets.")
+@click.option("--save-drafts", is_flag=True, hidden=True, help="With the viewer, offer Save.")
 @pass_context
 @_service()
-def api(context: Context, sandbox_viewer: str | None) -> None:
+def api(context: Context, sandbox_viewer: str | None, save_drafts: bool) -> None:
     """Serve the HTTP API and the console, and receive providers' receipts."""
     from notify.web.server import run_api
 
@@ -121,7 +122,10 @@ def api(context: Context, sandbox_viewer: str | None) -> None:
     else:
         from notify.local.viewer.pages import add_viewer
 
-        run_api(context.settings, lambda console: add_viewer(console, sandbox_viewer))
+        run_api(
+            context.settings,
+            lambda console: add_viewer(console, sandbox_viewer, save_drafts=save_drafts),
+        )
 
 
 @click.command()

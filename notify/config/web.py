@@ -117,6 +117,9 @@ class ConsoleSettings(Strict):
     """The proxy's header with the user's groups, separated by commas."""
     groups: dict[str, Role] = Field(default_factory=dict)
     """The role of each group: viewer, support or operator. The group "*" is every user."""
+    drafts: bool = False
+    """Whether operators can try changes to a template on its page, and download them as a patch.
+    "notify up" sets this to true unless you set it."""
 
     def check_login(self) -> None:
         """Raises ``ConfigError`` if the login does not fit the address.

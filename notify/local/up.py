@@ -126,10 +126,15 @@ def run_up(
             enter_urls(sandbox, running)
         console = settings.console.listen or _CONSOLE
         environ["NOTIFY_CONSOLE_LISTEN"] = _reserve_address(console, stack)
+        if "drafts" not in settings.console.model_fields_set:
+            environ["NOTIFY_CONSOLE_DRAFTS"] = "true"
         environ |= _smtp_environ(settings, stack)
         if first_port := settings.metrics.first_port:
             environ["NOTIFY_METRICS_FIRST_PORT"] = str(reserve(first_port, len(PROCESSES), stack))
-        wanted = commands() | {"exporter": notify("exporter"), "api": api_with_viewer(sandbox)}
+        # Any other configuration belongs to the installation, or perhaps to a real site.
+        saving = ["--save-drafts"] if source.resolve() == DEFAULT_DIRECTORY.resolve() else []
+        api = api_with_viewer(sandbox) + saving
+        wanted = commands() | {"exporter": notify("exporter"), "api": api}
         logs = directory / "log"
         stack.enter_context(
             Supervisor(wanted, logs=logs, environ=environ, announce=announce, launch=ForkedService)

@@ -22,6 +22,8 @@ from notify.testing.sandbox import SandboxClient
 from notify.web.api import browser_scripts, inbox, inbox_events
 from notify.web.api.problems import answer_with_problems
 from notify.web.console.access import Requires
+from notify.web.console.drafts.editor import Drafting
+from notify.web.console.email_frames import PREVIEW_HEADERS
 from notify.web.console.pages import (
     PAGE_SIZE,
     record_action,
@@ -30,7 +32,6 @@ from notify.web.console.pages import (
     render,
     url,
 )
-from notify.web.console.previews import PREVIEW_HEADERS
 from notify.web.services import ServicesDep
 
 router = APIRouter(prefix="/sandbox", dependencies=[Depends(Requires("operator"))])
@@ -41,8 +42,9 @@ _NAMED_CHARACTERS: Final = 8
 ShownKind = Literal["", "email", "sms", "whatsapp", "push", "webhook", "callback"]
 
 
-def add_viewer(console: FastAPI, sandbox_url: str) -> None:
-    """Raises ``InvalidInput`` for a bad URL."""
+def add_viewer(console: FastAPI, sandbox_url: str, *, save_drafts: bool = False) -> None:
+    """Also lets the console send drafts to the sandbox. Raises ``InvalidInput`` for a bad URL."""
+    console.state.drafting = Drafting(has_sandbox=True, may_save=save_drafts)
     console.state.sandbox_feed = ArrivalFeed(SandboxClient(sandbox_url))
     console.include_router(router)
     api = FastAPI(openapi_url=None, telemetry={"tracing": False, "metrics": False, "logs": False})

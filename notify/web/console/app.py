@@ -50,6 +50,8 @@ from notify.web.console import (
     tenants,
     usage,
 )
+from notify.web.console.drafts import routes as drafts
+from notify.web.console.drafts.editor import Drafting
 from notify.web.console.pages import render
 from notify.web.console.sealed_queries import SEALED, SEALER, QuerySealer
 from notify.web.console.times import ZONE
@@ -79,6 +81,7 @@ SCREENS: Final[tuple[APIRouter, ...]] = (
     batches.router,
     schedules.router,
     previews.router,
+    drafts.router,
     applications.router,
     tenants.router,
     endpoints.router,
@@ -123,6 +126,7 @@ def build_console(services: Services) -> FastAPI:
         telemetry={"tracing": False, "metrics": False, "logs": False},
     )
     app.state.services = services
+    app.state.drafting = Drafting()
     for router in SCREENS:
         app.include_router(router)
     app.mount("/static", StaticFiles(directory=Path(__file__).with_name("static")))

@@ -16,6 +16,11 @@ FRAME_POLICY: Final = (
     " form-action 'none'; base-uri 'none'"
 )
 """Emails need their inline styles."""
+# The sandbox holds even if the frame's URL is opened by itself.
+PREVIEW_HEADERS: Final = {
+    "Content-Security-Policy": f"sandbox; {FRAME_POLICY}; frame-ancestors 'self'",
+    "X-DNS-Prefetch-Control": "off",
+}
 Images = Mapping[str, tuple[str, bytes]]
 """The media type and the content of each inline image, by its content id."""
 

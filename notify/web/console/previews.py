@@ -14,19 +14,15 @@ from notify.recipients import mask
 from notify.templates import RenderedContent, Template
 from notify.templates.samples import SAMPLE_URL
 from notify.web.console.access import Operator, Viewer
-from notify.web.console.email_frames import FRAME_POLICY
+from notify.web.console.drafts.editor import editor_of, sms_sizes
+from notify.web.console.email_frames import PREVIEW_HEADERS, framed_html
 from notify.web.console.pages import record_action, redirect, render, url
 from notify.web.console.times import ZONE
 from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/templates")
 
-# The sandbox holds even if the frame's URL is opened by itself.
-PREVIEW_HEADERS: Final = {
-    "Content-Security-Policy": f"sandbox; {FRAME_POLICY}; frame-ancestors 'self'",
-    "X-DNS-Prefetch-Control": "off",
-}
-_TEST_LABELS: Final = {"test": "console"}
+TEST_LABELS: Final = {"test": "console"}
 # With \w, which stands for all of Unicode's letters, pydantic would compile this into 6 MB.
 _TEST_ID: Final = r"^test-[A-Za-z0-9_-]{1,64}$"
 
@@ -58,7 +54,8 @@ def show_template(
     try:
         template = _template(services, name, language)
     except ConfigError as error:
-        return render(request, "template_invalid.html", name=name, problems=error.problems)
+        values = {"name": name, "problems": error.problems, "editor": editor_of(request, name)}
+        return render(request, "template_invalid.html", status=200, **values)
     return _page(request, services, template, SampleSend(language=language))
 
 
@@ -69,7 +66,7 @@ def html_preview(services: ServicesDep, user: Viewer, name: str, language: str =
     html = _sample(template, "email", language).html if "email" in template.channels else None
     if html is None:
         raise NotFound("this template has no HTML part")
-    return HTMLResponse(html, headers=PREVIEW_HEADERS)
+    return HTMLResponse(framed_html(html, {}), headers=PREVIEW_HEADERS)
 
 
 @router.post("/{name}/test")
@@ -91,7 +88,7 @@ def send_test(
             channel=form.channel,
             recipient=form.recipient,
             language=form.language or None,
-            labels=_TEST_LABELS,
+            labels=TEST_LABELS,
         )
         notification = build(wanted, services.templates, services.settings)
         detail = f"{form.channel} to {mask(notification.recipient)}, as {form.id}"
@@ -135,6 +132,8 @@ def _page(
         except InvalidNotification as error:
             problems[channel] = str(error)
     values |= {"samples": samples, "problems": problems, "form": form}
+    values["sizes"] = sms_sizes(samples, services.settings)
+    values["editor"] = editor_of(request, template.name)
     values["conditions"] = {each.key: each for each in template.preview_conditions()}
     values["broken_edit"] = services.templates.problems.get(template.name, ())
     values["test_channels"] = _test_channels(services, template)

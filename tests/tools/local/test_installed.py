@@ -180,6 +180,21 @@ def test_the_printed_curl_delivers_an_sms_in_each_of_two_runs(both):
     assert not (both[0].directory / "config").exists()
 
 
+def test_drafts_are_on_and_are_saved_only_in_the_users_own_configuration(bare, initialised):
+    name, answers = "config/templates/code/sms.txt", []
+    draft = {
+        "texts": {"sms.txt": "New: {{ code }}"},
+        "originals": {"sms.txt": (ROOT / name).read_text()},
+    }
+    for terminal in (bare, initialised):
+        console = terminal.instructions()[2]
+        url, headers = f"{console}templates/code/draft/save", {"Origin": console.rstrip("/")}
+        answers.append(requests.post(url, json=draft, headers=headers, timeout=60))
+    assert [each.status_code for each in answers] == [400, 200]
+    assert "with ./config can save" in answers[0].text
+    assert (initialised.directory / name).read_text() == "New: {{ code }}"
+
+
 def test_the_printed_smtp_settings_take_email_from_any_sender(bare):
     host, port = re.search(r"SMTP: host (\S+), port (\d+)", bare.log.read_text()).groups()
     with smtplib.SMTP(host, int(port), timeout=60) as client:

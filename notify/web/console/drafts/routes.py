@@ -1,0 +1,155 @@
+"""Answers the editor's script. A refusal is JSON with ``problems``, and has the status 400."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from datetime import timedelta
+from typing import Annotated, Any, Final
+
+from fastapi import APIRouter, Depends, HTTPException, Request, Response
+from fastapi.concurrency import run_in_threadpool
+from fastapi.responses import HTMLResponse
+
+from notify.core.channels import CHANNEL_SPECS
+from notify.core.clock import site_now
+from notify.core.exact_json import ascii_json
+from notify.core.notification import Notification, new_id
+from notify.errors import InvalidInput, InvalidNotification, NotFound
+from notify.templates import RenderedContent
+from notify.web.console.access import Operator
+from notify.web.console.drafts.draft import Draft, DraftForm
+from notify.web.console.drafts.editor import Drafting, sms_sizes
+from notify.web.console.drafts.files import relative_path, save
+from notify.web.console.drafts.processes import DraftRefused
+from notify.web.console.email_frames import PREVIEW_HEADERS, framed_html
+from notify.web.console.pages import record_action, render, url
+from notify.web.console.previews import TEST_LABELS
+from notify.web.services import ServicesDep
+
+_MAX_BODY_BYTES: Final = 4_200_000
+_SLOT_TIMEOUT: Final = 10.0
+# A test must not wait in its queue until somebody has added a real provider.
+_TEST_LIFETIME: Final = timedelta(minutes=1)
+
+
+async def _drafting(request: Request, services: ServicesDep, user: Operator) -> Drafting:
+    if not services.settings.console.drafts:
+        raise NotFound("drafts are off; an operator can set console.drafts in notify.toml")
+    drafting: Drafting = request.app.state.drafting
+    return drafting
+
+
+_Drafting = Annotated[Drafting, Depends(_drafting)]
+
+
+async def _hold_slot(drafting: _Drafting) -> AsyncIterator[None]:
+    """Waits on the event loop, so that waiting drafts leave the threads to other pages."""
+    try:
+        await asyncio.wait_for(drafting.slots.acquire(), _SLOT_TIMEOUT)
+    except TimeoutError:
+        raise HTTPException(503, "Too many drafts are being rendered at once.") from None
+    try:
+        yield
+    finally:
+        drafting.slots.release()
+
+
+_Slot = Depends(_hold_slot, scope="function")
+router = APIRouter(prefix="/templates/{name}/draft", max_body_size=_MAX_BODY_BYTES)
+
+
+@router.post("/preview", dependencies=[_Slot])
+def preview_draft(request: Request, drafting: _Drafting, name: str, form: DraftForm) -> Response:
+    def preview(draft: Draft) -> dict[str, Any]:
+        rendered = draft.preview()
+        answer = {"problems": rendered["problems"], "variables": rendered.get("variables")}
+        if (contents := rendered.get("contents")) is None:
+            return answer
+        samples = {
+            channel: RenderedContent(name=name, version="", **fields)
+            for channel, fields in contents.items()
+        }
+        sizes = sms_sizes(samples, request.app.state.services.settings)
+        values = {"channels": samples, "samples": samples, "problems": {}, "sizes": sizes}
+        page = render(request, "template_previews.html", status=200, frame=None, **values)
+        html = contents.get("email", {}).get("html")
+        return answer | {"previews": bytes(page.body).decode(), "html": html}
+
+    return _answer(request, name, form, preview)
+
+
+@router.post("/frame")
+async def frame_draft(request: Request, drafting: _Drafting) -> Response:
+    """Returns the posted HTML for a frame, from a form with the encoding ``text/plain``.
+
+    A frame with ``srcdoc`` would inherit the page's policy, which forbids an email's styles.
+    """
+    html = (await request.body()).removeprefix(b"html=").decode(errors="replace")
+    return HTMLResponse(await run_in_threadpool(framed_html, html, {}), headers=PREVIEW_HEADERS)
+
+
+@router.post("/patch", dependencies=[_Slot])
+def patch_draft(request: Request, drafting: _Drafting, name: str, form: DraftForm) -> Response:
+    def patch(draft: Draft) -> dict[str, Any]:
+        changes = {
+            f"templates/{relative_path(name, file)}": (form.originals[file], content)
+            for file, content in draft.checked_contents().items()
+        }
+        return {"patch": drafting.processes.run("patch", changes=changes)}
+
+    return _answer(request, name, form, patch)
+
+
+@router.post("/save", dependencies=[_Slot])
+def save_draft(request: Request, drafting: _Drafting, name: str, form: DraftForm) -> Response:
+    def write(draft: Draft) -> dict[str, Any]:
+        if not drafting.may_save:
+            raise InvalidInput('only "notify up" with ./config can save; download a patch instead')
+        contents = draft.checked_contents()
+        record_action(request, "template save", name, ", ".join(contents))
+        save(request.app.state.services.settings.templates, name, form.originals, contents)
+        return {"saved": contents}
+
+    return _answer(request, name, form, write)
+
+
+@router.post("/test", dependencies=[_Slot])
+def send_draft(
+    request: Request, services: ServicesDep, drafting: _Drafting, name: str, form: DraftForm
+) -> Response:
+    """Sends a plain message, so that no worker renders the draft, to an example's recipient."""
+
+    def send(draft: Draft) -> dict[str, Any]:
+        channel = form.channel
+        if channel not in drafting.test_channels(services.settings):
+            raise InvalidInput("a draft can be sent only where all providers are the sandbox")
+        rendered = draft.preview()
+        if rendered["problems"]:
+            raise DraftRefused(*rendered["problems"])
+        if channel not in rendered["contents"]:
+            raise InvalidInput(f"this template has nothing for channel {channel}")
+        message = Notification(
+            id=f"test-{new_id()}",
+            channel=channel,
+            recipient=CHANNEL_SPECS[channel].recipient.example,
+            labels=TEST_LABELS,
+            expires_at=site_now() + _TEST_LIFETIME,
+            **rendered["contents"][channel],
+        )
+        record_action(request, "template test", name, f"a draft's {channel}, as {message.id}")
+        services.client.send(message)
+        return {"status": url("/notifications", message.id)}
+
+    return _answer(request, name, form, send)
+
+
+def _answer(
+    request: Request, name: str, form: DraftForm, work: Callable[[Draft], dict[str, Any]]
+) -> Response:
+    state, status = request.app.state, 400
+    try:
+        answer, status = work(Draft(state.services, state.drafting.processes, name, form)), 200
+    except DraftRefused as refused:
+        answer = {"problems": refused.problems}
+    except (InvalidInput, InvalidNotification) as error:
+        answer = {"problems": [{"text": str(error)}]}
+    return Response(ascii_json(answer), status, media_type="application/json")

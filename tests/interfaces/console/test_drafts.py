@@ -1,8 +1,10 @@
 """The editor on a template's page: as ``notify up`` runs it, and as a production site does."""
 
+import os
 import re
 import select
 import shutil
+import signal
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -113,12 +115,12 @@ def test_the_welcome_email_is_changed_corrected_saved_and_sent(site, page, http,
     (email,) = site.sandbox.received()
     assert email.recipient == "ada@example.com"
     assert "Not saved, Zoë" in http.get("/sandbox").text
-    assert [each[0] for each in actions(site, "welcome")] == ["template save", "template test"]
 
     file.write_text(shipped)
     page.get_by_role("button", name="Save").click()
     expect(status).to_contain_text("Nothing was saved, because html.html changed")
     assert "Not saved" not in (templates / "welcome/subject.txt").read_text()
+    assert [each[0] for each in actions(site, "welcome")] == ["template save", "template test"]
     with page.expect_download() as download:
         page.get_by_role("button", name="Download patch").click()
     assert "\n+Not saved, {{ name }}\n" in Path(download.value.path()).read_text()
@@ -131,7 +133,7 @@ def test_a_translation_is_edited_without_losing_the_draft(browser, site, templat
         expect(page.locator("#draft-status")).to_contain_text("de/sms.txt, line 1")
         page.get_by_label("de/sms.txt").fill("Unterwegs")
         sms = page.get_by_role("region", name="SMS")
-        expect(page.locator("#draft-status")).to_have_text("")
+        expect(page.locator("#draft-status")).to_contain_text("Your changes are a draft")
         expect(sms).not_to_contain_text("Unterwegs")
         page.get_by_role("link", name="de", exact=True).click()
         expect(sms).to_contain_text("Unterwegs")
@@ -169,7 +171,7 @@ def test_a_drafts_process_has_no_secrets_and_is_replaced_if_it_dies(site, http, 
     for process in renderers(site):
         assert b"NOTIFY_" not in (process / "environ").read_bytes()
         assert sorted(each.name for each in (process / "fd").iterdir()) == ["0", "1", "2"]
-        subprocess.run(["kill", "-KILL", process.name], check=True)
+        os.kill(int(process.name), signal.SIGKILL)
         eventually(lambda at=process: ") Z " in (at / "stat").read_text(), "its end")
     assert post(http, templates, "preview", {})["problems"] == []
 

@@ -3,11 +3,13 @@
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from typing import Self
 
 from pydantic import BaseModel, Field
 
 from notify.config.toml_files import parse_toml
 from notify.core.runs import PERSON
+from notify.core.untrusted_json import read_json
 from notify.errors import InvalidInput, NotFound
 from notify.templates.folder import WORKFLOW
 from notify.templates.workflow import Workflow
@@ -34,6 +36,13 @@ class DraftForm(BaseModel):
     language: str = ""
     channel: str = ""
     """Where to send a test."""
+
+    @classmethod
+    def parse(cls, body: bytes) -> Self:
+        try:
+            return cls.model_validate(read_json(body))
+        except ValueError:
+            raise InvalidInput("the request is not a draft; reload the page") from None
 
 
 class Draft:

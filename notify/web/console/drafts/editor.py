@@ -52,11 +52,11 @@ def editor_of(request: Request, template: str) -> dict[str, Any] | None:
     try:
         contents = own_contents(settings.templates, template)
     except InvalidInput as error:
-        return {"problem": str(error), "files": []}
+        return {"problem": str(error), "files": {}}
     contents |= shared_contents(settings.templates, contents)
     return {
         "problem": "",
-        "files": sorted(contents, key=_position),
+        "files": {name: _channels_using(name) for name in sorted(contents, key=_position)},
         # As ASCII, because HTML would lose carriage returns, and pages escape invisible characters.
         "originals": json.dumps(contents),
         "drafting": request.app.state.drafting,
@@ -72,6 +72,12 @@ def sms_sizes(contents: Mapping[str, RenderedContent], settings: Settings) -> di
             named = size.forced_by[:_NAMED_CHARACTERS]
             sizes[channel] = size, [e if e.isalpha() else character_name(e) for e in named]
     return sizes
+
+
+def _channels_using(name: str) -> list[str]:
+    file = name.rpartition("/")[2]
+    specs = CHANNEL_SPECS.items()
+    return [key for key, spec in specs if file in (*spec.content.values(), spec.template_file)]
 
 
 def _position(name: str) -> tuple[bool, bool, str, int]:

@@ -10,7 +10,7 @@ import shutil
 import tempfile
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -70,34 +70,39 @@ def shared_contents(directory: Path, texts: Mapping[str, str]) -> dict[str, str]
     return found
 
 
-def save(
-    directory: Path, template: str, originals: Mapping[str, str], contents: Mapping[str, str]
-) -> None:
-    """Writes ``contents``, unless a file differs from ``originals``. Raises ``InvalidInput``."""
+@contextmanager
+def unchanged(directory: Path, template: str, originals: Mapping[str, str]) -> Iterator[None]:
+    """Keeps other drafts from being saved. Raises ``InvalidInput`` if a file has other content."""
     paths = {name: directory / relative_path(template, name) for name in originals}
-    with _SAVING, ExitStack() as cleanup:
+    with _SAVING:
         if changed := [name for name in paths if _read(directory, paths[name]) != originals[name]]:
             raise InvalidInput(
                 f"nothing was saved, because {', '.join(changed)} changed after you opened this"
                 " page. Download your patch, and then reload the page"
             )
-        try:
-            # All are written before any is replaced, so that a full disk changes none.
-            written = {}
-            for name, content in contents.items():
-                path = paths[name].resolve()
-                descriptor, partial = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
-                cleanup.callback(Path(partial).unlink, missing_ok=True)
-                with os.fdopen(descriptor, "wb") as file:
-                    file.write(content.encode())
-                    file.flush()
-                    os.fsync(descriptor)
-                shutil.copymode(path, partial)
-                written[path] = Path(partial)
-            for path, new in written.items():
-                new.replace(path)
-        except OSError as error:
-            raise InvalidInput(f"the files cannot be written: {error.strerror}") from None
+        yield
+
+
+def write_files(directory: Path, template: str, contents: Mapping[str, str]) -> None:
+    """Writes all before it replaces any, so a full disk changes none. Raises ``InvalidInput``."""
+    written = {}
+    try:
+        for name, content in contents.items():
+            path = directory.joinpath(relative_path(template, name)).resolve()
+            descriptor, partial = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+            written[Path(partial)] = path
+            with os.fdopen(descriptor, "wb") as file:
+                file.write(content.encode())
+                file.flush()
+                os.fsync(descriptor)
+            shutil.copymode(path, partial)
+        for new, path in written.items():
+            new.replace(path)
+    except OSError as error:
+        raise InvalidInput(f"the files cannot be written: {error.strerror}") from None
+    finally:
+        for new in written:
+            new.unlink(missing_ok=True)
 
 
 def _files(folder: Path) -> Iterator[Path]:

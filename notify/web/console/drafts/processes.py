@@ -61,7 +61,11 @@ class DraftProcesses:
             while not (process := self._idle.get_nowait()).is_usable():
                 process.end()
             return process
-        return _Process()
+        try:
+            return _Process()
+        except OSError as error:
+            problem = f"the process that renders drafts cannot start: {error.strerror}"
+            raise DraftRefused({"text": problem}) from None
 
 
 class _Process:

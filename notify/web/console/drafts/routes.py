@@ -18,7 +18,7 @@ from notify.templates import RenderedContent
 from notify.web.console.access import Operator
 from notify.web.console.drafts.draft import Draft, DraftForm
 from notify.web.console.drafts.editor import Drafting, sms_sizes
-from notify.web.console.drafts.files import relative_path, save
+from notify.web.console.drafts.files import relative_path, unchanged, write_files
 from notify.web.console.drafts.processes import DraftRefused
 from notify.web.console.email_frames import PREVIEW_HEADERS, framed_html
 from notify.web.console.pages import record_action, render, url
@@ -41,24 +41,28 @@ async def _drafting(request: Request, services: ServicesDep, user: Operator) -> 
 _Drafting = Annotated[Drafting, Depends(_drafting)]
 
 
-async def _hold_slot(drafting: _Drafting) -> AsyncIterator[None]:
-    """Waits on the event loop, so that waiting drafts leave the threads to other pages."""
+async def _body_in_turn(request: Request, drafting: _Drafting) -> AsyncIterator[bytes]:
+    """Holds a slot. It waits on the event loop, which leaves the threads to other pages.
+
+    FastAPI would parse a model's large body on that loop, and before it knows the user.
+    """
+    body = await request.body()
     try:
         await asyncio.wait_for(drafting.slots.acquire(), _SLOT_TIMEOUT)
     except TimeoutError:
         raise HTTPException(503, "Too many drafts are being rendered at once.") from None
     try:
-        yield
+        yield body
     finally:
         drafting.slots.release()
 
 
-_Slot = Depends(_hold_slot, scope="function")
+_Body = Annotated[bytes, Depends(_body_in_turn, scope="function")]
 router = APIRouter(prefix="/templates/{name}/draft", max_body_size=_MAX_BODY_BYTES)
 
 
-@router.post("/preview", dependencies=[_Slot])
-def preview_draft(request: Request, drafting: _Drafting, name: str, form: DraftForm) -> Response:
+@router.post("/preview")
+def preview_draft(request: Request, services: ServicesDep, name: str, body: _Body) -> Response:
     def preview(draft: Draft) -> dict[str, Any]:
         rendered = draft.preview()
         answer = {"problems": rendered["problems"], "variables": rendered.get("variables")}
@@ -68,13 +72,13 @@ def preview_draft(request: Request, drafting: _Drafting, name: str, form: DraftF
             channel: RenderedContent(name=name, version="", **fields)
             for channel, fields in contents.items()
         }
-        sizes = sms_sizes(samples, request.app.state.services.settings)
+        sizes = sms_sizes(samples, services.settings)
         values = {"channels": samples, "samples": samples, "problems": {}, "sizes": sizes}
         page = render(request, "template_previews.html", status=200, frame=None, **values)
         html = contents.get("email", {}).get("html")
         return answer | {"previews": bytes(page.body).decode(), "html": html}
 
-    return _answer(request, name, form, preview)
+    return _answer(request, name, body, preview)
 
 
 @router.post("/frame")
@@ -87,39 +91,42 @@ async def frame_draft(request: Request, drafting: _Drafting) -> Response:
     return HTMLResponse(await run_in_threadpool(framed_html, html, {}), headers=PREVIEW_HEADERS)
 
 
-@router.post("/patch", dependencies=[_Slot])
-def patch_draft(request: Request, drafting: _Drafting, name: str, form: DraftForm) -> Response:
+@router.post("/patch")
+def patch_draft(request: Request, drafting: _Drafting, name: str, body: _Body) -> Response:
     def patch(draft: Draft) -> dict[str, Any]:
         changes = {
-            f"templates/{relative_path(name, file)}": (form.originals[file], content)
+            f"templates/{relative_path(name, file)}": (draft.form.originals[file], content)
             for file, content in draft.checked_contents().items()
         }
         return {"patch": drafting.processes.run("patch", changes=changes)}
 
-    return _answer(request, name, form, patch)
+    return _answer(request, name, body, patch)
 
 
-@router.post("/save", dependencies=[_Slot])
-def save_draft(request: Request, drafting: _Drafting, name: str, form: DraftForm) -> Response:
+@router.post("/save")
+def save_draft(
+    request: Request, services: ServicesDep, drafting: _Drafting, name: str, body: _Body
+) -> Response:
     def write(draft: Draft) -> dict[str, Any]:
         if not drafting.may_save:
             raise InvalidInput('only "notify up" with ./config can save; download a patch instead')
         contents = draft.checked_contents()
-        record_action(request, "template save", name, ", ".join(contents))
-        save(request.app.state.services.settings.templates, name, form.originals, contents)
+        with unchanged(directory := services.settings.templates, name, draft.form.originals):
+            record_action(request, "template save", name, ", ".join(contents))
+            write_files(directory, name, contents)
         return {"saved": contents}
 
-    return _answer(request, name, form, write)
+    return _answer(request, name, body, write)
 
 
-@router.post("/test", dependencies=[_Slot])
+@router.post("/test")
 def send_draft(
-    request: Request, services: ServicesDep, drafting: _Drafting, name: str, form: DraftForm
+    request: Request, services: ServicesDep, drafting: _Drafting, name: str, body: _Body
 ) -> Response:
     """Sends a plain message, so that no worker renders the draft, to an example's recipient."""
 
     def send(draft: Draft) -> dict[str, Any]:
-        channel = form.channel
+        channel = draft.form.channel
         if channel not in drafting.test_channels(services.settings):
             raise InvalidInput("a draft can be sent only where all providers are the sandbox")
         rendered = draft.preview()
@@ -139,14 +146,15 @@ def send_draft(
         services.client.send(message)
         return {"status": url("/notifications", message.id)}
 
-    return _answer(request, name, form, send)
+    return _answer(request, name, body, send)
 
 
 def _answer(
-    request: Request, name: str, form: DraftForm, work: Callable[[Draft], dict[str, Any]]
+    request: Request, name: str, body: bytes, work: Callable[[Draft], dict[str, Any]]
 ) -> Response:
     state, status = request.app.state, 400
     try:
+        form = DraftForm.parse(body)
         answer, status = work(Draft(state.services, state.drafting.processes, name, form)), 200
     except DraftRefused as refused:
         answer = {"problems": refused.problems}

@@ -1,6 +1,9 @@
 // The editor on a template's page. The draft lives only here, and every request carries all of it.
 
+const HINT = "Your changes are a draft, which exists only on this page.";
 const PAUSE_MS = 200;
+// The API follows an edit of the files within a second.
+const FOLLOWED_MS = 1200;
 const root = document.getElementById("draft");
 const [status, fields, previews] = ["status", "values", "previews"].map((id) => document.getElementById(`draft-${id}`));
 const originals = JSON.parse(root.dataset.originals);
@@ -77,7 +80,9 @@ function goTo(box, line) {
 function say(...parts) {
   status.className = "";
   status.removeAttribute("tabindex");
-  status.replaceChildren(element("p", {}, ...parts));
+  const message = element("p", {}, ...parts);
+  // A screen reader announces each change of the status.
+  if (!message.isEqualNode(status.firstChild)) status.replaceChildren(message);
 }
 
 function showProblems(problems) {
@@ -102,7 +107,7 @@ function showProblems(problems) {
   if (listed.length) {
     Object.assign(status, { className: "bad", tabIndex: 0 }).replaceChildren(...listed);
   } else if (status.className) {
-    say();
+    say(HINT);
   }
 }
 
@@ -163,6 +168,7 @@ function showHtml(html) {
 // One request at a time: what is typed meanwhile goes into the next one.
 let timer, isRendering, isOutdated;
 async function preview() {
+  timer = clearTimeout(timer);
   isOutdated = true;
   if (isRendering) return;
   isRendering = true;
@@ -181,7 +187,36 @@ async function preview() {
   isRendering = false;
 }
 
+// Keeps the preview of the file that somebody edits in view. On a narrow screen, a button leads there.
+const jump = document.getElementById("draft-jump");
+let channels = [];
+let editedAt = null;
+const currentPreview = () => [...previews.children].find((each) => channels.includes(each.dataset.channel));
+
+root.querySelector(".sources").addEventListener("focusin", ({ target }) => {
+  [editedAt, jump.textContent] = [null, "Preview"];
+  channels = target.closest("[data-file]")?.dataset.channels.split(" ") ?? channels;
+  const section = currentPreview();
+  if (section) previews.scrollTop = section.offsetTop;
+});
+
+jump.addEventListener("click", () => {
+  const back = editedAt;
+  [editedAt, jump.textContent] = back === null ? [scrollY, "Edit"] : [null, "Preview"];
+  if (back === null) (currentPreview() ?? previews.firstElementChild)?.scrollIntoView();
+  else scrollTo(0, back);
+});
+
 // Actions
+
+// Renews what the page says about the version in use.
+async function showSaved() {
+  const page = new DOMParser().parseFromString(await (await fetch(location.href)).text(), "text/html");
+  if (!page.getElementById("draft")) return;
+  if (!page.querySelector("[data-invalid]")) document.querySelector("[data-invalid]")?.remove();
+  const inUse = page.querySelector(".in-use");
+  if (inUse) document.querySelector(".in-use:not(:focus-within)")?.replaceWith(inUse);
+}
 
 let downloaded;
 const actions = {
@@ -190,7 +225,7 @@ const actions = {
     if (problems) return problems;
     Object.assign(originals, saved);
     files.forEach(mirror);
-    for (const each of document.querySelectorAll("[data-until-saved]")) each.remove();
+    setTimeout(() => showSaved().catch(() => {}), FOLLOWED_MS);
     say(`Saved ${Object.keys(saved).join(", ")}.`);
   },
   async patch() {
@@ -215,7 +250,7 @@ root.addEventListener("click", async ({ target }) => {
   if (!target.dataset.action || target.ariaDisabled) return;
   target.ariaDisabled = "true";
   // A preview that came later would take a refusal off the page.
-  if (timer) (clearTimeout(timer), (timer = null), preview());
+  if (timer) preview();
   while (isRendering) await new Promise((resolve) => setTimeout(resolve, 20));
   showProblems((await actions[target.dataset.action]()) ?? []);
   target.ariaDisabled = null;
@@ -225,9 +260,9 @@ root.querySelector(".sources").addEventListener("input", ({ target }) => {
   const box = target.closest("[data-file]");
   if (box) mirror(box);
   else values.set(target.name, target.value);
-  if (!status.className) say();
+  if (!status.className) say(HINT);
   clearTimeout(timer);
-  timer = setTimeout(() => ((timer = null), preview()), PAUSE_MS);
+  timer = setTimeout(preview, PAUSE_MS);
 });
 
 // The languages' links would leave the page, and lose the draft.
@@ -252,5 +287,6 @@ for (const [name, box] of files) {
   area(box).value = textOf(originals[name]);
   mirror(box);
 }
+say(HINT);
 openFiles();
 preview();

@@ -183,7 +183,7 @@ def test_the_printed_curl_delivers_an_sms_in_each_of_two_runs(both):
 def test_drafts_are_on_and_are_saved_only_in_the_users_own_configuration(bare, initialised):
     name, answers = "config/templates/code/sms.txt", []
     draft = {
-        "texts": {"sms.txt": "New: {{ code }}"},
+        "texts": {"sms.txt": "{{ code }}, {{ minutes }} min"},
         "originals": {"sms.txt": (ROOT / name).read_text()},
     }
     for terminal in (bare, initialised):
@@ -192,7 +192,7 @@ def test_drafts_are_on_and_are_saved_only_in_the_users_own_configuration(bare, i
         answers.append(requests.post(url, json=draft, headers=headers, timeout=60))
     assert [each.status_code for each in answers] == [400, 200]
     assert "with ./config can save" in answers[0].text
-    assert (initialised.directory / name).read_text() == "New: {{ code }}"
+    assert (initialised.directory / name).read_text() == "{{ code }}, {{ minutes }} min"
 
 
 def test_the_printed_smtp_settings_take_email_from_any_sender(bare):

@@ -25,7 +25,10 @@ def python_client_page() -> Iterator[str]:
     for group in filter(_is_property, _methods(classes["Client"])):
         calls += _section(group.name, classes[ast.unparse(group.returns)])
     calls += ["## verify_callback", *_function(defined["verify_callback"], "verify_callback")]
+    calls += _section("AsyncClient", classes["AsyncClient"], only={"sync"})
+    classes["FakeClient"].body += classes["_Fake"].body
     calls += _section("FakeClient", classes["FakeClient"])
+    calls += _section("FakeAsyncClient", classes["FakeAsyncClient"])
     calls += ["## EmailBackend", _docstring(classes["EmailBackend"])]
     calls += ["## ErrorMailHandler", _docstring(classes["ErrorMailHandler"])]
     calls += ["## client_from_settings"]
@@ -37,7 +40,7 @@ def python_client_page() -> Iterator[str]:
     yield "# Python client reference"
     yield (
         "This page describes the package `notify_client`;"
-        " [its guide](../guides/python-client.md) has examples. Import `FakeClient`\nfrom"
+        " [its guide](../guides/python-client.md) has examples. Import the fakes\nfrom"
         " `notify_client.testing`. The Django backend is `notify_client.django.EmailBackend`."
     )
     yield (
@@ -68,7 +71,9 @@ def _definitions() -> Iterator[tuple[str, ast.stmt]]:
                 yield ast.unparse(node.targets[0]), node
 
 
-def _section(title: str, kind: ast.ClassDef, *, constructed: bool = True) -> Iterator[str]:
+def _section(
+    title: str, kind: ast.ClassDef, *, constructed: bool = True, only: set[str] | None = None
+) -> Iterator[str]:
     """Describes a class and its methods. Only a class under its own name shows its constructor."""
     yield f"## {title}"
     if constructed and title == kind.name:
@@ -76,8 +81,9 @@ def _section(title: str, kind: ast.ClassDef, *, constructed: bool = True) -> Ite
         yield _signature(constructor, title)
     yield _docstring(kind)
     for method in _methods(kind):
-        yield f"### {title}.{method.name}"
-        yield from _function(method, method.name)
+        if only is None or method.name in only:
+            yield f"### {title}.{method.name}"
+            yield from _function(method, method.name)
 
 
 def _types(text: str, defined: Definitions) -> Iterator[str]:

@@ -1,5 +1,6 @@
 """A small client for the HTTP API of Notify."""
 
+from notify_client.async_client import AsyncClient
 from notify_client.callbacks import verify_callback
 from notify_client.client import Client
 from notify_client.endpoints import Delivery, DeliveryAttempt, Endpoint
@@ -40,6 +41,7 @@ __all__ = [
     "AcceptedSequence",
     "AcknowledgedEvent",
     "Acknowledgement",
+    "AsyncClient",
     "Attachment",
     "BroadcastStatus",
     "CallbackEvent",

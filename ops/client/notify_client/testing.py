@@ -1,8 +1,9 @@
-"""A client for an application's tests, which needs no server."""
+"""Clients for an application's tests, which need no server."""
 
 import json
 import time
 from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from datetime import UTC, datetime
 from hashlib import sha256
@@ -11,6 +12,7 @@ from typing import Any, Final, Literal, Unpack
 from urllib.parse import unquote
 from uuid import UUID, uuid4
 
+from notify_client.async_client import AsyncClient
 from notify_client.callbacks import sign
 from notify_client.client import Client
 from notify_client.errors import InvalidRequest, NotAllowed, NotifyError, from_problem
@@ -42,26 +44,10 @@ _BROADCAST: Final = "notify.broadcast"
 _CANCELLABLE: Final = ("queued", "scheduled", "waiting", "cancelled")
 
 
-class FakeClient(Client):
-    """Keeps notifications in memory.
+class _Fake:
+    """What a test reads and controls, in both fakes."""
 
-    It refuses malformed input and reused ids as the API does, but does not check addresses.
-    ``site`` is the path of a file from ``notify config export``. With it, the fake also refuses
-    unknown channels, templates, sequences, roles, variables, categories and callbacks. Without it,
-    ``categories`` are those of the site.
-    """
-
-    def __init__(
-        self,
-        application: str = "test",
-        *,
-        categories: Iterable[Category] = (),
-        site: str | PathLike[str] | None = None,
-    ) -> None:
-        if site is not None and categories:
-            raise ValueError("Give either site or categories: the site's file has its categories")
-        exported = None if site is None else ExportedSite(site)
-        self._transport = self._server = _FakeServer(application, categories, exported)
+    _server: "_FakeServer"
 
     @property
     def sent(self) -> list[dict[str, Any]]:
@@ -96,30 +82,6 @@ class FakeClient(Client):
     def suppressed(self) -> list[tuple[str, str]]:
         """The channel and recipient of each call of ``suppress``."""
         return self._server.suppressions.added
-
-    def put_person(
-        self,
-        id: str | int | UUID,
-        *,
-        addresses: Mapping[str, str | None] | None = None,
-        **fields: Unpack[PersonFields],
-    ) -> Person:
-        """Without ``site``, accepts any channel in ``addresses``."""
-        if self._server.site is None:
-            self._server.people.channels.update(addresses or ())
-        return super().put_person(id, addresses=addresses, **fields)
-
-    def update_person(
-        self,
-        id: str | int | UUID,
-        *,
-        addresses: Mapping[str, str | None] | None = None,
-        **fields: Unpack[PersonFields],
-    ) -> Person:
-        """Without ``site``, accepts any channel in ``addresses``."""
-        if self._server.site is None:
-            self._server.people.channels.update(addresses or ())
-        return super().update_person(id, addresses=addresses, **fields)
 
     def fail_next(self, error: NotifyError) -> None:
         """Makes the next call fail with this error, as if all its retries had failed."""
@@ -187,6 +149,71 @@ class FakeClient(Client):
             "labels": answered.get("labels", {}),
         }
         return _signed(channel, data, secret)
+
+
+class FakeClient(_Fake, Client):
+    """Keeps notifications in memory.
+
+    It refuses malformed input and reused ids as the API does, but does not check addresses.
+    ``site`` is the path of a file from ``notify config export``. With it, the fake also refuses
+    unknown channels, templates, sequences, roles, variables, categories and callbacks. Without it,
+    ``categories`` are those of the site.
+    """
+
+    def __init__(
+        self,
+        application: str = "test",
+        *,
+        categories: Iterable[Category] = (),
+        site: str | PathLike[str] | None = None,
+    ) -> None:
+        if site is not None and categories:
+            raise ValueError("Give either site or categories: the site's file has its categories")
+        exported = None if site is None else ExportedSite(site)
+        self._transport = self._server = _FakeServer(application, categories, exported)
+
+    def put_person(
+        self,
+        id: str | int | UUID,
+        *,
+        addresses: Mapping[str, str | None] | None = None,
+        **fields: Unpack[PersonFields],
+    ) -> Person:
+        """Without ``site``, accepts any channel in ``addresses``."""
+        if self._server.site is None:
+            self._server.people.channels.update(addresses or ())
+        return super().put_person(id, addresses=addresses, **fields)
+
+    def update_person(
+        self,
+        id: str | int | UUID,
+        *,
+        addresses: Mapping[str, str | None] | None = None,
+        **fields: Unpack[PersonFields],
+    ) -> Person:
+        """Without ``site``, accepts any channel in ``addresses``."""
+        if self._server.site is None:
+            self._server.people.channels.update(addresses or ())
+        return super().update_person(id, addresses=addresses, **fields)
+
+
+class FakeAsyncClient(_Fake, AsyncClient):
+    """``FakeClient`` for code that uses ``AsyncClient``.
+
+    ``sent``, ``fail_next`` and the other additions are the same, and are not awaited.
+    """
+
+    def __init__(
+        self,
+        application: str = "test",
+        *,
+        categories: Iterable[Category] = (),
+        site: str | PathLike[str] | None = None,
+    ) -> None:
+        fake = FakeClient(application, categories=categories, site=site)
+        self._sync, self._server = fake, fake._server
+        # One thread runs the calls in their order, as the fake's state has no lock.
+        self._threads = ThreadPoolExecutor(1, "notify-client")
 
 
 def _signed(kind: str, data: Mapping[str, Any], secret: str) -> tuple[bytes, dict[str, str]]:

@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import requests
 import tenacity
+from requests.adapters import HTTPAdapter
 
 from notify_client.errors import NotifyError, Unavailable, from_problem
 from notify_client.request import to_json
@@ -44,6 +45,11 @@ class Transport:
         self._session = requests.Session()
         # As a plain header, the key would be replaced by credentials from ~/.netrc.
         self._session.auth = authorize
+
+    def keep_connections(self, count: int) -> None:
+        """Reuses up to this many connections. Beyond ten, ``requests`` would drop them and warn."""
+        for scheme in ("http://", "https://"):
+            self._session.mount(scheme, HTTPAdapter(pool_maxsize=count))
 
     def retrying(self, call: Callable[[], _T]) -> _T:
         """Repeats a call that raises a retryable error, with exponential backoff and jitter."""

@@ -59,7 +59,7 @@ def test_the_runbooks_first_request_is_sent(environment, site):
 def test_the_programs_in_the_guide_run(environment, site):
     guide = (ROOT / "ops/guides/python-client.md").read_text(encoding="utf-8")
     programs = re.findall(r"(?ms)^```python \S+\n(.*?)^```", guide)
-    assert len(programs) == 3
+    assert len(programs) == 4
     for program in programs:
         names = {}
         exec(program, names)

@@ -11,6 +11,7 @@ from datetime import timedelta
 from typing import Final, TypedDict
 from uuid import uuid4
 
+from notify_client.async_client import AsyncClient
 from notify_client.client import Client
 from notify_client.errors import NotifyError
 from notify_client.outbox.choosing import RowChooser
@@ -66,6 +67,8 @@ class Relay:
         if not (id_memory > timedelta() and poll > 0):
             raise ValueError("id_memory and poll must be positive")
         self._database = database
+        if issubclass(type(client), AsyncClient):
+            raise TypeError("The relay runs in a thread: give it the AsyncClient's attribute sync")
         self._transport = client._transport
         self._id_memory = id_memory.total_seconds()
         self._poll = poll

@@ -204,6 +204,8 @@ class RequestSpec(Strict):
     max_id_characters: Whole | None = Field(default=None, ge=1)
     # Send the notification's ``data``, if it has any, unchanged as the JSON body.
     data_as_is: bool = False
+    # The keys of ``json`` that are set in such data, as for the recipient.
+    data_gains: tuple[str, ...] = ()
     # The bounds of {validity}, the seconds until the notification expires.
     min_validity: Duration = Field(default=1.0, ge=1.0, le=3600.0)
     max_validity: Duration = Field(default=36_000.0, ge=1.0, le=28 * 86400.0)
@@ -221,6 +223,9 @@ class RequestSpec(Strict):
             raise ValueError("json, form and plain exclude each other")
         if sum(getattr(self, name) is not None for name in _BODIES) > 1:
             raise ValueError("multipart and the other bodies exclude each other")
+        keys = self.content if self.data_as_is and isinstance(self.content, dict) else ()
+        if not set(self.data_gains).issubset(keys):
+            raise ValueError("data_gains: needs data_as_is, and must name keys of json")
         if self.basic_otherwise and not self.basic:
             raise ValueError("basic_otherwise: needs basic")
         for key in ("query", "form", "content"):
@@ -696,6 +701,8 @@ class Profile(Strict):
     source: PageUrl
     channels: tuple[ChannelName, ...] = Field(min_length=1)
     takes_idempotency_key: bool = False
+    # A person would see a repeated request as a second message, so unknown outcomes are archived.
+    shows_duplicates: bool = False
     # The recipient URLs that this profile handles, if a channel has several kinds.
     match: tuple[Match, ...] = ()
     # Numbers with these codes would be misread, so they are sent only if ``countries`` lists them.

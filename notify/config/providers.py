@@ -189,6 +189,11 @@ class AnyProvider(Strict):
         return False
 
     @cached_property
+    def shows_duplicates(self) -> bool:
+        """Whether an unknown outcome is archived for all recipients that it serves."""
+        return False
+
+    @cached_property
     def may_resend(self) -> bool:
         """Whether ``send.unknown = "resend"`` applies to its unknown outcomes."""
         return True
@@ -686,6 +691,10 @@ class ProfileProvider(AnyProvider):
     @cached_property
     def is_email_api(self) -> bool:
         return self.profile.composes_email
+
+    @cached_property
+    def shows_duplicates(self) -> bool:
+        return self.profile.shows_duplicates and not self.takes_idempotency_key
 
     @cached_property
     def may_resend(self) -> bool:

@@ -35,7 +35,7 @@ def candidates(
     inferred from the template does not count if none of its providers could ever send the
     notification. That depends on settings alone, so an outage never changes the result.
     """
-    found = _for_recipient(providers, notification)
+    found = for_recipient(providers, notification)
     if not any(each.is_dedicated for each in found):
         return found
     is_heartbeat = notification.recipient in NULL_RECIPIENTS.values()
@@ -57,7 +57,7 @@ def _any_could_send(providers: Sequence[AnyProvider], notification: Notification
     )
 
 
-def _for_recipient(providers: Sequence[_Settings], notification: Notification) -> list[_Settings]:
+def for_recipient(providers: Sequence[_Settings], notification: Notification) -> list[_Settings]:
     """The providers that match the recipient; if none does, those without patterns.
 
     A chat robot's provider must not fail over to the generic one, which would post something that
@@ -82,7 +82,7 @@ def capable(
     Raises ``CannotSend`` if there are providers for its recipient, but none of them can.
     """
     found = candidates(providers, notification, pinned)
-    if not found and (others := _for_recipient(providers, notification)):
+    if not found and (others := for_recipient(providers, notification)):
         raise no_provider_can_send({each.name: describe_lists(each) for each in others})
     if notification.recipient in NULL_RECIPIENTS.values():
         return found

@@ -54,6 +54,10 @@ class ClaimTerms:
     resend_only: tuple[str, ...] | None = None
     """If set, an attempt is repeated only if it is known to have used one of these providers."""
 
+    def resends(self, provider: str | None) -> bool:
+        """Whether an unknown outcome at this provider is followed by another attempt."""
+        return self.resend_unknown and (self.resend_only is None or provider in self.resend_only)
+
     @property
     def on_unknown(self) -> str:
         """The rule for unknown outcomes, as the claim script reads it."""

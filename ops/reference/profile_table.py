@@ -40,6 +40,7 @@ CHECKED_AGAINST = {
     "sendgrid-api": "Tests with the SDK `sendgrid`",
     "ses-api": "Tests with `boto3` and `moto`; the signature of SNS follows Amazon's PHP validator",
     "slack": "Tests with the SDK `slack-sdk`",
+    "slack-bot": "Tests with the SDK `slack-sdk`; the error codes follow the documentation",
     "standard-webhooks": "The specification, and tests with the library `standardwebhooks`",
     "teams": DOCUMENTATION,
     "telegram": "The source of the Bot API server",

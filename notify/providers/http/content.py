@@ -20,7 +20,13 @@ from notify.core.number_forms import with_mexican_prefix
 from notify.core.outcomes import no_provider_can_send
 from notify.core.segments import count
 from notify.errors import InvalidNotification
-from notify.providers.http.placeholders import Placeholders, as_text, encode_body, encode_json
+from notify.providers.http.placeholders import (
+    Placeholders,
+    as_text,
+    encode_body,
+    encode_json,
+    fill_json,
+)
 from notify.recipients import destination
 
 _TEXT_PLACEHOLDERS: Final = frozenset({"subject", "body", "text", "message"})
@@ -104,8 +110,14 @@ def request_body(
     request: RequestSpec, notification: Notification, values: Placeholders
 ) -> tuple[str, bytes]:
     """The Content-Type and the body of a request, before it is signed."""
-    if request.data_as_is and notification.data is not None:
-        return "application/json", encode_json(notification.data)
+    if _sends_data(request, notification):
+        data = notification.data
+        if request.data_gains:
+            data = {
+                **data,
+                **fill_json({k: request.content[k] for k in request.data_gains}, values),
+            }
+        return "application/json", encode_json(data)
     return encode_body(
         values,
         content=request.content,
@@ -113,6 +125,13 @@ def request_body(
         multipart=request.multipart,
         plain=request.plain,
     )
+
+
+def _sends_data(request: RequestSpec, notification: Notification) -> bool:
+    """Whether the data is the body. Only an object can gain keys; other data becomes the text."""
+    if not request.data_as_is or notification.data is None:
+        return False
+    return not request.data_gains or isinstance(notification.data, Mapping)
 
 
 def _other_values(
@@ -165,7 +184,7 @@ def _fitting_texts(
     """The text placeholders, within the profile's limits. Raises ``InvalidNotification``."""
     profile = provider.profile
     has_texts = not provider.placeholders.isdisjoint(_TEXT_PLACEHOLDERS)
-    as_is = profile.request.data_as_is and notification.data is not None
+    as_is = _sends_data(profile.request, notification)
 
     def cut_to(length: int | None) -> Placeholders:
         texts = _texts(notification, profile.text, length) if has_texts else {}

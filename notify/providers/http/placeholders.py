@@ -30,12 +30,12 @@ def encode_body(
     if form is not None:
         return "application/x-www-form-urlencoded", urlencode(fill_pairs(form, values)).encode()
     if multipart is not None:
-        return _encode_multipart(_fill_json(multipart, values))
+        return _encode_multipart(fill_json(multipart, values))
     if plain is not None:
         return "text/plain; charset=utf-8", (fill_text(plain, values) or "").encode()
     if content is None:
         return "", b""
-    filled = _fill_json(content, values)
+    filled = fill_json(content, values)
     return "application/json", encode_json(None if filled is _MISSING else filled)
 
 
@@ -66,7 +66,7 @@ def fill_text(
     return PLACEHOLDER.sub(lambda found: encode(as_text(values.get(found[1]))), template)
 
 
-def _fill_json(template: Any, values: Placeholders) -> Any:
+def fill_json(template: Any, values: Placeholders) -> Any:
     """Fills a JSON value. A string that is a single placeholder takes the type of its value."""
     if isinstance(template, str):
         whole = PLACEHOLDER.fullmatch(template)
@@ -76,10 +76,10 @@ def _fill_json(template: Any, values: Placeholders) -> Any:
         if IF in template and not _has_value(template[IF], values):
             return _MISSING
         fields = ((name, item) for name, item in template.items() if name not in (IF, EACH))
-        pairs = ((fill_text(n, values) or n, _fill_json(item, values)) for n, item in fields)
+        pairs = ((fill_text(n, values) or n, fill_json(item, values)) for n, item in fields)
         return {name: item for name, item in pairs if item is not _MISSING}
     if isinstance(template, list):
-        items = (_fill_json(item, each) for item in template for each in _repeats(item, values))
+        items = (fill_json(item, each) for item in template for each in _repeats(item, values))
         filled = [item for item in items if item is not _MISSING]
         # Many APIs refuse an empty list where they accept none.
         optional = any(isinstance(item, dict) and (IF in item or EACH in item) for item in template)
@@ -88,7 +88,7 @@ def _fill_json(template: Any, values: Placeholders) -> Any:
 
 
 def _has_value(placeholder: str, values: Placeholders) -> bool:
-    return _fill_json(placeholder, values) not in (_MISSING, "", [], {})
+    return fill_json(placeholder, values) not in (_MISSING, "", [], {})
 
 
 def _repeats(template: Any, values: Placeholders) -> Iterator[Placeholders]:
@@ -96,7 +96,7 @@ def _repeats(template: Any, values: Placeholders) -> Iterator[Placeholders]:
     if not (isinstance(template, dict) and EACH in template):
         yield values
         return
-    found = _fill_json(template[EACH], values)
+    found = fill_json(template[EACH], values)
     if isinstance(found, Mapping):
         found = [
             {"name": name, "word": None if name.isdecimal() else name, "value": value}
@@ -117,7 +117,7 @@ def fill_pairs(template: Mapping[str, Any], values: Placeholders) -> dict[str, s
         if isinstance(item, dict) and IF in item:
             if _has_value(item[IF], values):
                 pairs |= fill_pairs({key: item[key] for key in item if key != IF}, values)
-        elif (filled := _fill_json(item, values)) is not _MISSING:
+        elif (filled := fill_json(item, values)) is not _MISSING:
             pairs[name] = as_text(filled)
     return pairs
 

@@ -372,3 +372,34 @@ def test_slack():
     assert json.loads(ours.body) == json.loads(theirs.body)
     assert theirs.headers["content-type"].startswith(ours.headers["content-type"])
     assert response.body == "ok"
+
+
+BLOCKS = [{"type": "section", "text": {"type": "mrkdwn", "text": "*Grüße*"}}]
+
+
+@pytest.mark.parametrize("data", [None, {"text": "Grüße", "blocks": BLOCKS, "unfurl_links": False}])
+def test_slack_bot(data):
+    from slack_sdk import WebClient
+
+    with Vendor("slack-bot") as vendor:
+        sent, receipt = vendor.send(subject=None, body="Grüße 您好 🙂", data=data)
+        client = WebClient(vendor.secrets["token"], f"http://{vendor.host}/api/")
+        response = client.chat_postMessage(channel="U0123ABCD", **data or {"text": sent.body})
+    ours, theirs = vendor.seen
+    assert (ours.method, ours.path, ours.query) == (theirs.method, theirs.path, theirs.query)
+    assert json.loads(ours.body) == json.loads(theirs.body)
+    names = ("authorization", "content-type")
+    assert ours.picked(*names) == theirs.picked(*names)
+    assert receipt.provider_id == response["ts"]
+
+
+def test_slack_bot_reads_each_error_as_the_sdk_does():
+    from slack_sdk import WebClient
+    from slack_sdk.errors import SlackApiError
+
+    with Vendor("slack-bot") as vendor:
+        client = WebClient(vendor.secrets["token"], f"http://{vendor.host}/api/")
+        for vendor.response in (each for each in contract("slack-bot")["failures"] if each["body"]):
+            with pytest.raises(SlackApiError) as theirs:
+                client.chat_postMessage(channel="U0123ABCD", text="Hello")
+            assert failure(*vendor.local(), deadline=10).code == theirs.value.response["error"]

@@ -89,14 +89,16 @@ li:has(a:hover) { background: color-mix(in srgb, var(--accent) 11%, transparent)
   display: -webkit-box; -webkit-box-orient: vertical; -webkit-line-clamp: 3; overflow: hidden;
 }
 .expand { position: relative; min-height: 24px; padding: .15em 0; }
-a::after { content: ""; position: absolute; inset: 0; }
-a:focus-visible { outline: 0; }
-a:focus-visible::after { outline: 2px solid var(--accent); outline-offset: -2px; }
+li a::after { content: ""; position: absolute; inset: 0; }
+li a:focus-visible { outline: 0; }
+li a:focus-visible::after { outline: 2px solid var(--accent); outline-offset: -2px; }
 time { display: block; margin-top: .3em; color: var(--muted); font-size: .86em; }
 .buttons { position: relative; display: flex; margin-top: -.35em; color: var(--muted); }
 .buttons button { width: 2.2em; height: 2.2em; }
 .buttons button:hover { color: var(--text); }
 .more { width: 100%; padding: .8em; border-radius: 0; }
+.preferences { margin-top: auto; padding: .7em; border-top: 1px solid var(--line); text-align: center; text-decoration: none; }
+.preferences:hover { text-decoration: underline; }
 .empty { padding: 3em 1.5em; color: var(--muted); text-align: center; }
 .empty svg { margin-bottom: .35em; font-size: 2em; stroke-width: 1.2; }
 .error {

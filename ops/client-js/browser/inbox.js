@@ -25,6 +25,7 @@ const TEXTS = {
   loadFailed: "Notifications could not be loaded.",
   changeFailed: "The change could not be saved.",
   retry: "Try again",
+  preferences: "Notification settings",
 };
 /** @typedef {typeof TEXTS} InboxTexts */
 /** @typedef {{element: HTMLElement, sizes: ResizeObserver, update: (item: InboxItem, language?: string) => void}} Row */
@@ -105,7 +106,7 @@ function ago(at, language) {
 const Base = globalThis.HTMLElement ?? /** @type {typeof HTMLElement} */ (class {});
 
 export class NotifyInbox extends Base {
-  static observedAttributes = ["url-from", "inline", "lang"];
+  static observedAttributes = ["url-from", "preferences-url", "inline", "lang"];
 
   #root = this.attachShadow({ mode: "open" });
   #badge = make("span", "badge");
@@ -122,6 +123,7 @@ export class NotifyInbox extends Base {
   #empty = make("div", "empty", icon("bell"), this.#emptyText);
   #more = make("button", "more action");
   #content = make("div", "content", this.#list, this.#empty, this.#more);
+  #preferences = make("a", "preferences action");
   #panel = make(
     "div",
     "panel",
@@ -129,6 +131,7 @@ export class NotifyInbox extends Base {
     make("div", "tabs", ...this.#tabs),
     this.#error,
     this.#content,
+    this.#preferences,
   );
   #texts = TEXTS;
   /** @type {Map<string, Row>} */ #rows = new Map();
@@ -168,6 +171,7 @@ export class NotifyInbox extends Base {
       if (next && !this.#root.contains(next)) this.open = false;
     });
     this.#markAll.onclick = () => this.#client?.state.unread && this.#change((client) => client.markAllRead());
+    this.#preferences.onclick = () => void (this.open = false);
     this.#more.onclick = () => this.#client?.loadMore();
     this.#retry.onclick = () => (this.#failedChange ? this.#failedChange() : this.#client?.refresh());
     VIEWS.forEach((view, index) => (this.#tabs[index].onclick = () => this.#client?.show(view)));
@@ -388,6 +392,11 @@ export class NotifyInbox extends Base {
     this.#content.hidden = !!error && !items.length;
     write(this.#more, texts.more);
     this.#more.hidden = !hasMore;
+    const preferences = this.getAttribute("preferences-url");
+    write(this.#preferences, texts.preferences);
+    this.#preferences.hidden = !isSafe(preferences);
+    if (this.#preferences.hidden) this.#preferences.removeAttribute("href");
+    else this.#preferences.href = `${preferences}`;
 
     // Rows are kept and never moved, so that focus, selection and scroll position survive an update.
     const before = this.#rows;

@@ -203,6 +203,23 @@ def test_it_works_by_keyboard(site, person, visit):
     expect(part(page, "bell")).to_have_attribute("aria-expanded", "false")
 
 
+def test_it_links_to_the_preferences_only_with_a_safe_url(site, person, visit):
+    fill(site, person, "a")
+    page = opened(visit())
+    link, element = page.get_by_role("link"), page.locator("notify-inbox")
+    set_url = partial(element.evaluate, "(e, url) => e.setAttribute('preferences-url', url)")
+    expect(page.get_by_role("listitem")).to_have_count(1)
+    expect(link).to_have_count(0)
+    for url, links in (("#old", 1), ("java\tscript:alert(1)", 0), ("", 0), ("#settings", 1)):
+        set_url(url)
+        expect(link).to_have_text(["Notification settings"] * links)
+    check_page(page, "inbox-preferences")
+    part(page, "archive").click()  # The link covers nothing else.
+    link.click()
+    expect(page).to_have_url(re.compile("#settings$"))
+    expect(page.get_by_role("dialog")).to_be_hidden()
+
+
 def test_it_can_be_translated_and_styled(site, person, visit):
     with Stores(site.settings) as stores:
         stores.inbox.add([new_item("a", person, age=7200, title="Hallo")])

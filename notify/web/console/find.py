@@ -48,7 +48,6 @@ def start(request: Request, services: ServicesDep, user: Viewer) -> Response:
         **row_values(page.records, services.stores),
         query=query,
         choices=filter_choices(services, query),
-        kept=how_long_kept(services.settings),
     )
 
 

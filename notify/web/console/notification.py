@@ -2,6 +2,7 @@
 
 import threading
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
@@ -23,6 +24,7 @@ from notify.core.kept_content import KeptContent
 from notify.core.kinds import Kind
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
+from notify.core.runs import HistoryKind
 from notify.errors import BrokerUnavailable, InvalidNotification, NotFound, PublishError, UsageError
 from notify.operations.broadcasts import BroadcastStatus, describe_fan_out, fans_out
 from notify.operations.cancelling.family import cancel_family
@@ -39,8 +41,8 @@ from notify.operations.lookup.secrecy import is_secret_letter
 from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.operations.lookup.standstills import Standstills
 from notify.operations.lookup.status import look_up
-from notify.operations.lookup.story import Story
-from notify.operations.lookup.timeline import timeline
+from notify.operations.lookup.story import RunEvent, Story
+from notify.operations.lookup.timeline import Event, timeline
 from notify.operations.lookup.tree import family_tree
 from notify.operations.sending_again import plan_resend
 from notify.operations.sequences.timeline import plans_named
@@ -51,6 +53,7 @@ from notify.web.console.content import revealed
 from notify.web.console.names import read_names
 from notify.web.console.pages import record_action, record_reveal, redirect, render, url
 from notify.web.console.unused_steps import unused_steps
+from notify.web.console.wording import noun
 from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/notifications/{id}")
@@ -110,11 +113,16 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         for each in ([] if broadcast else sent_contents(story, services.stores))
         if each.content or each.story.may_have_content or each.story is story
     ]
+    told = {e.id: e for e in story.run if e.kind == HistoryKind.MESSAGE and e.channel and e.state}
     return render(
         request,
         "notification.html",
         story=story,
-        events=timeline(story, replies_to(story, services.stores.records)),
+        events=[
+            _briefly(each, told.get(each.notification))
+            for each in timeline(story, replies_to(story, services.stores.records))
+        ],
+        told=told,
         callback_states=_callback_states(services, story),
         advice=advise(
             Standstills(services.stores, services.schedules).added_to(story), datetime.now(UTC)
@@ -241,6 +249,14 @@ def _story(services: Services, id: str) -> Story:
         kept = how_long_kept(services.settings)
         raise NotFound(f"No notification has this id. It may still be in a queue. {kept}")
     return story
+
+
+def _briefly(event: Event, message: RunEvent | None) -> Event:
+    """Leaves out of a message's entry what the top of its run's page has already explained."""
+    if message is None or event.at != message.at or not event.title.endswith(message.text):
+        return event
+    title = f"{noun(Kind.MESSAGE, message.channel)}: {message.state}"
+    return replace(event, title=title, details=())
 
 
 def _broadcast(story: Story) -> BroadcastStatus | None:

@@ -173,6 +173,7 @@ _TEMPLATES.globals.update(
     run_channels=run_channels,
     scale_top=wording.scale_top,
     sealed=sealed,
+    stops=wording.stops,
     url=url,
     with_query=with_query,
 )
@@ -189,6 +190,7 @@ _TEMPLATES.filters.update(
     local=times.local,
     local_times=times.local_times,
     mask=masked_in_prose,
+    message_outcome=wording.message_outcome,
     micros=micros,
     noun=wording.noun,
     number="{:,.0f}".format,
@@ -201,5 +203,6 @@ _TEMPLATES.filters.update(
     short_ids=wording.short_ids,
     shown_id=wording.shown_id,
     shown_labels=shown_labels,
+    suppression_note=wording.suppression_note,
     upper_first=wording.upper_first,
 )

@@ -1,7 +1,7 @@
 """Short names and readable numbers for the console's pages."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from itertools import count
 from typing import Final
 
@@ -10,9 +10,12 @@ from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.core.outcomes import Reason
 from notify.core.person import Person
+from notify.core.record import State
 from notify.core.results import NOT_CONFIRMED
 from notify.core.runs import PERSON
+from notify.core.suppression_causes import CauseKind, SuppressionCause, SuppressionScope
 from notify.operations.lookup.naming import addressee, kind_or_channel
+from notify.operations.lookup.story import RunEvent
 from notify.providers.explanations import explain
 from notify.recipients import mask
 from notify.web.console.times import duration
@@ -65,6 +68,13 @@ _OF_DELIVERIES: Final[dict[str, str]] = {
         "Refused by their server",
     ),
 }
+_VERBS: Final[dict[State | None, str]] = {
+    State.SENT: "was sent",
+    State.DELIVERED: "arrived",
+    State.UNDELIVERED: "did not arrive",
+    State.FAILED: "could not be sent",
+    State.UNKNOWN: "may not have arrived",
+}
 _LONG_HEX: Final = re.compile(r"([0-9a-f]{6})[0-9a-f]{14,}")
 _NOUNS: Final = {
     "sms": "SMS",
@@ -86,6 +96,19 @@ def remedy(cause: str) -> str:
     """The advice for the people whom a broadcast has not reached for this cause."""
     _, advice, _ = explain(cause)
     return _REMEDIES.get(cause, advice)
+
+
+def stops(scope: SuppressionScope, causes: Iterable[SuppressionCause]) -> str:
+    """Says in a few words what a suppression stops."""
+    if scope == "all":
+        return "Everything"
+    is_marketing = all(each.kind is CauseKind.MARKETING for each in causes)
+    return "Marketing" if is_marketing else "Optional messages"
+
+
+def suppression_note(comment: str) -> str:
+    """A switch in WhatsApp's settings is stored as a reply, although nobody has typed it."""
+    return "switched off in WhatsApp" if comment == "replied STOP MARKETING" else comment
 
 
 def shown_id(person: Person | None) -> str | None:
@@ -117,6 +140,14 @@ def addressed(
     if not (to and to.strip("*")) or (person and channel in (PERSON, INBOX_CHANNEL)):
         to = person
     return f"{what} to {to}" if to and kind is not Kind.BROADCAST else what
+
+
+def message_outcome(event: RunEvent) -> str:
+    """Says what became of a run's message, in words that can be passed on to its recipient."""
+    what = f"the {noun(Kind.MESSAGE, event.channel)}"
+    if not (verb := _VERBS.get(event.state)):
+        return f"{what}: {event.text}"
+    return f"{what} {verb}: {event.remark}" if event.remark else f"{what} {verb}"
 
 
 def short_ids(text: str) -> str:

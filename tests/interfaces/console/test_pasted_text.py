@@ -143,6 +143,8 @@ def test_results_come_first_and_scheduled_content_takes_three_clicks(site, store
     page.set_viewport_size(PHONE)
     search(page, PASTED)
     expect(page.locator("tbody tr").first).to_be_in_viewport()
+    assert "are not searched" not in page.inner_text("main")
+    page.get_by_text("Is something missing?").click()
     above, _, below = page.inner_text("main").partition("Results, newest first")
     for caveat in "are not searched", "To see replies":
         assert (caveat in above, caveat in below) == (False, True)

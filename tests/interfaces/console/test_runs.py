@@ -216,7 +216,7 @@ def test_the_console_leads_from_an_address_to_the_run_and_the_person(site, brows
         search(who.email)
         page.get_by_role("link", name=f"run to u***@example.com {who.run}").click()
         expect(page.locator(".timeline")).to_contain_text(f"{who.run}:sms: undelivered")
-        expect(page.locator("blockquote")).to_contain_text("Email: sent.")
+        expect(page.locator("blockquote")).to_contain_text("The email was sent.")
         check_page(page, "run")
 
         page.get_by_role("link", name="Addresses, preferences and runs").click()

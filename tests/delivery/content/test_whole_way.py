@@ -272,6 +272,15 @@ def test_support_reveals_in_three_clicks_and_resends_in_four(site, browser, size
     assert audited(site, id)[:2] == ["reveal", "resend"]
 
 
+def test_the_values_of_a_providers_template_are_shown_by_name(site, browser):
+    values = {"provider_template": "note", "provider_variables": {"text": HOSTILE}}
+    site.client.send(sms(id="values", **values))
+    with watched_page(browser, site.deployment.console_url) as page:
+        page.goto(f"/notifications/{until_kept(site, 'values')}")
+        click(page, "Reveal content")
+        expect(page.locator("dt:text-is('text') + dd")).to_have_text(HOSTILE)
+
+
 def test_a_revealed_email_has_its_styles_and_images_but_runs_and_loads_nothing(site, browser):
     with socket.create_server(("127.0.0.1", 0)) as remote, browser.new_context() as context:
         url = f"http://127.0.0.1:{remote.getsockname()[1]}/"

@@ -248,6 +248,7 @@ def test_a_template_is_shown_in_each_language_and_its_html_is_confined(site, bro
     page.goto("/templates")
     says(page, "broken invalid", "greeting")
     check_page(page, "templates")
+    expect(page.get_by_role("row", name="newsletter")).not_to_contain_text("Webhook")
     press(page, "welcome")
     check_page(page, "template")
     page.goto("/templates/greeting")

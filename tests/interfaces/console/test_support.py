@@ -99,7 +99,6 @@ def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_nu
     page.get_by_label("Name").fill("ann")
     page.get_by_label("Password").fill(password)
     press(page, "Log in")
-    says(page, "kept for 7 days")
     search(page, "0049 (170) 111-0001")
     check_page(page, "find")
     press(page, "SMS to +49***01")
@@ -253,7 +252,7 @@ def test_suppressions_are_added_found_paged_revealed_and_lifted(
         press(page, "Suppress the recipient")
         says(page, answer)
     search(page, "ada@EXAMPLE.com")
-    says(page, "is suppressed", "Nothing was found", "never have sent it")
+    says(page, "is suppressed", "Nothing was found", "never have sent it", "kept for 7 days")
     check_page(page, "nothing-found")
 
     with closing(provision.suppressions(site.settings)) as stored:
@@ -267,7 +266,7 @@ def test_suppressions_are_added_found_paged_revealed_and_lifted(
     assert "secret" not in page.content()
     press(page, "Next page")
     expect(page.get_by_role("rowheader")).to_have_text(
-        ["https://shop1.example/***", "https://shop0.example/***", "A***@example.com"]
+        [*(f"https://shop{n}.example/*** Webhook" for n in (1, 0)), "A***@example.com Email"]
     )
     check_page(page, "suppressions")
     press(page, "Remove A***")
@@ -280,6 +279,29 @@ def test_suppressions_are_added_found_paged_revealed_and_lifted(
     says(page, "has been removed")
     page.goto("/actions?subject=example.com")
     expect(page.locator(".badge")).to_have_text(["suppression remove", "reveal", "suppression add"])
+
+
+def test_the_list_of_suppressions_says_what_each_stops(site: Deployment, page: Page) -> None:
+    address = "m@a-rather-long-name.example.com"
+    with closing(provision.suppressions(site.settings)) as stored:
+        stored.add("sms", "+491701234591", reason="requested", source="operator")
+        stored.add("email", address, reason="unsubscribed", source="import", scope="optional")
+        setting = {"source": "meta", "by": "replied STOP MARKETING", "scope": "optional"}
+        stored.add("whatsapp", "+491701234592", reason="no_marketing", **setting)
+    page.goto("/suppressions")
+    for name in (
+        "+49***91 SMS Everything requested",
+        "example.com Email Optional messages unsubscribed",
+        "+49***92 WhatsApp Marketing no marketing meta: switched off in WhatsApp",
+    ):
+        expect(page.get_by_role("row", name=name)).to_be_visible()
+    lines = """cell => {
+        const range = new Range();
+        range.selectNodeContents(cell.querySelector(".address"));
+        return range.getClientRects().length;
+    }"""
+    assert page.get_by_role("rowheader", name="long-name").evaluate(lines) == 1
+    check_page(page, "suppression-scopes")
 
 
 def test_a_bounce_is_lifted_and_the_unsubscribe_stays(site: Deployment, page: Page) -> None:

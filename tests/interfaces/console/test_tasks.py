@@ -179,7 +179,7 @@ def test_whom_did_the_announcement_miss(site, page):
     assert "Cancel" not in page.inner_text("main")
     check(page, "broadcast")
     press(page, "u-6")
-    says(page, "missed Recipient rejected", "could not be delivered")
+    says(page, "missed Recipient rejected", "did not reach you")
     check(page, "missed-run")
     assert listed(page, "result=missed&template=closure") == {
         run_to(id, "app:closed") for id in ids[:8]

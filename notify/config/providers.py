@@ -181,6 +181,11 @@ class AnyProvider(Strict):
         return False
 
     @cached_property
+    def is_webhook_gateway(self) -> bool:
+        """Whether a webhook's URL only names its recipient at a service, as for a chat bot."""
+        return False
+
+    @cached_property
     def is_email_api(self) -> bool:
         """Whether it sends email through a vendor's HTTP API.
 
@@ -552,6 +557,10 @@ class ProfileProvider(AnyProvider):
     @cached_property
     def to_recipient(self) -> bool:
         return self.profile.request.to_recipient and self.url_file is None
+
+    @cached_property
+    def is_webhook_gateway(self) -> bool:
+        return "webhook" in self.profile.channels and not self.profile.request.to_recipient
 
     @cached_property
     def has_sandbox_service(self) -> bool:

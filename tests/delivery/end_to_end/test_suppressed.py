@@ -1,6 +1,7 @@
 """Who asked for nothing more, does not exist or is gone gets nothing more."""
 
 import json
+import time
 from base64 import b64decode
 from collections.abc import Callable
 
@@ -10,6 +11,7 @@ from notify.core.notification import Notification
 from notify.ledger import LedgerEntry
 from notify.testing.sandbox import Answer
 from tests.support.deployment import Deployment
+from tests.support.providers.vendor_api import running_vendor
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -108,3 +110,29 @@ def test_an_endpoint_that_only_fails_is_given_up_after_its_time(
     assert reasons[-1] == "endpoint_disabled"
     assert set(reasons[:-1]) == {"provider_error"}
     assert len(deployment.sandbox.wait_for(1, 20, recipient="ops@example.com")) == 1
+
+
+@pytest.mark.parametrize(
+    ("error", "state"), [("token_revoked", "sent"), ("user_disabled", "dead")], ids=str
+)
+def test_a_bots_recipient_is_given_up_only_for_its_own_failures(deploy, tmp_path, error, state):
+    (tmp_path / "token").write_text("xoxb-1")
+    address = "https://slack.com/api/chat.postMessage?channel=UADA"
+    with running_vendor() as vendor:
+        bot = (
+            f'{HOOKS.partition("profile = ")[0]}profile = "slack-bot"\nbreaker.enabled = false\n'
+            f'values.api = "{vendor.url}"\nsecrets.token_file = "{tmp_path}/token"\n'
+        )
+        deployment = deploy(providers={"webhook": bot.replace('"2s"', '"1s"')})
+        deployment.worker("webhook")
+        vendor.respond = lambda seen: (200, {}, json.dumps({"ok": False, "error": error}))
+        for pause in (1.1, 0, 0):
+            deployment.send(failing := Notification(channel="webhook", recipient=address, body="1"))
+            eventually(
+                lambda id=failing.id: (own := deployment.ledger.record(id)) and own.attempts,
+                "its failure",
+            )
+            time.sleep(pause)
+        vendor.respond = lambda seen: (200, {}, json.dumps({"ok": True, "ts": "1.2"}))
+        deployment.send(later := Notification(channel="webhook", recipient=address, body="2"))
+        assert deployment.until_settled(later.id).state == state

@@ -27,7 +27,8 @@ const TEXTS = {
   retry: "Try again",
   preferences: "Notification settings",
 };
-/** @typedef {typeof TEXTS} InboxTexts */
+// Texts that were added after 0.8 are optional, so that a complete translation still compiles.
+/** @typedef {Omit<typeof TEXTS, "preferences"> & {preferences?: string}} InboxTexts */
 /** @typedef {{element: HTMLElement, sizes: ResizeObserver, update: (item: InboxItem, language?: string) => void}} Row */
 
 const ICONS = {

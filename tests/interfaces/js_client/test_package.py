@@ -181,3 +181,17 @@ def test_a_lock_names_no_registry(folder):
     packages = json.loads((folder / "package-lock.json").read_text())["packages"]
     assert len(packages) > 10
     assert [name for name, each in packages.items() if "resolved" in each] == []
+
+
+def test_a_complete_translation_of_the_element_of_0_8_still_compiles(project):
+    keys = (
+        "title unreadCount all unread archived markAllRead markRead archive more loading empty"
+        " emptyUnread emptyArchived loadFailed changeFailed retry"
+    )
+    texts = json.dumps(dict.fromkeys(keys.split(), "Text"))
+    (project / "translation.ts").write_text(
+        'import type { InboxTexts } from "notify-client/element";\n'
+        f"const german: InboxTexts = {texts};\n"
+        'document.createElement("notify-inbox").texts = { ...german, preferences: "Text" };\n'
+    )
+    compile_typescript(project, "--module", "nodenext", "--noEmit", "translation.ts")

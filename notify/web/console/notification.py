@@ -53,7 +53,7 @@ from notify.web.console.content import revealed
 from notify.web.console.names import read_names
 from notify.web.console.pages import record_action, record_reveal, redirect, render, url
 from notify.web.console.unused_steps import unused_steps
-from notify.web.console.wording import noun
+from notify.web.console.wording import noun, verb_without_cause
 from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/notifications/{id}")
@@ -256,7 +256,8 @@ def _briefly(event: Event, message: RunEvent | None) -> Event:
     if message is None or event.at != message.at or not event.title.endswith(message.text):
         return event
     title = f"{noun(Kind.MESSAGE, message.channel)}: {message.state}"
-    return replace(event, title=title, details=())
+    is_explained = not verb_without_cause(message)
+    return replace(event, title=title, details=()) if is_explained else event
 
 
 def _broadcast(story: Story) -> BroadcastStatus | None:

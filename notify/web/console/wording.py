@@ -73,7 +73,7 @@ _VERBS: Final[dict[State | None, str]] = {
     State.DELIVERED: "arrived",
     State.UNDELIVERED: "did not arrive",
     State.FAILED: "could not be sent",
-    State.UNKNOWN: "may not have arrived",
+    State.SKIPPED: "was not sent",
 }
 _LONG_HEX: Final = re.compile(r"([0-9a-f]{6})[0-9a-f]{14,}")
 _NOUNS: Final = {
@@ -142,9 +142,19 @@ def addressed(
     return f"{what} to {to}" if to and kind is not Kind.BROADCAST else what
 
 
+def verb_without_cause(event: RunEvent) -> str:
+    """The words for a message whose cause only an operator would understand. Otherwise empty."""
+    if event.state is State.UNKNOWN:
+        return "may or may not have arrived"
+    is_late = event.state is State.SKIPPED and event.reason == Reason.EXPIRED
+    return "could not be sent in time" if is_late else ""
+
+
 def message_outcome(event: RunEvent) -> str:
     """Says what became of a run's message, in words that can be passed on to its recipient."""
     what = f"the {noun(Kind.MESSAGE, event.channel)}"
+    if brief := verb_without_cause(event):
+        return f"{what} {brief}"
     if not (verb := _VERBS.get(event.state)):
         return f"{what}: {event.text}"
     return f"{what} {verb}: {event.remark}" if event.remark else f"{what} {verb}"

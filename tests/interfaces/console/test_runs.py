@@ -27,6 +27,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 WORKFLOWS = {
     "fallback": f'always = ["inbox"]\n{sms_then_email("delivered")}',
     "both": sms_then_email(),
+    "hasty": 'steps = [{ send = ["sms"], until = "sent", wait = "3s" }, { send = ["email"] }]',
     "letter": 'steps = [{ send = ["email"] }]',
     "hourly": 'steps = [{ send = ["email"] }]\ndigest = { wait = "1h" }',
     "soon": 'steps = [{ send = ["email"] }]\ndigest = { wait = "1s" }',
@@ -240,3 +241,23 @@ def test_the_console_leads_from_an_address_to_the_run_and_the_person(site, brows
         expect(page).to_have_url(path)
         search("person:nobody")
         expect(page.locator("main")).to_contain_text("No person is stored under this id")
+
+
+@pytest.mark.parametrize(
+    ("answer", "state", "said", "cause"),
+    [
+        (Answer(reset="after"), "unknown", "may or may not have arrived", "a second copy"),
+        (Answer(status=500), "skipped", "could not be sent in time", "before its step ended"),
+    ],
+    ids=["unknown", "late"],
+)
+def test_the_text_for_the_customer_leaves_jargon_to_the_timeline(site, answer, state, said, cause):
+    who = site.someone()
+    site.sandbox.script(who.sms, then=answer)
+    site.send(who, "hasty")
+    for suffix, own in ("", "routed"), (":sms", state), (":email", "sent"):
+        site.until_archived(who.run + suffix, own)
+    page = httpx.get(f"{site.deployment.console_url}/notifications/{who.run}", timeout=30).text
+    quoted, _, rest = page.partition("</blockquote>")
+    assert f"The SMS {said}. The email was sent." in quoted
+    assert (quoted.count(cause), rest.count(cause)) == (0, 1)

@@ -200,6 +200,17 @@ def test_a_bad_draft_is_refused_at_its_line(http, templates, file, text, line, p
     assert "Begin here" in (templates / "welcome/sms.txt").read_text()
 
 
+def test_a_problem_without_a_line_opens_its_file(page):
+    page.goto("/templates/code")
+    declaration = page.get_by_label("template.toml", exact=True)
+    expect(declaration).to_be_hidden()
+    page.get_by_label("sms.txt", exact=True).fill("No variable is left")
+    status = page.locator("#draft-status")
+    expect(status.get_by_role("link").first).to_have_text("template.toml")
+    expect(status).to_contain_text("template.toml: variables.code: is not used by any file")
+    expect(declaration).to_be_visible()
+
+
 @pytest.mark.parametrize("file", ["../code/sms.txt", "../../notify.toml", "_shared/../../x", "x"])
 def test_only_the_templates_own_files_can_be_named(http, file):
     body = {"texts": {file: "x"}, "originals": {file: ""}}

@@ -1,6 +1,6 @@
 """Checks and renders a draft from its texts alone. Only the processes for drafts call this."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from datetime import date
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
@@ -39,7 +39,7 @@ def render_draft(
     try:
         template = Template(Path(name), texts)
     except ConfigError as error:
-        return {"problems": [_of_files(name, each) for each in error.problems]}
+        return {"problems": [_of_files(name, each, texts) for each in error.problems]}
     typed = {key: text for key, text in values.items() if key in template.variables}
     given = template.samples | template.read(typed) | {k: None for k in typed if not typed[k]}
     problems: list[DraftProblem] = []
@@ -72,9 +72,10 @@ def _with_samples(template: Template) -> Iterator[DraftProblem]:
         yield {"text": text, "file": WORKFLOW}
 
 
-def _of_files(name: str, problem: str) -> DraftProblem:
+def _of_files(name: str, problem: str, files: Container[str]) -> DraftProblem:
     if not isinstance(problem, ProblemAtLine):
-        return {"text": problem}
+        file, _, text = problem.removeprefix(f"{name}/").partition(": ")
+        return {"text": text, "file": file} if file in files else {"text": problem}
     file = problem.path.as_posix().removeprefix(f"{name}/")
     return {"text": problem.problem, "file": file, "line": problem.line}
 

@@ -27,7 +27,7 @@ from tests.support.archive.dead_letters import dead
 from tests.support.deployment import PROVIDERS, ROOT, Deployment, sms
 from tests.support.waiting import eventually
 from tests.support.web.browser import watched_page
-from tests.support.web.page_checks import HOSTILE, check_page
+from tests.support.web.page_checks import DESK, HOSTILE, PHONE, check_page
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
@@ -264,6 +264,10 @@ def test_suppressions_are_added_found_paged_revealed_and_lifted(
     page.goto("/suppressions")
     says(page, "shop51.", "shop2.", "slow.example")
     assert "secret" not in page.content()
+    page.set_viewport_size(PHONE)
+    failing = page.get_by_role("group", name="Failing endpoints")
+    assert failing.evaluate("table => table.scrollWidth <= table.clientWidth")
+    page.set_viewport_size(DESK)
     press(page, "Next page")
     expect(page.get_by_role("rowheader")).to_have_text(
         [*(f"https://shop{n}.example/*** Webhook" for n in (1, 0)), "A***@example.com Email"]

@@ -5,7 +5,7 @@ package in the import order: ``notify.compat.config`` may import whatever ``noti
 Other packages call into this one, and handle only the earlier forms of the data that they read.
 ``import_paths`` serves all packages.
 
-``ops/guides/upgrading-from-0.1.md`` lists the old forms and their replacements.
+``ops/reference/upgrading-from-0.1.md`` lists the old forms and their replacements.
 """
 
 import sys

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.forking import run_python
+from tests.support.manual import guarantees
 
 ROOT = Path(__file__).parents[2]
 GUARANTEES = {
@@ -83,10 +84,8 @@ def test_guarantee(): ...
 
 
 def test_every_guarantee_names_a_test():
-    page = (ROOT / "ops/guides/guarantees.md").read_text()
-    tables = re.findall(r"^\| Guarantee .*\n.*\n((?:\|.*\n)+)", page, re.MULTILINE)
-    rows = [row.removeprefix("| ") for row in "".join(tables).splitlines()]
-    assert [next(filter(row.startswith, GUARANTEES), row) for row in rows] == [*GUARANTEES]
+    starts = [next(filter(each.startswith, GUARANTEES), each) for each in guarantees()]
+    assert starts == [*GUARANTEES]
 
 
 @pytest.mark.heavy

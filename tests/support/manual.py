@@ -15,15 +15,16 @@ INDEX = RUNBOOKS / "README.md"
 ALL = sorted(runbook_paths().values())
 MANUAL = ROOT / "ops" / "guides" / "README.md"
 GUIDES = [ROOT / "README.md", *sorted(MANUAL.parent.glob("*.md"))]
+UPGRADES = sorted(REFERENCE.glob("upgrading-from-*.md"))
 # The index, the tutorial, which has its own test, and the pages that only explain.
 WITHOUT_COMMANDS = [
     MANUAL,
     MANUAL.with_name("tutorial.md"),
     *map(MANUAL.with_name, ("choosing.md", "glossary.md", "inbox-element.md", "tracing.md")),
     *map(MANUAL.with_name, ("concepts.md", "lost-stores.md", "outbox.md", "second-tries.md")),
-    *MANUAL.parent.glob("upgrading-from-0.[2-9].md"),
+    *REFERENCE.glob("upgrading-from-0.[2-9].md"),
 ]
-PAGES = [*ALL, *GUIDES]
+PAGES = [*ALL, *GUIDES, *UPGRADES]
 
 _CODE = re.compile(r" {4,}\S")
 # How a block begins that is a part of a file: a section, a key, YAML, a line of /etc/default.
@@ -88,9 +89,17 @@ def links(path: Path) -> set[str]:
     return set(re.findall(r"\]\(([^)/#:]+\.md)\)", path.read_text(encoding="utf-8")))
 
 
+def guarantees() -> list[str]:
+    """The guarantees of their page: the rows of its first table, and then the further ones."""
+    opening, _, rest = MANUAL.with_name("guarantees.md").read_text("utf-8").partition("\n## ")
+    further = rest.partition("\n## Further guarantees\n")[2].partition("\n## ")[0]
+    rows = re.findall(r"(?m)^\| (.*?) \|", opening)[1:]
+    return [*rows, *(" ".join(each.split()) for each in further.split("\n- ")[1:])]
+
+
 def merged_alerts() -> dict[str, str]:
     """The upgrade page's successor of each former alert, as ``Alert`` or ``Alert/problem``."""
-    text = MANUAL.with_name("upgrading-from-0.6.md").read_text(encoding="utf-8")
+    text = (REFERENCE / "upgrading-from-0.6.md").read_text(encoding="utf-8")
     rows = re.findall(r"(?m)^\| `(Notify\w+)` \| `(Notify\w+)` \| `?(\w*)", text)
     return {old: f"{new}/{problem}".rstrip("/") for old, new, problem in rows}
 

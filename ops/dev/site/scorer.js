@@ -5,7 +5,7 @@ var Scorer = {
   score: ([page, title, _anchor, _description, score]) => {
     const query = new URLSearchParams(window.location.search).get("q") ?? "";
     const words = query.toLowerCase().match(/\w{3,}/g) ?? [];
-    const isGuide = /^ops\/guides\/(?!README|upgrading-from)/.test(page);
+    const isGuide = /^ops\/guides\/(?!README)/.test(page);
     const [pageTitle] = title.toLowerCase().split(" > ");
     const isInTitle = words.some((word) => pageTitle.includes(word));
     return score + (isInTitle ? 4 : 0) + (isGuide ? 3 : 0);

@@ -21,6 +21,7 @@ from tests.support.manual import (
     MANUAL,
     REFERENCE,
     ROOT,
+    UPGRADES,
     WITHOUT_COMMANDS,
     commands,
     fenced,
@@ -38,7 +39,7 @@ OTHERS = [ROOT / name for name in ("CHANGELOG.md", "notify/README.md")]
 OTHERS += sorted(ROOT.glob("tests/**/README.md"))
 OTHERS += [ROOT / ".ci/README.md", ROOT / ".github/CONTRIBUTING.md"]
 OTHERS += [ROOT / "notify/libraries.md", *sorted(ROOT.glob("notify/*/README.md"))]
-pages = pytest.mark.parametrize("page", GUIDES, ids=lambda path: path.stem)
+pages = pytest.mark.parametrize("page", [*GUIDES, *UPGRADES], ids=lambda path: path.stem)
 
 
 @pytest.fixture
@@ -85,7 +86,9 @@ def shell(
 @pytest.mark.broker
 @pytest.mark.redis
 @pytest.mark.parametrize(
-    "page", [page for page in GUIDES if page not in WITHOUT_COMMANDS], ids=lambda path: path.stem
+    "page",
+    [page for page in (*GUIDES, *UPGRADES) if page not in WITHOUT_COMMANDS],
+    ids=lambda path: path.stem,
 )
 def test_commands_and_programs_run(
     page: Path, shell: Callable[..., Ran], monkeypatch: pytest.MonkeyPatch

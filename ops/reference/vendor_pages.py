@@ -1,8 +1,14 @@
-"""A page for each built-in profile, and their index."""
+"""A page for each built-in profile, and their index.
 
+What a profile cannot say, such as the vendor's menus and quirks, is written in the page itself,
+between the marks of its two places for notes. Those notes are kept when the page is renewed.
+"""
+
+import re
 from collections.abc import Iterator
 from importlib.resources import files
 from itertools import takewhile
+from pathlib import Path
 from typing import Final
 
 from markup import escaped, table
@@ -10,7 +16,7 @@ from markup import escaped, table
 from notify.cli.provider_answers import option_for
 from notify.config.profiles import RECEIPT_URL, CodeRule, Profile, shipped, shipped_names
 from notify.config.providers_add.forms import Form, form_of, short_name
-from notify.core.channels import has_phone_numbers
+from notify.core.channels import has_phone_numbers, has_segments
 
 _CHANNELS: Final = {
     "email": "Email",
@@ -20,6 +26,9 @@ _CHANNELS: Final = {
     "webhook": "Chat and webhooks",
 }
 _GUIDES: Final = "../../guides"
+_FOLDER: Final = Path(__file__).with_name("vendors")
+_NOTES: Final = re.compile(r"^<!-- notes -->$.*?^<!-- /notes -->$", re.MULTILINE | re.DOTALL)
+_NO_NOTES: Final = "<!-- notes -->\n<!-- /notes -->"
 
 
 def vendor_pages() -> dict[str, Iterator[str]]:
@@ -30,9 +39,10 @@ def vendor_pages() -> dict[str, Iterator[str]]:
 def _index(profiles: list[Profile]) -> Iterator[str]:
     yield "# Vendors"
     yield (
-        "Each page has a profile's settings, receipts and error codes. A mail server needs no"
-        " profile: see\n[Send real messages](../guides/real-messages.md)."
-        " [Built-in providers](providers.md) compares the features."
+        "Each page has a profile's settings, receipts and error codes, and what is special about"
+        " its vendor.\nA mail server needs no profile: see"
+        " [Send real messages](../guides/real-messages.md).\n[Built-in providers](providers.md)"
+        " compares the features."
     )
     for channel, title in _CHANNELS.items():
         yield f"## {title}"
@@ -46,6 +56,7 @@ def _index(profiles: list[Profile]) -> Iterator[str]:
 
 def _page(profile: Profile) -> Iterator[str]:
     form, channel = form_of(profile), profile.channels[0]
+    on_setup, on_receipts = _notes(profile)
     yield f"# {profile.title}"
     source = files("notify").joinpath(f"providers/profiles/{channel}/{profile.name}.toml")
     comment = takewhile(lambda line: line.startswith("#"), source.read_text("utf-8").splitlines())
@@ -64,8 +75,11 @@ def _page(profile: Profile) -> Iterator[str]:
         urls = ", ".join(f"`{each.scheme}://{each.host}{each.path}`" for each in profile.match)
         yield f"It gets the webhooks whose URLs begin with {urls}, unless you set `match`."
     yield from _choices(form)
+    yield from _sizes(profile)
+    yield on_setup
     yield "## Receipts"
     yield from _receipts(profile)
+    yield on_receipts
     if rules := [each for each in profile.answers.codes if each.means]:
         yield "## Response codes"
         yield (
@@ -80,6 +94,29 @@ def _page(profile: Profile) -> Iterator[str]:
                 " [move later messages](../../guides/providers.md#failing-providers)."
             )
         yield table(("Code", "Meaning", "Outcome", "Reason", "Fault"), map(_code_row, rules))
+
+
+def _notes(profile: Profile) -> list[str]:
+    """Returns the stored page's notes with their marks: after the setup, and after the receipts."""
+    page = _FOLDER / f"{profile.name}.md"
+    if not page.exists():
+        return [_NO_NOTES, _NO_NOTES]
+    notes = _NOTES.findall(page.read_text(encoding="utf-8"))
+    if len(notes) != 2:
+        raise SystemExit(f"{page} must have two pairs of the marks {_NO_NOTES!r}, not {len(notes)}")
+    return notes
+
+
+def _sizes(profile: Profile) -> Iterator[str]:
+    limits = {
+        "characters of text": profile.text.max_characters,
+        "bytes of text": profile.text.max_bytes,
+        "bytes for the whole request": profile.text.max_request_bytes,
+    }
+    if sizes := " and ".join(f"{most:,} {unit}" for unit, most in limits.items() if most):
+        yield f"The [size limit]({_GUIDES}/providers.md#size-limits) is {sizes}."
+    if has_segments(profile.channels[0]) and (profile.answers.segments or profile.answers.parts):
+        yield f"[Usage]({_GUIDES}/usage.md) counts the segments that the vendor reports."
 
 
 def _choices(form: Form) -> Iterator[str]:
@@ -115,6 +152,8 @@ def _code_row(rule: CodeRule) -> tuple[str, ...]:
     if rule.prefix or rule.code is not None:
         code = f"`{rule.prefix}…`" if rule.prefix else f"`{rule.code}`"
     outcome = "next provider" if rule.outcome == "next" else rule.outcome
+    if rule.action == "suppress":
+        outcome += "; suppresses the recipient"
     fault = "" if rule.outcome == "sent" else str(rule.fault_for(rule.status))
     if rule.action in ("check_sender", "check_template"):
         fault += f"; message for a chosen {rule.action.removeprefix('check_')}"

@@ -16,6 +16,7 @@ ALL = sorted(runbook_paths().values())
 MANUAL = ROOT / "ops" / "guides" / "README.md"
 GUIDES = [ROOT / "README.md", *sorted(MANUAL.parent.glob("*.md"))]
 UPGRADES = sorted(REFERENCE.glob("upgrading-from-*.md"))
+VENDORS = sorted(REFERENCE.glob("vendors/*.md"))
 # The index, the tutorial, which has its own test, and the pages that only explain.
 WITHOUT_COMMANDS = [
     MANUAL,

@@ -22,6 +22,7 @@ from tests.support.manual import (
     REFERENCE,
     ROOT,
     UPGRADES,
+    VENDORS,
     WITHOUT_COMMANDS,
     commands,
     fenced,
@@ -39,7 +40,8 @@ OTHERS = [ROOT / name for name in ("CHANGELOG.md", "notify/README.md")]
 OTHERS += sorted(ROOT.glob("tests/**/README.md"))
 OTHERS += [ROOT / ".ci/README.md", ROOT / ".github/CONTRIBUTING.md"]
 OTHERS += [ROOT / "notify/libraries.md", *sorted(ROOT.glob("notify/*/README.md"))]
-pages = pytest.mark.parametrize("page", [*GUIDES, *UPGRADES], ids=lambda path: path.stem)
+EXAMPLES = [page for page in VENDORS if any(name for name, _ in fenced(page, "toml"))]
+pages = pytest.mark.parametrize("page", [*GUIDES, *UPGRADES, *EXAMPLES], ids=lambda path: path.stem)
 
 
 @pytest.fixture
@@ -119,7 +121,11 @@ def test_each_part_of_the_configuration_is_valid(page: Path, tmp_path: Path) -> 
     config = tmp_path / "config"
     shutil.copytree(ROOT / "config", config)
     (config / "secrets").mkdir()
-    for name, text in fenced(page, "toml"):
+    blocks = fenced(page, "toml")
+    if page in VENDORS:
+        # The first block is a blank form. The examples assume that receipts are enabled.
+        blocks[0] = fenced(MANUAL.with_name("receipts.md"), "toml")[0]
+    for name, text in blocks:
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text, encoding="utf-8")
         for secret in re.findall(r'_file = "([^"]+)"', text):

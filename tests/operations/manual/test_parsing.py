@@ -11,9 +11,20 @@ import pytest
 
 from tests.operations.manual.programs import NOT_RUN
 from tests.support.cli.parsing import parse
-from tests.support.manual import PAGES, ROOT, WITHOUT_COMMANDS, Command, commands, mentioned
+from tests.support.manual import (
+    PAGES,
+    ROOT,
+    VENDORS,
+    WITHOUT_COMMANDS,
+    Command,
+    commands,
+    mentioned,
+)
 
 RABBITMQ = sorted(name for name in NOT_RUN if name.startswith("rabbitmq"))
+pages = pytest.mark.parametrize(
+    "page", [*PAGES, *VENDORS], ids=lambda path: f"{path.parent.name}-{path.stem}"
+)
 
 
 def problem(command: Command, *, whole: bool = True) -> str:
@@ -35,14 +46,14 @@ def problem(command: Command, *, whole: bool = True) -> str:
     return ""
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda path: f"{path.parent.name}-{path.stem}")
+@pages
 def test_each_command_of_ours_exists_with_its_options(page: Path) -> None:
     ours = [each for each in commands(page) if each.words[0] == "notify"]
     assert bool(ours) == (page not in WITHOUT_COMMANDS)
     assert [found for each in ours if (found := problem(each))] == []
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda path: f"{path.parent.name}-{path.stem}")
+@pages
 def test_each_command_between_words_exists_with_its_options(page: Path) -> None:
     found = [problem(each, whole=False) for each in mentioned(page)]
     assert [each for each in found if each] == []

@@ -153,7 +153,7 @@ def kannel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kannel]:
         peer = stack.enter_context(Peer(smsc))
         replies = stack.enter_context(running_vendor())
         replies.answers(200, "", Content_Type="text/plain")
-        guide = (ROOT / "ops/guides/opt-outs.md").read_text()
+        guide = (ROOT / "ops/reference/vendors/kannel.md").read_text()
         service = re.search("group = sms-service[^`]+", guide)[0].replace("URL", f"{replies.url}/r")
         (folder / "kannel.conf").write_text(f"{CONFIG.format(smsc=peer.port, **ports)}\n{service}")
         for name, port in (("bearerbox", "box"), ("smsbox", "sendsms")):

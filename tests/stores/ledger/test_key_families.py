@@ -43,6 +43,7 @@ from notify.stores.key_uses import KeyUses
 from notify.stores.process_notes import ProcessNotes
 from notify.stores.queue_losses import QueueLossNotes
 from notify.stores.retry_copies import RetryCopies
+from notify.stores.sequences import SequencePlans
 from notify.stores.sessions import Sessions
 from notify.stores.template_versions import TemplateVersions
 from tests.support.deployment import sms
@@ -88,6 +89,7 @@ def stores(driver, redis_url):
             retry_copies=RetryCopies(redis, prefix=prefix),
             topics=TopicStore(redis, prefix=prefix),
             fan_outs=FanOuts(redis, prefix=prefix),
+            sequences=SequencePlans(redis, prefix=prefix),
             runs=Runs(redis, prefix=prefix),
             digests=DigestStore(redis, prefix=prefix),
             versions=TemplateVersions(redis, prefix=prefix),
@@ -291,7 +293,8 @@ def test_no_text_of_a_caller_reaches_a_key_of_another_family(stores, driver):
     for key in SHARED:
         assert set(before[key]) <= set(after[key])
     added = families(after.keys() - before.keys())
-    assert added <= {"n", "api-rate", "alerts", "fan-out", "cancellation", "schedule-stop"}
+    own = {"n", "api-rate", "alerts", "fan-out", "cancellation", "schedule-stop", "sequence"}
+    assert added <= own
     assert stores.limits.states("email", ["relay"])["relay"].mode == "disabled"
 
 

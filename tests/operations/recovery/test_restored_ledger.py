@@ -9,6 +9,8 @@ import pytest
 from sqlalchemy import select
 
 from notify import Notification
+from notify.archive.meta import read_meta
+from notify.archive.records.usage import has_uncounted
 from notify.archive.schema import ACTIONS, METADATA
 from notify.archiver.changes import note_checkpoint
 from notify.config.platform import sqlite_file
@@ -38,6 +40,7 @@ def sent(site, state="sent", kinds=REQUESTS):
 
 def everything(site):
     keys = site.losses.contents()
+    eventually(lambda: not has_uncounted(read_meta(site.stores.database)), "the usage's sums", 60)
     with site.stores.database.reading() as connection:
         tables = (each for each in METADATA.sorted_tables if each is not ACTIONS)
         rows = {each.name: connection.execute(select(each)).all() for each in tables}

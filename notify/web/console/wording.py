@@ -13,7 +13,6 @@ from notify.core.person import Person
 from notify.core.record import State
 from notify.core.results import NOT_CONFIRMED
 from notify.core.runs import PERSON
-from notify.core.status import SENT_STATES
 from notify.core.suppression_causes import CauseKind, SuppressionCause, SuppressionScope
 from notify.operations.lookup.naming import addressee, kind_or_channel
 from notify.operations.lookup.story import RunEvent
@@ -158,7 +157,8 @@ def message_outcome(event: RunEvent) -> str:
         return f"{what} {brief}"
     if not (verb := _VERBS.get(event.state)):
         return f"{what}: {event.text}"
-    remark = f" ({event.remark})" if event.state in SENT_STATES else f": {event.remark}"
+    went_out = event.state in (State.SENT, State.DELIVERED)
+    remark = f" ({event.remark})" if went_out else f": {event.remark}"
     return f"{what} {verb}{remark if event.remark else ''}"
 
 

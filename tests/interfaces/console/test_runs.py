@@ -219,7 +219,8 @@ def test_the_console_leads_from_an_address_to_the_run_and_the_person(site, brows
         expect(page.locator(".timeline")).to_contain_text("SMS: undelivered")
         quoted = page.inner_text("blockquote").partition("The SMS did not arrive: ")[2]
         cause = quoted.partition(".")[0]
-        assert cause and page.inner_text("main").lower().count(cause.lower()) == 1
+        text = page.inner_text("main")
+        assert cause and text.lower().count(cause.lower()) == 1, text
         expect(page.locator("blockquote")).to_contain_text("The email was sent.")
         check_page(page, "run")
 

@@ -140,8 +140,9 @@ def test_why_did_this_person_get_no_email_about_that_comment(page):
     check(page, "person")
     press(page, "comment")
     expect(page.locator(".tree div")).to_contain_text(
-        ["Broadcast", "run to +49***10", "Email skipped Opted out", "SMS to +49***10 sent"]
+        ["Broadcast", "run to +49***10", "Email skipped", "SMS to +49***10 sent"]
     )
+    expect(page.locator("blockquote")).to_contain_text("Email skipped: opted out of news")
     check(page, "run")
     page.get_by_text("Internal details").click()
     says(page, "notify.tenant=t-17", "router")

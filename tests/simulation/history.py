@@ -213,6 +213,8 @@ class History:
             self.model.asked_to_withdraw.add(id)
             if self._delete(f"notifications/{id}?withdraw=true", application_of(id)):
                 self.model.withdrawn.add(id)
+                # It finds an item even if Redis has lost the id's record, and cancels it too.
+                self.model.asked_to_cancel.setdefault(id, self.model.tick())
 
     def replay(self):
         with self._replaying():

@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Final
 
 from benching.values import Broken
-from benching.work import RECIPIENT, TEXT
+from benching.work import TEXT, recipient_of
 
 CONNECTIONS: Final = 32
 _LENGTH: Final = re.compile(rb"content-length: (\d+)\r\n(?:[^\r]+\r\n)*\r\n", re.IGNORECASE)
@@ -26,7 +26,8 @@ def request(path: str, body: str, key: str = "") -> bytes:
 
 
 def sms_body(id: str) -> str:
-    return json.dumps({"id": id, "channel": "sms", "recipient": RECIPIENT, "body": TEXT.strip()})
+    sms = {"id": id, "channel": "sms", "recipient": recipient_of(id), "body": TEXT.strip()}
+    return json.dumps(sms)
 
 
 def post_all(port: int, requests: Iterable[bytes], status: int) -> list[bytes]:

@@ -53,15 +53,15 @@ class Scenario:
     own: Own | None = None
     """The contestants that ``--against`` compares with those of another commit."""
     paired: Callable[[Stage, Stage], Findings] | None = None
-    """Instead, a comparison of its own, which ``--against`` makes only on request."""
+    """Instead, a comparison of its own. ``--against`` makes it by default, or on request."""
 
 
 SCENARIOS: Final = (
     Scenario("shipped", "As shipped", shipped.run, own=shipped.own),
     Scenario("content", "Kept content", content.run, by_default=False),
     Scenario("second-tries", "Second tries", second_tries.run, by_default=False),
-    Scenario("deliver", "Delivering and recording", delivering.run, own=delivering.own),
-    Scenario("api", "The HTTP API", api.run, own=api.own),
+    Scenario("deliver", "Delivering and recording", delivering.run, paired=delivering.compare),
+    Scenario("api", "The HTTP API", api.run, paired=api.compare),
     Scenario("receipts", "Receipts in the API", receipts.run),
     Scenario("archive", "Receipts and purging in the archive", archiving.run),
     Scenario("end-to-end", "End to end", end_to_end.run, own=end_to_end.own),

@@ -21,6 +21,8 @@ class Sizes:
     delivered: int
     delivered_by_baselines: int
     """They are slower, so they get fewer."""
+    shared: int
+    """What the versions of a comparison deliver or accept together, in turns."""
     recorded: int
     mails: int
     signed_mails: int
@@ -72,6 +74,7 @@ SHORT: Final = Sizes(
     posted=200,
     delivered=120,
     delivered_by_baselines=120,
+    shared=3_000,
     recorded=9_000,
     mails=60,
     signed_mails=30,
@@ -107,6 +110,7 @@ USUAL: Final = Sizes(
     posted=5_000,
     delivered=8_000,
     delivered_by_baselines=1_200,
+    shared=24_000,
     recorded=20_000,
     mails=2_000,
     signed_mails=500,

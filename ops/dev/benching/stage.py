@@ -68,8 +68,8 @@ class Stage:
         ours.declare()
         return self.vhost(PEERS)
 
-    def ours(self, *, concurrency: int | None) -> Ours:
-        """Notify with a configuration of its own."""
+    def ours(self, *, concurrency: int | None, checkout: Checkout | None = None) -> Ours:
+        """Notify with a configuration of its own. Another ``checkout`` also uses these servers."""
         self._made += 1
         with ExitStack() as held:
             first_port = reserve(0, _PORTS, held)
@@ -80,7 +80,7 @@ class Stage:
             "NOTIFY_METRICS_FIRST_PORT": str(first_port),
         }
         folder = self.folder / f"ours-{self._made}"
-        return Ours(self.checkout, folder, environ, concurrency=concurrency)
+        return Ours(checkout or self.checkout, folder, environ, concurrency=concurrency)
 
     def reset(self) -> None:
         """Removes what an earlier scenario has left, even if it failed."""

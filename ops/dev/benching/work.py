@@ -1,5 +1,6 @@
 """What is to be done: the same notifications for everybody."""
 
+import zlib
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -21,10 +22,15 @@ def ids(count: int, prefix: str = MEASURED, first: int = 0) -> Iterator[str]:
     return (f"{prefix}{number:08}" for number in range(first, first + count))
 
 
+def recipient_of(id: str) -> str:
+    """Nearly every id has its own, so that nothing that is cached for a recipient helps."""
+    return f"+49170{zlib.crc32(id.encode()) % 10**7:07}"
+
+
 def text(id: str, priority: str = "normal") -> Notification:
     return Notification(
         channel="sms",
-        recipient=RECIPIENT,
+        recipient=recipient_of(id),
         id=id,
         priority=priority,
         body=TEXT.strip(),

@@ -8,7 +8,7 @@ from benching.children import ROOT, Child, python
 from benching.ours import Ours
 from benching.peers import settings
 from benching.peers.raw import Raw, with_amqp
-from benching.stage import Stage
+from benching.stage import QUEUE, Stage
 from benching.values import Broken
 from benching.work import RECIPIENT, plain, texts
 
@@ -56,6 +56,9 @@ class Peers:
     def dramatiq(self, threads: int) -> Child:
         app = "benching.peers.dramatiqapp"
         return self._start("dramatiq", app, "--processes", "1", "--threads", str(threads))
+
+    def floor(self, concurrency: int) -> Child:
+        return self._start("benching.peers.floor", QUEUE, str(concurrency))
 
     def _start(self, name: str, *arguments: str, **told: str) -> Child:
         environ = self._environ | {settings.PREFIX: name, settings.CONFIRM: "1"} | told

@@ -6,7 +6,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from benching.deliveries import Place, deliver, refill
+from benching.checkouts import Checkout
+from benching.children import ending
+from benching.comparing import each_once
+from benching.deliveries import SECONDS, Place, deliver, fill, refill
 from benching.gateway import FAST, SLOW
 from benching.ours import READY
 from benching.peers.starting import Peers
@@ -14,12 +17,16 @@ from benching.recording import record_backlog
 from benching.rounds import Contestant, alternate, shown
 from benching.saying import say
 from benching.stage import Stage
+from benching.turns import compare_in_turns, paused, take_turns
 from benching.values import Aim, Findings, Run
+from benching.waiting import until
+from benching.work import ids
 from tests.support.archive.postgres import PostgresServer
 
 OURS: Final = "Worker"
 CELERY: Final = "Celery task"
 DRAMATIQ: Final = "dramatiq task"
+FLOOR: Final = "Floor"
 SLOW_GATEWAY: Final = "Worker, 200 ms gateway"
 REPLICA: Final = "Worker, Redis replica"
 SQLITE: Final = "Archiver, SQLite"
@@ -27,12 +34,14 @@ POSTGRESQL: Final = "Archiver, PostgreSQL"
 AIMS: Final = (
     Aim(of=OURS, to=CELERY, least=5),
     Aim(of=OURS, to=DRAMATIQ, least=4),
+    Aim(of=f"{OURS}: CPU", to=f"{FLOOR}: CPU"),
     Aim(of=SLOW_GATEWAY, to=OURS, least=0.8),
     Aim(of=REPLICA, to=OURS, least=0.8),
     Aim(of=SQLITE, to=OURS, least=4),
     Aim(of=POSTGRESQL, to=OURS, least=4),
     Aim(of=f"{SLOW_GATEWAY}: Peak memory", most=120),
 )
+_SENT: Final = '"event":"sent"'
 
 
 class Deliveries:
@@ -63,6 +72,13 @@ class Deliveries:
         refill(self._theirs, stage.peers_url, count)
         place = Place(url=stage.peers_url)
         return deliver(stage, count, place, lambda: [self._peers.celery(threads)])
+
+    def floor(self, concurrency: int) -> Run:
+        stage, count = self._stage, self._stage.sizes.delivered
+        stage.redis.flushall()
+        refill(self._theirs, stage.peers_url, count)
+        place = Place(url=stage.peers_url)
+        return deliver(stage, count, place, lambda: [self._peers.floor(concurrency)])
 
     def dramatiq(self, threads: int) -> Run:
         stage, count = self._stage, self._stage.sizes.delivered_by_baselines
@@ -102,8 +118,35 @@ def _record_in_postgresql(stage: Stage, server: PostgresServer, _number: int) ->
         return record_backlog(stage, url)
 
 
-def own(stage: Stage) -> list[Contestant]:
-    return [_sender(OURS, partial(Deliveries(stage).ours, stage.sizes.concurrencies[-1]))]
+def _share_one_queue(stage: Stage, checkouts: Sequence[Checkout]) -> list[Run]:
+    """Returns the results of a worker of each checkout. Each SMS must arrive once."""
+    concurrency, count = stage.sizes.concurrencies[0], stage.sizes.shared
+    sites = [stage.ours(concurrency=concurrency, checkout=each) for each in checkouts]
+    starting = (site.worker(prefix=f"deliver-{place}") for place, site in enumerate(sites))
+    with ending(starting) as workers, stage.ours(concurrency=1).client() as client:
+        for worker in workers:
+            worker.until_said(READY)
+
+        def delivered() -> list[int]:
+            return [worker.text().count(_SENT) for worker in workers]
+
+        # The first messages open connections, and load code.
+        warm_up = count // 10
+        fill(client, warm_up, probes=0, first=count)
+        until(lambda: sum(delivered()) >= warm_up, "the first SMS", SECONDS, every=0.2)
+        before, watch = delivered(), stage.gateway.begin()
+        with paused(workers):
+            fill(client, count, probes=0)
+            usages = take_turns(
+                workers, lambda: watch.count() >= count and sum(delivered()) >= warm_up + count
+            )
+    each_once((hit.id for hit in watch.hits()), ids(count), "at the gateway")
+    counts = zip(usages, before, delivered(), strict=True)
+    return [usage.run_of(end - start) for usage, start, end in counts]
+
+
+def compare(here: Stage, there: Stage) -> Findings:
+    return compare_in_turns(OURS, _share_one_queue, {"bf9d42e9": 0.85}, here, there)
 
 
 def run(stage: Stage) -> Findings:
@@ -120,6 +163,7 @@ def run(stage: Stage) -> Findings:
             _sender(OURS, partial(who.ours, ours)),
             _sender(CELERY, partial(who.celery, celery)),
             _sender(DRAMATIQ, partial(who.dramatiq, dramatiq)),
+            _sender(FLOOR, partial(who.floor, ours)),
             _sender(SLOW_GATEWAY, partial(who.ours, sizes.in_flight, SLOW)),
             _sender(REPLICA, partial(who.with_replica, ours)),
             *(Contestant(name=name, run=each, compared=False) for name, each in archivers.items()),
@@ -127,6 +171,6 @@ def run(stage: Stage) -> Findings:
         runs = alternate(contestants, sizes.rounds)
     note = (
         f"The best concurrency was {ours} for the worker, {celery} for Celery and {dramatiq} for"
-        f" dramatiq. With the 200 ms gateway it is {sizes.in_flight}."
+        f" dramatiq. The floor has the worker's. With the 200 ms gateway it is {sizes.in_flight}."
     )
     return Findings(runs=runs, aims=AIMS, notes=(note,))

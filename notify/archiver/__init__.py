@@ -12,7 +12,7 @@
 - ``reply_texts`` turns SMS replies into callbacks, and ``sequence_replies`` into acknowledgements.
 - ``retention`` purges old data.
 
-No job starts while Redis belongs to another archive. ``admission`` decides that, and ``standing``
+No job starts while Redis belongs to another archive. ``ownership`` decides that, and ``standing``
 acts on it. ``wrong_archive`` stops a command in the same case.
 
 The SQL that these jobs run is in ``archive``.

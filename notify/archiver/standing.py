@@ -1,4 +1,4 @@
-"""Lets an archiver wait, work or stop, as ``admission`` decides, and renews its sign of life."""
+"""Lets an archiver wait, work or stop, as ``ownership`` decides, and renews its sign of life."""
 
 import logging
 import threading
@@ -9,7 +9,8 @@ from dataclasses import replace
 from typing import Final
 
 from notify.archive.meta import delete_meta, ensure_identity, raise_meta
-from notify.archiver.admission import (
+from notify.archiver.health import ArchiveHealth
+from notify.archiver.ownership import (
     AdmissionFacts,
     AdmissionVerdict,
     KeepLooking,
@@ -18,7 +19,6 @@ from notify.archiver.admission import (
     judge_admission,
     judge_without_redis,
 )
-from notify.archiver.health import ArchiveHealth
 from notify.core.archive_meta import IDENTITY, WAITED_FOR
 from notify.errors import StoreUnavailable, Unavailable
 from notify.stores import Stores

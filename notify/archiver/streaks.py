@@ -20,7 +20,7 @@ from notify.core.channels import has_phone_numbers
 from notify.core.record import State
 from notify.limits import Limits, ProviderAccount
 from notify.limits.evidence import RECEIPT_WITHIN, FailureKind, evidence_of_receipt
-from notify.limits.results import Failure, Results, Success, keys_of
+from notify.limits.streak_lines import Failure, Results, Success, keys_of
 from notify.recipients.routes import Route
 
 _CHANGES_AT_ONCE: Final = 2000

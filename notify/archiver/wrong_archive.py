@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from notify.archive.meta import delete_meta, read_meta
-from notify.archiver.admission import OtherArchive
+from notify.archiver.ownership import OtherArchive
 from notify.core.archive_meta import WAITED_FOR
 from notify.errors import StoreUnavailable
 from notify.stores import Stores

@@ -49,6 +49,10 @@ MOVED_MODULES: Final = {
     "notify.config.provider_forms": "notify.config.providers_add.forms",
     "notify.config.provider_tables": "notify.config.providers_add.tables",
     "notify.config.pasted": "notify.config.providers_add.pasted",
+    "notify.archiver.admission": "notify.archiver.ownership",
+    "notify.limits.conditions": "notify.limits.provider_health",
+    "notify.limits.results": "notify.limits.streak_lines",
+    "notify.operations.resending": "notify.operations.endpoint_resending",
 }
 """A package's row also covers its modules."""
 
@@ -59,11 +63,13 @@ MOVED_NAMES: Final = {
     "notify.ledger.Command": "notify.redis_client.connection.Command",
     "notify.ledger.Record": "notify.ledger.LedgerEntry",
     "notify.ledger.SharedRedis": "notify.redis_client.connection.SharedRedis",
+    "notify.ledger.throttled.ThrottleDelay": "notify.ledger.throttled.WaitNote",
+    "notify.ledger.throttled.ThrottleDelays": "notify.ledger.throttled.WaitNotes",
     "notify.schedules.beat.Scheduler": "notify.schedules.beat.scheduler.Scheduler",
     "notify.schedules.beat.beat_app": "notify.schedules.beat.scheduler.beat_app",
     "notify.schedules.beat.run_beat": "notify.schedules.beat.scheduler.run_beat",
 }
-"""What a package no longer exports under this name."""
+"""What a package or module no longer exports under this name."""
 
 # Importing one of these prints its replacement. The other paths work silently.
 _DEPRECATED: Final = ("notify.app", "notify.outcomes", "notify.sandbox")
@@ -108,7 +114,7 @@ class _AliasLoader:
 
 
 def moved_names(package: str) -> Callable[[str], object]:
-    """Returns the ``__getattr__`` of a package that has rows in ``MOVED_NAMES``."""
+    """Returns the ``__getattr__`` of a package or module that has rows in ``MOVED_NAMES``."""
 
     def find(name: str) -> object:
         if (current := MOVED_NAMES.get(f"{package}.{name}")) is None:

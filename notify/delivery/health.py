@@ -22,10 +22,10 @@ from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.limits import Limits, ProviderAccount, ProviderState, Sample
 from notify.limits.availability import Availability, ProviderStatus, describe, status_of
-from notify.limits.conditions import ProviderCondition, conditions_of, streaks_of
 from notify.limits.evidence import FailureKind, evidence_of
 from notify.limits.limits import Report
-from notify.limits.results import Failure, Success
+from notify.limits.provider_health import ProviderCondition, conditions_of, streaks_of
+from notify.limits.streak_lines import Failure, Success
 from notify.limits.streaks import Streak
 from notify.limits.values import SendResult
 from notify.loop import Lock

@@ -18,8 +18,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import starmap
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from notify.compat.import_paths import moved_names
 from notify.core.message import Envelope
 from notify.core.times import micros
 from notify.directory.erasures import mark_key
@@ -75,10 +76,11 @@ return 1
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ThrottleDelay:
-    """A notification was delayed ``at`` a time, and the throttle holds it ``until`` another.
+class WaitNote:
+    """The note of a notification that waits for its recipient's throttle, or for a provider.
 
-    Unless the delay is ``by_throttle``, both times are equal, so that 0.7 shows no throttle.
+    The wait began ``at`` a time, and the throttle holds the notification ``until`` another. Unless
+    the wait is ``by_throttle``, both times are equal, so that 0.7 shows no throttle.
     """
 
     at: datetime
@@ -94,7 +96,7 @@ class ThrottleDelay:
     by_throttle: bool = True
 
 
-class ThrottleDelays:
+class WaitNotes:
     """Stores the notes of notifications that wait before their first attempt.
 
     Thread-safe. Every method raises ``LedgerUnavailable``.
@@ -143,7 +145,7 @@ class ThrottleDelays:
         """Whether notifications of these channels and priorities wait without a note."""
         return bool(queues and self._execute("EXISTS", *starmap(self._overflow, queues)))
 
-    def get(self, id: str) -> ThrottleDelay | None:
+    def get(self, id: str) -> WaitNote | None:
         """Returns the latest delay of a notification, which may be over."""
         note = self._execute("GET", self._key(id))
         if note is None:
@@ -151,7 +153,7 @@ class ThrottleDelays:
         values = json.loads(note)
         at, until, first_queued = (datetime.fromtimestamp(each, UTC) for each in values[:3])
         channel, priority, recipient, template, labels = values[3:8]
-        return ThrottleDelay(
+        return WaitNote(
             at=at,
             until=until,
             first_queued=first_queued,
@@ -194,3 +196,7 @@ class ThrottleDelays:
 
     def _overflow(self, channel: str, priority: str) -> str:
         return f"{self._prefix}:held-over:{channel}.{priority}"
+
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

@@ -26,7 +26,7 @@ from notify.core.clock import site_now
 from notify.directory.changes import log_key
 from notify.errors import InvalidInput
 from notify.limits import scripts
-from notify.limits.results import Results, Success, read_successes
+from notify.limits.streak_lines import Results, Success, read_successes
 from notify.limits.values import (
     CapWindow,
     Denied,

@@ -7,12 +7,17 @@ A provider's hash ``streaks`` has these fields:
     latest      when the last of those failures was seen
     cleared     when an operator last ended the streak of receipts
 
-``results`` describes the lines. The hash is deleted thirty days after its last change.
+``streak_lines`` describes the lines. The hash is deleted thirty days after its last change.
 """
 
 from typing import Final
 
-from notify.limits.results import LONGEST_LAG, MOST_FAILURES, MOST_FAILURES_PER_KEY, MOST_SUCCESSES
+from notify.limits.streak_lines import (
+    LONGEST_LAG,
+    MOST_FAILURES,
+    MOST_FAILURES_PER_KEY,
+    MOST_SUCCESSES,
+)
 
 LAPSE: Final = 86_400_000_000
 """The microseconds after its last failure at which a streak ends."""

@@ -18,8 +18,8 @@ from notify.limits.evidence import (
     PATIENCE,
     FailureKind,
 )
-from notify.limits.results import Failure, Success, keys_of, read_failures, read_successes
 from notify.limits.streak_functions import LAPSE
+from notify.limits.streak_lines import Failure, Success, keys_of, read_failures, read_successes
 from notify.recipients.routes import Route
 
 _SECOND: Final = 1_000_000

@@ -9,7 +9,7 @@ from notify.config.purposes import WITHOUT_PURPOSES, describe_lists
 from notify.core.times import utc
 from notify.errors import NotFound, UsageError
 from notify.limits import Limits, ProviderAccount, ProviderState
-from notify.limits.conditions import ProviderCondition, conditions_of, describe_streak
+from notify.limits.provider_health import ProviderCondition, conditions_of, describe_streak
 from notify.stores import Stores
 from notify.stores.loaded_providers import LoadedProviders, fingerprints
 

@@ -52,7 +52,7 @@ from notify.core import (
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
 from notify.intake import finished_limits
-from notify.operations import resending
+from notify.operations import endpoint_resending
 from notify.operations.cancelling import by_selector
 from notify.operations.directory.editor import DirectoryEditor
 from notify.providers.explanations import explain
@@ -327,7 +327,7 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
             ("Those headers together", endpoint_headers.MAX_HEADERS_BYTES, "bytes"),
             ("Event", endpoints.MAX_EVENT_BYTES, "bytes"),
             ("Id of an event", broadcasts.MAX_BROADCAST_ID, "characters"),
-            ("Deliveries in one resend", resending.MAX_RESENT, ""),
+            ("Deliveries in one resend", endpoint_resending.MAX_RESENT, ""),
         ],
         "People": [
             ("Id of a run", runs.MAX_RUN_ID, "characters"),

@@ -4,10 +4,11 @@ import re
 import subprocess
 import sys
 from importlib import import_module
+from pkgutil import resolve_name
 
 import pytest
 
-from notify.compat.import_paths import MOVED_MODULES
+from notify.compat.import_paths import MOVED_MODULES, MOVED_NAMES
 from tests.compat import surface
 from tests.support.deployment import ROOT
 
@@ -64,6 +65,11 @@ def test_an_old_path_gives_todays_module_and_no_copy(old, new):
     module = import_module(old)
     assert module is import_module(new)
     assert module.__spec__.name == new
+
+
+@pytest.mark.parametrize(("old", "new"), MOVED_NAMES.items())
+def test_an_old_name_gives_todays_object(old, new):
+    assert resolve_name(old) is resolve_name(new)
 
 
 def test_celery_finds_the_application_of_release_0_4_without_a_warning():

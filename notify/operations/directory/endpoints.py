@@ -45,7 +45,7 @@ from notify.stores import Stores
 
 if TYPE_CHECKING:
     from notify.operations.deliveries import Delivery
-    from notify.operations.resending import Resent
+    from notify.operations.endpoint_resending import Resent
 
 _CHANNEL: Final = "webhook"
 _PAGE: Final = 250
@@ -245,7 +245,7 @@ class Endpoints(DirectoryEditor):
         A disabled endpoint gets one attempt, and stays disabled. Needs a worker's RabbitMQ user.
         """
         from notify.client import InternalClient
-        from notify.operations.resending import send_test
+        from notify.operations.endpoint_resending import send_test
 
         client = InternalClient(self._settings, publisher=self._stores.publisher)
         return send_test(self.stored(tenant, id), self._stores, client)
@@ -269,7 +269,7 @@ class Endpoints(DirectoryEditor):
         The result counts the ``resent``, and says whether ``more`` remain. Raises ``UsageError`` if
         the endpoint is disabled. Needs the archive, and a worker's RabbitMQ user.
         """
-        from notify.operations.resending import resend
+        from notify.operations.endpoint_resending import resend
 
         return resend(self.stored(tenant, id), since, self._stores, by=self._by, delivery=delivery)
 

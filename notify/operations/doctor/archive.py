@@ -7,7 +7,7 @@ from typing import Final
 
 from notify.archive import SCHEMA, DeadLetterStore
 from notify.archive.meta import read_meta
-from notify.archiver.admission import ADVICE
+from notify.archiver.ownership import ADVICE
 from notify.archiver.wrong_archive import find_conflict
 from notify.broker.management import Management
 from notify.broker.topology import DEAD

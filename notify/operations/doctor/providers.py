@@ -7,7 +7,7 @@ from notify.config.purposes import without_standby
 from notify.core.times import utc
 from notify.limits import Limits, ProviderAccount, ProviderState
 from notify.limits.availability import Availability, status_of
-from notify.limits.conditions import conditions_of, has_streaks
+from notify.limits.provider_health import conditions_of, has_streaks
 from notify.operations.doctor.checks import Finding, critical, note, unless_fine, warning
 from notify.operations.providers import REFUSING_NOTE, pending_changes, streak_notes
 from notify.stores import Stores

@@ -17,7 +17,7 @@ from notify.core.times import utc
 from notify.intake.template_category import with_template_category
 from notify.limits import Limits, ProviderAccount, ProviderState
 from notify.limits.availability import Availability, status_of
-from notify.limits.conditions import conditions_of, describe_streak
+from notify.limits.provider_health import conditions_of, describe_streak
 from notify.operations.lookup.story import Story
 from notify.stores import Stores
 from notify.templates import Templates

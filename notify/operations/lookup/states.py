@@ -15,7 +15,7 @@ from notify.ledger import Cancellation, Ledger, LedgerEntry
 from notify.ledger.admissions import Admission
 from notify.ledger.cancellations import APPLICATION, AcceptedAs, selectors, tag
 from notify.ledger.digests import Membership
-from notify.ledger.throttled import ThrottleDelay
+from notify.ledger.throttled import WaitNote
 from notify.operations.lookup.story import Details
 from notify.recipients import mask
 from notify.schedules.ending import accepted_as, schedule_selectors
@@ -95,7 +95,7 @@ def with_cancellation(
 def known_details(
     record: NotificationRecord | None,
     ledger: LedgerEntry | None,
-    note: Admission | ThrottleDelay | None,
+    note: Admission | WaitNote | None,
     entry: Entry | None,
     row: ArchivedLetter | None,
 ) -> Details:
@@ -138,7 +138,7 @@ def known_acceptance(
     record: LedgerEntry | None,
     entry: Entry | None,
     note: Admission | None,
-    delay: ThrottleDelay | None,
+    delay: WaitNote | None,
 ) -> AcceptedAs | None:
     """Returns when and how the notification was accepted, or None if no store knows."""
     if record:

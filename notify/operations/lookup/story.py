@@ -25,7 +25,7 @@ from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS, PEN
 from notify.ledger import Cancellation, LedgerEntry
 from notify.ledger.admissions import Admission
 from notify.ledger.digests import Membership
-from notify.ledger.throttled import ThrottleDelay
+from notify.ledger.throttled import WaitNote
 from notify.operations.lookup.causes import explain_for
 from notify.operations.lookup.waits import Wait
 
@@ -169,7 +169,7 @@ class Story:
     """The note that it was accepted, until a worker has claimed it."""
     accepted_for: str = ""
     """The hash of its recipient according to its schedule or admission, which precede a record."""
-    throttle_delay: ThrottleDelay | None = None
+    throttle_delay: WaitNote | None = None
     """The note of its latest wait for the throttle or a provider, unless it was claimed since."""
     provider_wait: str = ""
     """Says which breaker or limit of its providers keeps it waiting, if one does."""

@@ -28,7 +28,7 @@ from notify.core.times import read_time
 from notify.ledger import LedgerEntry
 from notify.ledger.admissions import Admission
 from notify.ledger.digests import Digest
-from notify.ledger.throttled import ThrottleDelay
+from notify.ledger.throttled import WaitNote
 from notify.operations.lookup.family import kind_of_routed
 from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
@@ -73,7 +73,7 @@ def of_note(note: Admission) -> NotificationRecord:
     )
 
 
-def of_throttled(id: str, delay: ThrottleDelay) -> NotificationRecord:
+def of_throttled(id: str, delay: WaitNote) -> NotificationRecord:
     return replace(
         _queued(id, delay.channel, delay.priority, delay.first_queued),
         changed_at=delay.at,

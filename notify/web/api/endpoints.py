@@ -16,7 +16,7 @@ from notify.errors import NotFound
 from notify.intake.permissions import require_listed
 from notify.operations.deliveries import list_deliveries
 from notify.operations.directory.endpoints import Endpoint, Endpoints
-from notify.operations.resending import resend, send_test
+from notify.operations.endpoint_resending import resend, send_test
 from notify.recipients import mask
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, key_with
 from notify.web.api.endpoint_models import (

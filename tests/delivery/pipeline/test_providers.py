@@ -22,7 +22,7 @@ from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import Suppressed
 from notify.errors import LedgerUnavailable
 from notify.limits import Denied, Granted, ProviderAccount, ProviderState, Sample
-from notify.limits.results import Results, Success
+from notify.limits.streak_lines import Results, Success
 from notify.recipients.routes import Route
 from notify.redis_client.connection import Command
 from tests.support.deployment import sms

@@ -13,7 +13,7 @@ import requests
 
 from notify import People
 from notify.archive.meta import raise_meta, read_meta
-from notify.archiver.admission import KeepLooking, NeedsRedis
+from notify.archiver.ownership import KeepLooking, NeedsRedis
 from notify.archiver.restores import advance_counters
 from notify.archiver.standing import ArchiverStanding
 from notify.config import load_settings

@@ -12,7 +12,7 @@ from notify.core.endpoints import MAX_EVENT_BYTES
 from notify.core.placeholders import address_of
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event
-from notify.operations import resending
+from notify.operations import endpoint_resending
 from notify.operations.deliveries import list_deliveries
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
@@ -394,8 +394,9 @@ def test_a_resend_skips_a_cancelled_event(site, customer, monkeypatch, by):
     else:
         site.light.cancel(ids[0])
 
-    monkeypatch.setattr(resending, "MAX_RESENT", 1)  # the cancelled one fills the first page
+    # The cancelled one fills the first page.
+    monkeypatch.setattr(endpoint_resending, "MAX_RESENT", 1)
     (endpoint,) = site.stores.endpoints.of_tenant(customer.id)
-    assert resending.resend(endpoint, since, site.stores, by="test").resent == 1
+    assert endpoint_resending.resend(endpoint, since, site.stores, by="test").resent == 1
     assert site.light.endpoints.resend(customer.id, "main", since=since) == 0
     assert [each.id for each in customer.requests()] == [f"{ids[1]}:main"]

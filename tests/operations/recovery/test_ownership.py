@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from notify.archiver.admission import (
+from notify.archiver.ownership import (
     AdmissionFacts,
     KeepLooking,
     MayWork,

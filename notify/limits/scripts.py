@@ -12,6 +12,7 @@ from notify.directory.facts import FACT_FUNCTIONS
 from notify.directory.provider_modes import MODE_FUNCTIONS
 from notify.limits.quota_functions import QUOTA_FUNCTIONS
 from notify.limits.streak_functions import STREAK_FUNCTIONS
+from notify.limits.values import StateReply
 from notify.redis_client.commands import GroupScript, Script
 
 _PRELUDE: Final = """
@@ -410,35 +411,47 @@ _STATE: Final = (
 local function is_refusing(breaker)
   return breaker.open and breaker.refusing and breaker.refusing == breaker.turn
 end
--- Returns the state of the account whose six keys begin at KEYS[k].
+-- Returns the ``StateReply`` of the account whose six keys begin at KEYS[k].
 local function state(k, breaker)
-  local mode, pace = fields(KEYS[k + 4]), fields(KEYS[k + 1])
-  if mode['until'] and tonumber(mode['until']) <= now then mode = {} end
+  local choice, pace = fields(KEYS[k + 4]), fields(KEYS[k + 1])
+  if choice['until'] and tonumber(choice['until']) <= now then choice = {} end
+  local mode = choice.mode or 'enabled'
+  local mode_by, mode_until = choice.by or '', choice['until'] or '0'
+
   local left = breaker.open and time_left_open(breaker.at + 0, breaker['for']) or 0
   local phase = breaker.open and (left > 0 and 'open' or 'half_open') or 'closed'
+  local opened_at = breaker.open and breaker.since or '0'
+  local open_for = breaker.open and breaker['for'] or '0'
+  local retry_in = exact(left)
+  local trial_running = breaker.open and now < (tonumber(breaker.lease) or 0) and '1' or '0'
+  local epoch = breaker.turn or '0'
+  local refusing = is_refusing(breaker) and '1' or '0'
+  local bypass_in = breaker.refused and exact(time_left_open(breaker.refused + 0, SECOND)) or '0'
+
   local index = math.floor(now / (tonumber(breaker.width) or SECOND))
   local ok, failed, busy = sums(breaker, 'w', 10, index - 9, index)
+  ok, failed, busy = exact(ok), exact(failed), exact(busy)
+  local rate = exact((measured(breaker)))
+
   local pause = tonumber(pace.hold) or 0
-  local rate = slowed_rate(tonumber(pace.top), tonumber(pace.back), pause)
+  local slowed = slowed_rate(tonumber(pace.top), tonumber(pace.back), pause)
   -- It is slowed until it may have bursts again, or any rate.
-  local factor = rate and math.min(0.99, rate / pace.usual) or 1
+  local factor = exact(slowed and math.min(0.99, slowed / pace.usual) or 1)
+  local pause_left = exact(slowed and math.max(0, pause - now) or 0)
+
   local day = tonumber(pace.day) or 0
   local is_today = now < day and not in_future(day - 48 * HOUR)
-  local used = is_today and pace.dn + pace.du or 0
+  local daily_used = exact(is_today and pace.dn + pace.du or 0)
+  local daily_normal = is_today and pace.dn or '0'
   local live = '(' .. exact(now)
-  local in_flight = redis.call('ZCOUNT', KEYS[k + 2], live, '+inf')
-    + redis.call('ZCOUNT', KEYS[k + 3], live, '+inf')
-  return {mode.mode or 'enabled', mode.by or '', phase, mode['until'] or '0',
-    breaker.open and breaker.since or '0', breaker.open and breaker['for'] or '0',
-    exact(left), breaker.open and now < (tonumber(breaker.lease) or 0) and '1' or '0',
-    breaker.turn or '0', exact(ok), exact(failed), exact(busy), exact((measured(breaker))),
-    exact(factor), exact(factor < 1 and math.max(0, pause - now) or 0), exact(used),
-    exact(in_flight), is_today and pace.dn or '0', is_refusing(breaker) and '1' or '0',
-    breaker.refused and exact(time_left_open(breaker.refused + 0, SECOND)) or '0',
-    now < (tonumber(pace.turn) or 0) + SECOND and '1' or '0',
-    now + 5 * SECOND < (tonumber(pace.full) or 0) and '1' or '0', read_results(KEYS[k + 5])}
-end
+  local in_flight = exact(redis.call('ZCOUNT', KEYS[k + 2], live, '+inf')
+    + redis.call('ZCOUNT', KEYS[k + 3], live, '+inf'))
+  local rate_reached = now < (tonumber(pace.turn) or 0) + SECOND and '1' or '0'
+  local quota_reached = now + 5 * SECOND < (tonumber(pace.full) or 0) and '1' or '0'
+
+  local streaks = read_results(KEYS[k + 5])
 """
+    + f"  return {{{', '.join(StateReply._fields)}}}\nend\n"
 )
 
 STATES: Final = Script(

@@ -4,9 +4,8 @@ import json
 import re
 import selectors
 import socket
-from collections.abc import Iterable
-from contextlib import ExitStack
-from itertools import islice
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Final
 
 from benching.values import Broken
@@ -31,14 +30,28 @@ def sms_body(id: str) -> str:
 
 
 def post_all(port: int, requests: Iterable[bytes], status: int) -> list[bytes]:
+    """Like ``post_on``, with new connections."""
+    with connections_to(port) as connections:
+        return post_on(connections, requests, status)
+
+
+@contextmanager
+def connections_to(port: int) -> Iterator[list[socket.socket]]:
+    with ExitStack() as stack:
+        opened = (socket.create_connection(("127.0.0.1", port)) for _ in range(CONNECTIONS))
+        yield [stack.enter_context(each) for each in opened]
+
+
+def post_on(
+    connections: Iterable[socket.socket], requests: Iterable[bytes], status: int
+) -> list[bytes]:
     """Keeps one request in flight on each connection, and returns the bodies of the responses.
 
     Raises ``Broken`` for another status.
     """
     waiting, bodies = iter(requests), []
-    with selectors.DefaultSelector() as selector, ExitStack() as stack:
-        for first in islice(waiting, CONNECTIONS):
-            connection = stack.enter_context(socket.create_connection(("127.0.0.1", port)))
+    with selectors.DefaultSelector() as selector:
+        for connection, first in zip(connections, waiting, strict=False):
             connection.sendall(first)
             selector.register(connection, selectors.EVENT_READ, (connection, bytearray()))
         while selector.get_map():

@@ -21,7 +21,7 @@ from benching.saying import say
 from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 
-_TURN_SECONDS: Final = 0.1
+TURN_SECONDS: Final = 0.1
 _MOST_SECONDS: Final = 300.0
 
 
@@ -45,20 +45,10 @@ class Usage:
         return Run(figures=figures)
 
 
-@contextmanager
-def paused(children: Sequence[Child]) -> Iterator[None]:
-    """Stops the processes, and lets them continue afterwards, so that they can be ended."""
-    try:
-        for child in children:
-            child.signal(signal.SIGSTOP)
-        yield
-    finally:
-        for child in children:
-            child.signal(signal.SIGCONT)
-
-
-def take_turns(children: Sequence[Child], is_done: Callable[[], bool]) -> list[Usage]:
-    """Lets one of the ``paused`` processes run at a time. Raises ``Broken``."""
+def take_turns(
+    children: Sequence[Child], work: Callable[[Child], None], is_done: Callable[[], bool]
+) -> list[Usage]:
+    """``work`` keeps one process busy for about ``TURN_SECONDS``. Raises ``Broken``."""
     usages, deadline = [Usage() for _ in children], time.monotonic() + _MOST_SECONDS
     for child, usage in cycle(zip(children, usages, strict=True)):
         if is_done():
@@ -67,13 +57,31 @@ def take_turns(children: Sequence[Child], is_done: Callable[[], bool]) -> list[U
         cpu, begun = precise_cpu_seconds([child.pid]), time.monotonic()
         if begun > deadline:
             raise Broken(f"the work was not finished within {_MOST_SECONDS:.0f} s")
-        child.signal(signal.SIGCONT)
-        time.sleep(_TURN_SECONDS)
-        child.signal(signal.SIGSTOP)
+        work(child)
         usage.seconds += time.monotonic() - begun
         usage.cpu_seconds += precise_cpu_seconds([child.pid]) - cpu
         usage.peak_mb = max(usage.peak_mb, memory_mb([child.pid]))
     return usages
+
+
+@contextmanager
+def paused(child: Child) -> Iterator[None]:
+    """Stops a process, and lets it continue afterwards, so that it can be ended.
+
+    It must get a turn every few seconds, or RabbitMQ misses its heartbeats.
+    """
+    child.signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        child.signal(signal.SIGCONT)
+
+
+def let_run(child: Child) -> None:
+    """Gives a ``paused`` process a turn."""
+    child.signal(signal.SIGCONT)
+    time.sleep(TURN_SECONDS)
+    child.signal(signal.SIGSTOP)
 
 
 def compare_in_turns(

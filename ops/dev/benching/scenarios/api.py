@@ -2,9 +2,12 @@
 
 import json
 import time
-from collections.abc import Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack
 from functools import partial
+from itertools import chain
+from socket import socket
 from typing import Final
 
 from benching.brokers import purge, take_all
@@ -13,10 +16,10 @@ from benching.children import Child, ending, python
 from benching.comparing import digest, each_once
 from benching.meters import cpu_seconds
 from benching.ours import READY, Ours
-from benching.posting import CONNECTIONS, post_all, request, sms_body
+from benching.posting import CONNECTIONS, connections_to, post_all, post_on, request, sms_body
 from benching.rounds import Contestant, alternate
 from benching.stage import POSTED_TO, Stage
-from benching.turns import compare_in_turns, paused, take_turns
+from benching.turns import TURN_SECONDS, compare_in_turns, take_turns
 from benching.values import Aim, Figure, Findings, Run
 from benching.work import ids
 from notify.local.servers.ports import choose
@@ -56,32 +59,46 @@ def compare(here: Stage, there: Stage) -> Findings:
 
 
 def _share_the_requests(stage: Stage, checkouts: Sequence[Checkout]) -> list[Run]:
-    """Returns the results of an API of each checkout. Each SMS must be queued once."""
+    """Returns the results of an API of each checkout. Each SMS must be queued once.
+
+    Each turn ends with its last response. A server that was merely paused would keep its
+    connections in the same two groups for the whole run, and their sizes affect its cost.
+    """
     count = stage.sizes.shared
-    ports = [*choose([str(place) for place in range(len(checkouts))]).values()]
-    sites = [with_key(stage, *each) for each in zip(ports, checkouts, strict=True)]
-    keys = [key for _, key in sites]
-    starting = (
-        notify.start("api", NOTIFY_REDIS_PREFIX=f"api-{place}")
-        for place, (notify, _) in enumerate(sites)
-    )
+    waiting = deque(sms_body(id) for id in ids(count))
+    clients: dict[Child, tuple[list[socket], str]] = {}
+    answers: dict[Child, list[bytes]] = defaultdict(list)
 
-    def post(port: int, key: str, bodies: Iterable[str]) -> list[bytes]:
-        return post_all(port, (request(PATH, body, key) for body in bodies), 202)
+    def requests_of_a_turn(key: str) -> Iterator[bytes]:
+        end = time.monotonic() + TURN_SECONDS
+        while waiting and time.monotonic() < end:
+            yield request(PATH, waiting.popleft(), key)
 
-    with ending(starting) as servers, ThreadPoolExecutor(len(servers)) as clients:
-        for server, port, key in zip(servers, ports, keys, strict=True):
-            server.until_said(READY)
-            # The first requests open connections, and load code.
-            post(port, key, map(sms_body, ids(count // 30, first=count)))
+    def post(server: Child) -> None:
+        connections, key = clients[server]
+        answers[server] += post_on(connections, requests_of_a_turn(key), 202)
+
+    with ExitStack() as stack:
+        started = [_start_warm(stage, each, place, stack) for place, each in enumerate(checkouts)]
         purge(stage.url, *POSTED_TO)
-        waiting = iter([sms_body(id) for id in ids(count)])
-        with paused(servers):
-            posts = [clients.submit(post, *each, waiting) for each in zip(ports, keys, strict=True)]
-            usages = take_turns(servers, lambda: all(each.done() for each in posts))
-    answers = [each.result() for each in posts]
-    _check_queued(stage, _answered([each for some in answers for each in some], ids(count)))
-    return [usage.run_of(len(some)) for usage, some in zip(usages, answers, strict=True)]
+        for server, port, key in started:
+            clients[server] = stack.enter_context(connections_to(port)), key
+        usages = take_turns([*clients], post, lambda: not waiting)
+    _check_queued(stage, _answered(chain.from_iterable(answers.values()), ids(count)))
+    return [usage.run_of(len(answers[each])) for usage, each in zip(usages, clients, strict=True)]
+
+
+def _start_warm(
+    stage: Stage, checkout: Checkout, place: int, stack: ExitStack
+) -> tuple[Child, int, str]:
+    """Returns an API that has opened its connections and loaded its code, its port and a key."""
+    port = choose(["ours"])["ours"]
+    notify, key = with_key(stage, port, checkout)
+    (server,) = stack.enter_context(ending([notify.start("api")]))
+    server.until_said(READY)
+    first = ids(stage.sizes.shared // 30, f"first-{place}-")
+    post_all(port, (request(PATH, sms_body(id), key) for id in first), 202)
+    return server, port, key
 
 
 def _answered(answers: Iterable[bytes], posted: Iterable[str]) -> list[str]:

@@ -1,15 +1,15 @@
 """One worker against the baselines, with a slow gateway and with a replica; and the archiver."""
 
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from benching.checkouts import Checkout
-from benching.children import ending
+from benching.children import Child, ending
 from benching.comparing import each_once
-from benching.deliveries import SECONDS, Place, deliver, fill, refill
+from benching.deliveries import Place, deliver, fill, refill
 from benching.gateway import FAST, SLOW
 from benching.ours import READY
 from benching.peers.starting import Peers
@@ -17,9 +17,8 @@ from benching.recording import record_backlog
 from benching.rounds import Contestant, alternate, shown
 from benching.saying import say
 from benching.stage import Stage
-from benching.turns import compare_in_turns, paused, take_turns
+from benching.turns import compare_in_turns, let_run, paused, take_turns
 from benching.values import Aim, Findings, Run
-from benching.waiting import until
 from benching.work import ids
 from tests.support.archive.postgres import PostgresServer
 
@@ -121,27 +120,27 @@ def _record_in_postgresql(stage: Stage, server: PostgresServer, _number: int) ->
 def _share_one_queue(stage: Stage, checkouts: Sequence[Checkout]) -> list[Run]:
     """Returns the results of a worker of each checkout. Each SMS must arrive once."""
     concurrency, count = stage.sizes.concurrencies[0], stage.sizes.shared
-    sites = [stage.ours(concurrency=concurrency, checkout=each) for each in checkouts]
-    starting = (site.worker(prefix=f"deliver-{place}") for place, site in enumerate(sites))
-    with ending(starting) as workers, stage.ours(concurrency=1).client() as client:
-        for worker in workers:
-            worker.until_said(READY)
+    with stage.ours(concurrency=1).client() as client:
+        fill(client, count, probes=0)
+    watch, workers = stage.gateway.begin(), list[Child]()
 
-        def delivered() -> list[int]:
-            return [worker.text().count(_SENT) for worker in workers]
+    def sent() -> list[int]:
+        return [worker.text().count(_SENT) for worker in workers]
 
+    with ExitStack() as stack:
+        for place, checkout in enumerate(checkouts):
+            site = stage.ours(concurrency=concurrency, checkout=checkout)
+            workers += stack.enter_context(ending([site.worker(prefix=f"deliver-{place}")]))
+            workers[-1].until_said(READY)
+            stack.enter_context(paused(workers[-1]))
         # The first messages open connections, and load code.
-        warm_up = count // 10
-        fill(client, warm_up, probes=0, first=count)
-        until(lambda: sum(delivered()) >= warm_up, "the first SMS", SECONDS, every=0.2)
-        before, watch = delivered(), stage.gateway.begin()
-        with paused(workers):
-            fill(client, count, probes=0)
-            usages = take_turns(
-                workers, lambda: watch.count() >= count and sum(delivered()) >= warm_up + count
-            )
+        take_turns(workers, let_run, lambda: min(sent()) >= count // 30)
+        before = sent()
+        usages = take_turns(
+            workers, let_run, lambda: watch.count() >= count and sum(sent()) >= count
+        )
     each_once((hit.id for hit in watch.hits()), ids(count), "at the gateway")
-    counts = zip(usages, before, delivered(), strict=True)
+    counts = zip(usages, before, sent(), strict=True)
     return [usage.run_of(end - start) for usage, start, end in counts]
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import suppress
 
+from notify.broker.connection import REVISION
 from notify.config import Settings
 from notify.errors import ConfigError
 from notify.operations.doctor.checks import Finding, fine, note, warning
@@ -17,9 +18,12 @@ def check(settings: Settings) -> Finding:
     """
     if (revisions := worker_revisions(settings)) is None:
         return note("workers-current", "not looked at: RabbitMQ did not list its connections")
-    if not (hosts := sorted(host for host, each in revisions.items() if each < FINISHED_EMAIL)):
+    if not (hosts := sorted(host for host, each in revisions.items() if each < REVISION)):
         return fine("workers-current", "no worker of an earlier release runs")
-    found = f"an earlier release runs on {', '.join(hosts)}, so the API refuses finished email"
+    found = f"an earlier release runs on {', '.join(hosts)}"
+    if min(revisions.values()) >= FINISHED_EMAIL:
+        return note("workers-current", f"{found}; upgrade it before you use what is new")
+    found += ", so the API refuses finished email"
     if min(revisions.values()) < CONDITIONS:
         found += " and runs with channels"
         if names := ", ".join(_with_conditions(Templates(settings.templates))):

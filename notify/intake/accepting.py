@@ -7,6 +7,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final, Protocol
 
 from notify.config import Settings
@@ -189,23 +190,24 @@ def submit_authorized(
 
     It is accepted as of ``now``.
     """
-    admission = Admission(
+    request_hash = request.hash(request.recipient)
+    admit = partial(
+        Admission,
         id=request.id,
-        content_hash="",
-        request_hash=request.hash(request.recipient),
+        request_hash=request_hash,
         channel=request.channel,
         priority=request.priority or "",
         recipient=mask(request.recipient),
         template=request.template,
-        labels=request.labels,
         at=now,
         send_at=request.send_at,
     )
     try:
         notification = prepare(build(request, templates), settings, now=_BEFORE_ANY_EXPIRY)
     except (InvalidNotification, ConfigError) as error:
-        if not admission.request_hash:
+        if not request_hash:
             raise
+        admission = admit(content_hash="", labels=request.labels)
         # The copy has no traceback, which would keep the request's variables in memory.
         return Submission(admission=admission, error=error.with_id(request.id))
 
@@ -216,8 +218,7 @@ def submit_authorized(
     notification.with_trace(trace)
     seconds = settings.channel(notification.channel).send.retention
     seconds += max(0.0, ((request.send_at or now) - now).total_seconds())
-    admission = replace(
-        admission,
+    admission = admit(
         content_hash=notification.content_hash,
         labels=without_labels(
             notification.labels, APPLICATION_LABEL, SECRET_LABEL, TEMPLATE_CATEGORY_LABEL

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import fields
 from datetime import UTC, datetime, tzinfo
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 from notify.compat.intake import former_variables
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from notify.templates.template import Template
 
 _PASSED_ON: Final = tuple(each.name for each in fields(Notification) if each.name in FIELDS)
+_passed_on_values: Final = attrgetter(*_PASSED_ON)
 
 
 def build(
@@ -47,7 +49,8 @@ def build(
     Without ``settings``, the recipient must be normalised already. Raises ``InvalidNotification``
     (for a variable as ``variables.NAME``), and ``ConfigError`` for an invalid template.
     """
-    values = {name: value for name in _PASSED_ON if (value := getattr(request, name)) is not None}
+    given = zip(_PASSED_ON, _passed_on_values(request), strict=True)
+    values = {name: value for name, value in given if value is not None}
     channel, recipient = request.channel, request.recipient
     if settings is not None and isinstance(channel, str) and isinstance(recipient, str):
         recipient = read_recipient(channel, recipient, settings.texts.default_region)

@@ -4,7 +4,8 @@ Operators and Python programs are not restricted.
 """
 
 import hashlib
-from dataclasses import replace
+from dataclasses import fields, replace
+from operator import attrgetter
 from typing import Final
 
 from notify.config import EmailSettings, Settings
@@ -26,6 +27,8 @@ from notify.recipients import canonical, read_recipient
 from notify.templates.links import break_links, mark
 
 _RESERVED_LABELS: Final = labels_with(LabelRule.NOT_FROM_KEYS)
+_REQUEST_FIELDS: Final = tuple(each.name for each in fields(SendRequest))
+_request_values: Final = attrgetter(*_REQUEST_FIELDS)
 
 
 def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequest:
@@ -60,13 +63,12 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
     recipient = request.recipient
     if not (request.tenant and is_event_request(request) and "endpoints" in key.scopes):
         recipient = checked_recipient(request.channel, recipient, settings)
-    return replace(
-        request,
-        id=checked_id(key, request.id, _longest_id(request)),
-        recipient=recipient,
-        priority=priority,
-        callback=request.callback or key.callback,
-    )
+    # ``replace`` would take twice as long for so many fields.
+    values = dict(zip(_REQUEST_FIELDS, _request_values(request), strict=True))
+    values["id"] = checked_id(key, request.id, _longest_id(request))
+    values |= {"recipient": recipient, "priority": priority}
+    values["callback"] = request.callback or key.callback
+    return SendRequest(**values)
 
 
 def _is_sender_ignored(request: SendRequest, key: ApiKey, settings: Settings) -> bool:

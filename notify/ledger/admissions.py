@@ -27,6 +27,7 @@ from functools import cached_property, partial
 from typing import Any, Final
 
 from notify.config.limits import burst_of, parse_rate
+from notify.core.json_internals import reused_encoder
 from notify.core.runs import PERSON
 from notify.directory.cancellations import cancelled_key
 from notify.errors import LedgerUnavailable, ShardUnavailable
@@ -45,7 +46,7 @@ _PROBE_EVERY: Final = 0.25
 _MOVED_KEPT: Final = 300
 _ANY_MOVED_KEPT: Final = 7 * 86400
 _UNCONFIRMED_AT_MOST: Final = 2000
-_encode: Final = json.JSONEncoder(separators=(",", ":")).encode
+_encode: Final = reused_encoder()
 
 
 class IdUse(StrEnum):
@@ -77,7 +78,7 @@ class IdUse(StrEnum):
 _CANCELLABLE: Final = (IdUse.ACCEPTED, IdUse.CLAIMED, IdUse.LOST, IdUse.FAILED, IdUse.ROUTED)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(frozen=True, kw_only=True)
 class Admission:
     """The HTTP API's note of a notification that no worker has claimed yet.
 
@@ -101,7 +102,7 @@ class Admission:
     """The UTC offset of ``send_at`` in seconds, by the zone's rules at the time of the request."""
     kept: float = 0.0
 
-    @property
+    @cached_property
     def identity(self) -> tuple[str, str, str]:
         """The content hash, request hash and ``send_at``, which identify a repeated request.
 
@@ -114,6 +115,10 @@ class Admission:
         )
 
     def note(self, use: IdUse) -> str:
+        return f"{use}|{self._note_after_use}"
+
+    @cached_property
+    def _note_after_use(self) -> str:
         content_hash, request_hash, send_at = self.identity
         labels = dict(self.labels or {})
         offset = () if self.offset is None else (self.offset,)
@@ -121,7 +126,7 @@ class Admission:
             [self.recipient, self.template, labels, self.recipient_key, self.callback, *offset]
         )
         at = f"{self.at.timestamp():.3f}"
-        parts = use, content_hash, send_at, at, self.channel, self.priority, request_hash, details
+        parts = content_hash, send_at, at, self.channel, self.priority, request_hash, details
         return "|".join(parts)
 
 

@@ -8,7 +8,7 @@ from phonenumbers import PhoneNumberFormat, PhoneNumberType
 
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
-from notify.recipients import Phone, is_region, normalise_phone
+from notify.recipients import is_region, normalise_phone
 
 GERMAN = "+491701234567"
 
@@ -182,7 +182,8 @@ REFUSED = [
 
 @pytest.mark.parametrize("text", WRITTEN)
 def test_however_it_is_written(text: str) -> None:
-    assert normalise_phone(text, "DE") == Phone(number=GERMAN, region="DE", kind="mobile")
+    phone = normalise_phone(text, "DE")
+    assert (phone.number, phone.region, phone.kind) == (GERMAN, "DE", "mobile")
 
 
 @pytest.mark.parametrize(("text", "region", "number"), ELSEWHERE)

@@ -10,10 +10,12 @@ from fastapi.routing import APIRoute
 from fastapi.security import HTTPBearer
 from starlette.requests import HTTPConnection
 
+from notify.config import Settings
 from notify.config.api_keys import ApiKey, KeyScope, find_key
-from notify.web.api.bodies import read_body
+from notify.web.api.bodies import BodyLimits, read_body
 from notify.web.api.body_limits import limits_for
 from notify.web.api.fastapi_internals import body_model, dependencies_of
+from notify.web.api.headers import header
 from notify.web.api.problems import ProblemError
 from notify.web.api.stray_parameters import StrayParameters
 
@@ -31,13 +33,18 @@ class GuardedRoute(APIRoute):
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         check, respond = self.guard(), self.responder()
         model, strays = body_model(self), StrayParameters(self)
+        # The limits change only with the settings, which a reload replaces.
+        known: tuple[Settings, BodyLimits] | None = None
 
         async def guarded(request: Request) -> Response:
+            nonlocal known
             check(request)
             body = None
             if model:
-                limits = limits_for(model, request.app.state.services.settings)
-                body = await read_body(request, model, limits)
+                settings = request.app.state.services.settings
+                if known is None or known[0] is not settings:
+                    known = settings, limits_for(model, settings)
+                body = await read_body(request, model, known[1])
             if body is None or request.scope["query_string"]:
                 await strays.check(request, body)
             response = await respond(body, request)
@@ -112,7 +119,7 @@ class _ValidatedRequest(Request):
 
 
 def authenticate(request: Request) -> ApiKey:
-    scheme, _, token = request.headers.get("authorization", "").partition(" ")
+    scheme, _, token = (header(request, b"authorization") or "").partition(" ")
     if scheme.lower() != "bearer":
         raise ProblemError("no-key", "The request has no API key")
     services, token = request.app.state.services, token.strip()

@@ -16,6 +16,7 @@ from starlette.requests import ClientDisconnect
 from notify.core.exact_json import read_number
 from notify.core.untrusted_json import MAX_JSON_DEPTH
 from notify.errors import InvalidNotification
+from notify.web.api.headers import header
 from notify.web.api.json_outline import containers_at, count_values, is_deeper_than, outline_of
 from notify.web.api.problems import MAX_ERRORS, ProblemError
 
@@ -93,9 +94,11 @@ def had_large_body(request: Request) -> bool:
 
 async def read_body(request: Request, model: type[BaseModel], limits: BodyLimits) -> BaseModel:
     """Returns the validated body. Raises ``NotifyError`` or ``RequestValidationError``."""
-    if request.headers.get("content-encoding", "identity").lower() != "identity":
+    if (encoding := header(request, b"content-encoding")) is not None and (
+        encoding.lower() != "identity"
+    ):
         raise ProblemError("unsupported-encoding", "Content-Encoding is not supported")
-    if not _JSON_IN_UTF8.fullmatch(request.headers.get("content-type", "")):
+    if not _JSON_IN_UTF8.fullmatch(header(request, b"content-type") or ""):
         raise ProblemError("unsupported-encoding", "Content-Type is not JSON in UTF-8")
     body = await _receive(request, limits.size)
     if len(body) <= _PARSED_INLINE:
@@ -129,7 +132,7 @@ def _any_fields(body: bytes, limits: BodyLimits) -> dict[str, Any]:
 async def _receive(request: Request, limit: int) -> bytes:
     """Starlette's own ``max_body_size`` is fixed at startup, and responds in plain text."""
     # The first read makes the server send "100 Continue", so the header is checked before it.
-    if int(request.headers.get("content-length", 0)) <= limit:
+    if int(header(request, b"content-length") or 0) <= limit:
         body = bytearray()
         try:
             async for chunk in request.stream():

@@ -23,6 +23,7 @@ from notify.web.api.accepting import (
 )
 from notify.web.api.access import BODY_PROBLEMS, DirectRoute, KeyedRoute, SendKey
 from notify.web.api.bodies import had_large_body, memory_to_read
+from notify.web.api.headers import header
 from notify.web.api.inputs import read_row
 from notify.web.api.key_checks import report_rate
 from notify.web.api.models import (
@@ -37,7 +38,12 @@ from notify.web.api.problems import RETRY_AFTER, ProblemError, documented, probl
 from notify.web.api.tracing import accepting
 from notify.web.services import ServicesDep
 
-router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_class=KeyedRoute)
+router = APIRouter(
+    prefix="/v1/notifications",
+    tags=["notifications"],
+    route_class=KeyedRoute,
+    generate_unique_id_function=lambda route: route.name,
+)
 
 SEND_PROBLEMS: Final = (
     *BODY_PROBLEMS,
@@ -72,10 +78,10 @@ TIMED_SEND_PARAMETERS: Final = [
 
 def written_at(request: Request) -> datetime | None:
     """Returns the time since which the caller has kept the request, as an outbox does."""
-    if (header := request.headers.get(_WRITTEN_AT)) is None:
+    if (text := header(request, b"notify-written-at")) is None:
         return None
     try:
-        if (seconds := float(header)) >= 0:
+        if (seconds := float(text)) >= 0:
             return datetime.fromtimestamp(seconds, UTC)
     except (OSError, OverflowError, ValueError):
         pass
@@ -84,11 +90,10 @@ def written_at(request: Request) -> datetime | None:
 
 
 def _id_from_header(request: Request) -> str | None:
-    header = request.headers.get("idempotency-key")
-    if header is None:
+    if (text := header(request, b"idempotency-key")) is None:
         return None
     # The IETF's draft puts the value in quotes; most clients do not.
-    text = header[1:-1] if header.startswith('"') and header.endswith('"') else header
+    text = text[1:-1] if text.startswith('"') and text.endswith('"') else text
     if not text:
         raise ProblemError("malformed", "Idempotency-Key is empty", parameter="Idempotency-Key")
     return id_from_text(request.auth, text)
@@ -96,14 +101,14 @@ def _id_from_header(request: Request) -> str | None:
 
 def given_id(id: str | None, request: Request) -> str | None:
     """Returns the id from the body or from ``Idempotency-Key``, which must agree."""
-    header = _id_from_header(request)
-    if header and id is not None and full_id(request.auth, id) != header:
+    from_header = _id_from_header(request)
+    if from_header and id is not None and full_id(request.auth, id) != from_header:
         raise ProblemError(
             "malformed",
             "Idempotency-Key and id differ; one of them is enough",
             parameter="Idempotency-Key",
         )
-    return header or id
+    return from_header or id
 
 
 async def send_notification(new: NewNotification, request: Request) -> Response:
@@ -111,7 +116,7 @@ async def send_notification(new: NewNotification, request: Request) -> Response:
 
     Give an id, and retry the request after a timeout or a retryable problem: it is delivered once.
     """
-    if id := given_id(new.id, request):
+    if (id := given_id(new.id, request)) and id != new.id:
         new.id = id
     services = request.app.state.services
     build = partial(submit_new, services, request.auth, new, written_at=written_at(request))

@@ -8,6 +8,7 @@ from fastapi import Request
 
 from notify.core.traces import TRACEPARENT, read_traceparent
 from notify.telemetry.tracing import span_source
+from notify.web.api.headers import header
 
 
 @dataclass(slots=True)
@@ -21,7 +22,7 @@ class Acceptance:
 @contextmanager
 def accepting(request: Request) -> Iterator[Acceptance]:
     """Spans the accepting of one request's notifications."""
-    trace, source = read_traceparent(request.headers.get(TRACEPARENT)), span_source()
+    trace, source = read_traceparent(header(request, TRACEPARENT.encode())), span_source()
     if source is None:
         yield Acceptance(trace)
         return

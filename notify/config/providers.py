@@ -32,6 +32,7 @@ from notify.config.email_placeholders import (
 from notify.config.limits import BreakerSettings, LimitSettings
 from notify.config.profile_keys import keys_of, unknown_keys
 from notify.config.profiles import (
+    OF_RECIPIENT,
     PLACEHOLDER,
     TOKEN,
     CountryCode,
@@ -686,6 +687,10 @@ class ProfileProvider(AnyProvider):
     @cached_property
     def placeholders(self) -> frozenset[str]:
         return self.profile.placeholders()
+
+    @cached_property
+    def reads_recipients_query(self) -> bool:
+        return any(name.startswith(OF_RECIPIENT) for name in self.placeholders)
 
     @cached_property
     def _values(self) -> dict[str, str]:

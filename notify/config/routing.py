@@ -89,4 +89,4 @@ def capable(
     causes = {each.name: cause for each in found if (cause := each.cannot_send(notification))}
     if causes and len(causes) == len(found):
         raise no_provider_can_send(causes)
-    return [each for each in found if each.name not in causes]
+    return [each for each in found if each.name not in causes] if causes else found

@@ -3,7 +3,7 @@
 ``core.second_tries`` explains the mechanism.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from datetime import datetime
 
 from notify.config import ChannelSettings
@@ -30,7 +30,7 @@ class SecondTryRule:
         return envelope.notification.priority in self._priorities and is_eligible(envelope)
 
     def after_acceptance(
-        self, envelope: Envelope, provider: str, now: datetime
+        self, envelope: Envelope, provider: str, clock: Callable[[], datetime]
     ) -> SecondTry | None:
         """Returns what to send if this provider reports the message as undelivered."""
         if not (self.is_possible(envelope) and self._providers.reports_on(provider)):
@@ -38,6 +38,7 @@ class SecondTryRule:
         second = second_envelope(envelope, provider)
         if not self._providers.untried(second.notification, self.excluded(second)):
             return None
+        now = clock()
         until = deadline(second, self._within, now)
         return SecondTry(second, until, (until - now).total_seconds()) if until > now else None
 

@@ -507,9 +507,8 @@ class Limits:
         """The first argument of each script, in microseconds; empty for the server's clock."""
         return "" if self._server_clock is None else _micros(self._server_clock())
 
-    def _keys(self, account: ProviderAccount, *names: str) -> list[str]:
-        own = f"{self._prefix}:a:{account.channel}:{account.provider}"
-        return [f"{own}:{name}" for name in names]
+    def _keys(self, account: ProviderAccount, *names: str) -> tuple[str, ...]:
+        return _account_keys(self._prefix, account.channel, account.provider, names)
 
     def _quotas(
         self, account: ProviderAccount, limits: LimitSettings, *, urgent: bool = True
@@ -572,6 +571,13 @@ def _day_starts(zone: ZoneInfo, today: date) -> tuple[int, ...]:
     """
     midnight = datetime(today.year, today.month, today.day, tzinfo=zone)
     return tuple(_micros((midnight + timedelta(days=n)).timestamp()) for n in range(3))
+
+
+@lru_cache(maxsize=1024)
+def _account_keys(
+    prefix: str, channel: str, provider: str, names: tuple[str, ...]
+) -> tuple[str, ...]:
+    return tuple(f"{prefix}:a:{channel}:{provider}:{name}" for name in names)
 
 
 def _micros(seconds: float) -> int:

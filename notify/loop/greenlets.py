@@ -41,7 +41,7 @@ def _loop_greenlet() -> LoopGreenlet | None:
     (``~ThreadState`` in TThreadState.hpp). That search misses a traceback that is frozen or being
     collected, and the process then crashes.
     """
-    return getcurrent() if on_loop() else None
+    return getcurrent() if isinstance(getcurrent(), LoopGreenlet) else None
 
 
 class Wakeup:

@@ -7,6 +7,7 @@ alone is a group of one, and runs the same code.
 
 import hashlib
 from collections.abc import Callable, Sequence
+from itertools import islice
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 import redis
@@ -168,13 +169,13 @@ class OnKey(NamedTuple):
     key: str
 
     def join(self, members: Sequence[Command[Any]]) -> Sequence[Any]:
-        return self.name, self.key, *(arg for each in members for arg in each.args)
+        return self.name, self.key, *[arg for each in members for arg in each.args]
 
     def split(self, reply: Any, members: Sequence[Command[Any]]) -> Sequence[Any]:
         if not isinstance(reply, list):
             return [reply] * len(members)
         values = iter(reply)
-        return [[next(values) for _ in each.args] for each in members]
+        return [[*islice(values, len(each.args))] for each in members]
 
 
 class Once(NamedTuple):

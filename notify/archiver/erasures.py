@@ -28,9 +28,11 @@ def has_unchecked_letters(poll: Poll) -> bool:
 
 
 class LateLetters:
-    """Checks each new dead letter against the erasures, and erases those that one covers.
+    """The job that erases dead letters which reach the archive after their recipient's erasure.
 
-    Several may run at once. If Redis has lost the last checked letter's number, all are checked.
+    It reads the letters in order, and notes in Redis the number of the last one that it has
+    checked. If Redis loses that number, it starts again with the first letter. Checking a letter
+    twice does no harm, so several archivers may run this job at once.
     """
 
     def __init__(self, stores: Stores) -> None:

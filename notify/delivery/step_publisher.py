@@ -32,13 +32,16 @@ _NOTE_EVERY: Final = 5.0
 def next_attempt(envelope: Envelope, step: NextStep) -> Envelope:
     """Returns the envelope of the next attempt, which ``step`` puts into a delay queue.
 
-    The mark of a redelivery ends with a recorded attempt or evaluation, and outlasts a mere wait.
+    A ``redelivered`` envelope may already have been sent by a worker that died. Once the ledger has
+    recorded an attempt, or the evaluation of a run, that doubt is settled, and the flag is cleared.
+    A message that was only put off, such as for quiet hours, keeps the flag.
     """
-    only_waits = step.held > envelope.deferred or not step.seconds
+    was_put_off = step.held > envelope.deferred or not step.seconds
+    is_still_in_doubt = was_put_off and envelope.kind not in PARENT_KINDS
     return envelope.evolve(
         attempt=envelope.attempt + 1,
         alone=False,
-        redelivered=envelope.redelivered and only_waits and envelope.kind not in PARENT_KINDS,
+        redelivered=envelope.redelivered and is_still_in_doubt,
         provider=step.provider,
         # A step that the ledger wrote after a worker's death lacks this count.
         uncounted_attempts=max(envelope.uncounted_attempts, step.rate_limited),

@@ -527,7 +527,7 @@ class Limits:
 
     def _window_key(self, window: CapWindow) -> str:
         """Leaves out the cap itself, so that raising it keeps the count."""
-        channel = {window.channel} - {"sms"}  # The keys of SMS are shared with earlier releases.
+        channel = {window.channel} - {"sms"}  # 0.7 and earlier stored SMS counts without it.
         name = _hash(window.group, str(window.per), *sorted(window.priorities), *channel)
         return f"{self._prefix}:cap:{name}"
 

@@ -144,7 +144,7 @@ def _streak(
     An outage of less than two minutes has passed as soon as no retry waits. If it has lost
     messages, its streak stays, because nothing has shown a recovery.
     """
-    counted = _without_impatient(failures)
+    counted = _without_short_lived(failures)
     if not _are_enough(counted):
         return None
     first, last = min(each.at for each in counted), max(counted, key=lambda each: each.seen)
@@ -162,7 +162,7 @@ def _streak(
         since=datetime.fromtimestamp(first / _SECOND, UTC),
         evidence=last.evidence,
         code=last.code,
-        is_proven=_are_proof(counted, succeeded),
+        is_proven=_prove_provider_fault(counted, succeeded),
         is_untested=keys_of(last.route, scope.of_receipts).provider not in succeeded
         and kinds.isdisjoint(OF_ANY_DESTINATION),
         is_current=is_awaited or (not is_brief and now - last.seen < _QUIET),
@@ -170,34 +170,48 @@ def _streak(
     )
 
 
-def _without_impatient(failures: Sequence[Failure]) -> Sequence[Failure]:
-    """Leaves out the kinds of failure that need patience, and have not gone on for long enough."""
-    for evidence, seconds in PATIENCE.items():
-        own = [each for each in failures if each.evidence is evidence]
-        if own and max(e.seen for e in own) - min(e.at for e in own) < seconds * _SECOND:
-            failures = [each for each in failures if each.evidence is not evidence]
+def _without_short_lived(failures: Sequence[Failure]) -> Sequence[Failure]:
+    """Leaves out the failures that a healthy provider causes too, unless they have lasted.
+
+    For example, rate limits count only when five minutes lie between the first and the last.
+    ``PATIENCE`` has these kinds and their times.
+    """
+    for kind, seconds in PATIENCE.items():
+        if of_kind := [each for each in failures if each.evidence is kind]:
+            lasted = max(each.seen for each in of_kind) - min(each.at for each in of_kind)
+            if lasted < seconds * _SECOND:
+                failures = [each for each in failures if each.evidence is not kind]
     return failures
 
 
 def _are_enough(failures: Iterable[Failure]) -> bool:
+    """Whether these make a streak. If a kind needs five notifications, each counts a fifth."""
     shares = {each.id: 1 / NEEDED[each.evidence] for each in failures}
     return sum(shares.values()) > 1 - 1e-9
 
 
-def _are_proof(failures: Sequence[Failure], succeeded: Mapping[str, Success]) -> bool:
-    """Whether enough failures would have struck any route, or struck that of the last success.
+def _prove_provider_fault(failures: Sequence[Failure], succeeded: Mapping[str, Success]) -> bool:
+    """Whether the provider is at fault, and not an unusual sender or destination.
 
-    Failures on other routes that have worked need many recipients. So do the refusals of a
-    provider that has had no success, because it may only have been renamed.
+    There are two proofs:
+
+    - Enough failures for a streak are of a kind that strikes every destination, such as an outage,
+      or are on the route of the provider's latest success. Before its first success, every failed
+      receipt counts here, but no refusal: the provider may be a working one with a new name.
+    - Many different recipients have failed on routes that have worked before, or on any route if
+      the provider has had no success.
     """
-    telling, recipients = [], set()
+    conclusive, recipients = [], set()
     for each in failures:
         of_receipts = each.evidence in OF_RECEIPTS
         keys = keys_of(each.route, of_receipts)
-        own, last = succeeded.get(keys.route), succeeded.get(keys.provider)
-        is_usual = own is not None and own.at == last.at if last else of_receipts
-        if is_usual or each.evidence in OF_ANY_DESTINATION:
-            telling.append(each)
-        if own or not last:
+        on_route, latest = succeeded.get(keys.route), succeeded.get(keys.provider)
+        if latest:
+            is_usual_route = on_route is not None and on_route.at == latest.at
+        else:
+            is_usual_route = of_receipts
+        if is_usual_route or each.evidence in OF_ANY_DESTINATION:
+            conclusive.append(each)
+        if on_route or not latest:
             recipients.add(each.recipient)
-    return _are_enough(telling) or len(recipients) >= _MANY_RECIPIENTS
+    return _are_enough(conclusive) or len(recipients) >= _MANY_RECIPIENTS

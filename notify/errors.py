@@ -170,7 +170,7 @@ class Unavailable(NotifyError):
 
 
 class OldWorkersRunning(Unavailable):
-    """A worker of an earlier release runs, which could not send this. Its upgrade ends that."""
+    """A running worker of 0.7 or earlier could not send this. Its upgrade ends that."""
 
 
 class BrokerUnavailable(Unavailable):

@@ -111,7 +111,7 @@ def _masked_detail(row: Any) -> str:
 
 
 def mask_stored_names(archive: Database, stop: Callable[[], bool]) -> None:
-    """Removes people's names from an earlier release's entries, in short transactions."""
+    """Removes people's names from the entries of 0.4 and earlier, in short transactions."""
     actions = ACTIONS.c
     named = select(ACTIONS).where(
         actions.action == _WITH_NAME,

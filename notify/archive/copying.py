@@ -73,7 +73,7 @@ def check_target(database: Database) -> None:
 def _tables(connection: Connection) -> list[Table]:
     """Returns those of Notify's tables that exist in this database.
 
-    An archive that an earlier release has made lacks the tables of later additions.
+    An archive that any earlier release has made lacks the tables of later additions.
     """
     names = inspect(connection).get_table_names()
     own = (each for each in METADATA.sorted_tables if each.name in names)

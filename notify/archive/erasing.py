@@ -366,7 +366,7 @@ class PrivacyStore(Database):
         return changed
 
     def _kept_tables(self) -> list[Table]:
-        """Tables of earlier releases. Nothing needs their rows, so an erasure deletes them."""
+        """Tables that 0.1 has left. Nothing needs their rows, so an erasure deletes them."""
         with self.reading() as connection:
             return [*kept_tables(connection).values()]
 

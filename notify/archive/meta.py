@@ -94,7 +94,7 @@ def identify(connection: Connection) -> dict[str, int]:
     """
     rows = meta_rows(connection)
     if IDENTITY not in rows:
-        # Only an earlier release writes either of these before there is an identity.
+        # Only 0.5 and earlier stored either of these without an identity.
         is_earlier = rows[LAST_CHANGE] or rows.get(CHECKPOINT)
         rows[IDENTITY] = EARLIER_ARCHIVE if is_earlier else 2 + secrets.randbits(52)
         connection.execute(insert(META).values(name=IDENTITY, value=rows[IDENTITY]))

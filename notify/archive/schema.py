@@ -133,7 +133,7 @@ UNLINKED: Final = text(
     "channel = 'person' AND latest AND digest IS NULL"
     """ AND replace(replace(attempts, '"digest"', ''), '"withdrawn"', '') != attempts"""
 )
-"""Holds for a digest's item that an earlier release has written."""
+"""Holds for a digest's item that 0.4 or earlier has stored."""
 AWAITS_SECOND_TRY: Final = text("second_try_until IS NOT NULL AND state = 'undelivered' AND latest")
 """Holds for an undelivered message whose second try may still follow."""
 
@@ -383,8 +383,8 @@ CALLBACKS: Final = Table(
     sqlite_autoincrement=True,
 )
 
-# The outbox for runs' results, which earlier releases could not read in ``callbacks``. ``state`` is
-# the result, and ``seq`` is the number of that change.
+# The outbox for runs' results, which 0.5 could not read in ``callbacks`` after a rollback.
+# ``state`` is the result, and ``seq`` is the number of that change.
 RESULT_CALLBACKS: Final = Table(
     "result_callbacks",
     METADATA,

@@ -1,7 +1,7 @@
 """Keeps people, preferences, suppressions and facts the same in Redis and in the archive.
 
 ``ChangeKeeper`` moves changes from the log to the archive, and restores what Redis has lost.
-``Copier`` finds what Redis has without a change in the log: what an earlier release has stored,
+``Copier`` finds what Redis has without a change in the log: what 0.4 or earlier has stored,
 and everything that is newer than an archive that was restored from a backup.
 """
 
@@ -175,7 +175,7 @@ class Copier:
                 yield from self._redis.suppressions(
                     channel, None if everything else self._compared_until
                 )
-        # An earlier release enables a provider by deleting its key, which no scan would find.
+        # 0.4 and earlier enabled a provider by deleting its key, which no scan would find.
         yield from map(self._redis.adopt, self._archived(PROVIDER_MODES))
         if everything:
             yield from self._redis.cancellations()

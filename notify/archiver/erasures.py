@@ -1,9 +1,9 @@
 """The archiver's job that erases the dead letters which arrive after their person's erasure.
 
 A worker drops an erased person's notification at its claim. But a dead letter may already be in
-RabbitMQ, may be made without a claim, or may come from an earlier release. This job follows the
-archive, so that storing letters needs no Redis. An erasure leaves its marks before it searches the
-archive, so each letter is found by one of the two.
+RabbitMQ, may be made without a claim, or may have been queued by 0.3 or earlier. This job follows
+the archive, so that storing letters needs no Redis. An erasure leaves its marks before it searches
+the archive, so each letter is found by one of the two.
 """
 
 import logging

@@ -8,7 +8,7 @@ from notify.directory.tenant_search import TenantSearch
 from notify.redis_client.sweeps import Sweeper
 from notify.telemetry.jobs import Job, repeating
 
-# The change log shows what an earlier release writes at once, so this scan of all keys can be rare.
+# The change log shows what 0.3 or earlier has stored at once, so this scan of all keys can be rare.
 _EVERY: Final = 6 * 3600.0
 _PAGE_PAUSE: Final = 0.02
 _CHECK_EVERY: Final = 10.0

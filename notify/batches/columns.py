@@ -64,7 +64,7 @@ _NEVER_TEXT: Final = (
 )
 # An export may use these headings for something else: Mailchimp's CC is a country code.
 _SKIPPABLE: Final = ("cc", "bcc", "sender", "reply_to", "language", "link", "priority", "id")
-# Earlier releases skip these with ``ignore_extra_columns``, so a file may use them for other data.
+# 0.5 and earlier skipped these with ``ignore_extra_columns``, so a file may use them otherwise.
 _ONLY_IF_CHOSEN: Final = ("channels",)
 _OTHER_RECIPIENTS: Final = {f"to.{channel}": channel for channel in ADDRESS_CHANNELS}
 _OTHER_RECIPIENTS.update(dict.fromkeys(("cc", "bcc", "reply_to"), "email"))

@@ -37,7 +37,7 @@ class FileFormat:
     apostrophes: str = ""
 
     def to_dict(self) -> dict[str, Any]:
-        """The stored form. It omits unused options, so that an earlier release can read it."""
+        """The stored form. It omits unused options, for a rollback to any earlier release."""
         return {key: value for key, value in asdict(self).items() if value or key in _ALWAYS_STORED}
 
 
@@ -45,7 +45,7 @@ class RecipientFile:
     """The rows of a file, which can be read any number of times.
 
     ``fingerprint`` covers all that determines the rows: content, options, defaults and the
-    template's version. ``fingerprints`` has it first, then those that earlier releases computed.
+    template's version. ``fingerprints`` has it first, then those that 0.1 has stored.
     """
 
     def __init__(

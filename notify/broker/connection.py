@@ -51,7 +51,7 @@ _FRESH_CHANNEL: Final = 1.0
 
 REVISION_PROPERTY: Final = "notify_revision"
 REVISION: Final = 5
-"""Each connection tells RabbitMQ this. Raise it with a command that earlier workers ignore."""
+"""Each connection tells RabbitMQ this. Raise it with a command that any earlier release ignores."""
 
 
 class Connection:

@@ -8,7 +8,7 @@ from typing import Final
 IDENTITY: Final = "identity"
 """The row that identifies this archive. Backups and copies of the archive share its value."""
 EARLIER_ARCHIVE: Final = 1
-"""The fixed identity of an archive from an earlier release, which its backups therefore share."""
+"""The fixed identity of an archive that 0.5 or earlier has made. Its backups share it."""
 LAST_CHANGE: Final = "consent"
 LAST_RECORD: Final = "changes"
 """The rows with the sequence numbers of the last change to the directory, and to a record."""

@@ -1,7 +1,7 @@
 """``Conditions``: the checks on a person that a worker repeats before sending a run's message.
 
-They travel in a label, so that they survive retries, dead letters and replays, also through
-processes of earlier releases. A message of an earlier release has none, and is not checked.
+They travel in a label, so that they survive retries, dead letters and replays, also through a
+rollback to 0.3. A message that 0.3 or earlier has queued has none, and is not checked.
 """
 
 from collections.abc import Mapping
@@ -44,7 +44,7 @@ class Conditions:
     """The fields that an email takes from its tenant at each attempt, such as ``sender``."""
     with_step: bool | None = None
     """Whether the message expires with its step, because a later step takes its place. None if
-    its run does not watch it, or an earlier release has made it."""
+    its run does not watch it, or 0.5 or earlier has queued it."""
     run_expiry: int | None = None
     """The run's own ``expires_at`` in epoch seconds, if the message expires with its step."""
     unless: tuple[str, ...] = ()
@@ -99,7 +99,8 @@ class Conditions:
 def ends_with_step(labels: Mapping[str, str]) -> bool:
     """Whether a message expires when its workflow step ends.
 
-    A message of an earlier release does not say so, and counts if its run waits for its outcome.
+    A message that 0.5 or earlier has queued does not say so, and counts if its run waits for its
+    outcome.
     """
     stated = Conditions.of(labels).with_step
     return InternalLabels(labels).until is not None if stated is None else stated

@@ -161,7 +161,7 @@ def split_from(digest_id: str) -> list[str]:
 def moved_to(item_id: str, digest_id: str, history: Iterable[Mapping[str, Any]]) -> str | None:
     """Returns the id of the split-off digest to which an item was moved, or None.
 
-    Earlier releases did not note that.
+    0.4 and earlier did not store that.
     """
     return next((each.part for each in splits(digest_id, history) if item_id in each.ids), None)
 

@@ -1,6 +1,6 @@
 """The events of a run's history as typed values. Decisions use their fields, never their sentences.
 
-A stored entry keeps the keys that earlier releases read: ``reason``, ``detail`` and ``code``.
+A stored entry keeps the keys that 0.5 reads after a rollback: ``reason``, ``detail`` and ``code``.
 Releases up to 0.5.0 wrote no other fields, so ``read_event`` derives those from their sentences.
 """
 
@@ -90,7 +90,7 @@ class HistoryEvent(NamedTuple):
     cause: str = ""
     """A ``Cause``, or a value of a later release."""
     step: int | None = None
-    """The step's index in the workflow, or ``ALWAYS``. Earlier releases did not record it."""
+    """The step's index in the workflow, or ``ALWAYS``. 0.5 and earlier did not store it."""
     channel: str = ""
     part: str = ""
     """The id of the digest that was split off."""
@@ -104,7 +104,7 @@ class HistoryEvent(NamedTuple):
 
     @property
     def stored_fields(self) -> dict[str, Any]:
-        """The keys that an entry has in addition to those of earlier releases."""
+        """The keys that an entry has in addition to those that 0.5 and earlier stored."""
         return {k: v for k, v in zip(_FIELDS, self[3:], strict=True) if v not in ("", None)}
 
     @property
@@ -225,7 +225,7 @@ def _from_sentence(kind: str, detail: str, code: str) -> HistoryEvent:
 
 
 def _with_always(events: list[HistoryEvent]) -> list[HistoryEvent]:
-    """Marks the ``always`` messages of an earlier release, as far as the order shows them.
+    """Marks the ``always`` messages that 0.5 or earlier has stored, as far as the order shows.
 
     A run goes on after a step's message only with an ending that names the message.
     """

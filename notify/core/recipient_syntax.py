@@ -281,7 +281,7 @@ def person_id_problem(id: str) -> str | None:
             return "must be a person's id without control characters or line breaks"
         if _SURROGATE.search(id):
             return "must be a person's id in valid Unicode, without an unpaired surrogate"
-    # A worker of an earlier release would trim such an id, and notify another person.
+    # After a rollback, a worker of 0.3 would trim such an id, and notify another person.
     if trim(id) != id and trim(stem := _MODIFIERS.sub("", id)) != stem:
         return "must be a person's id without a space or an invisible character at either end"
     return None

@@ -187,7 +187,7 @@ def read_causes(channel: str, fields: Mapping[str, str]) -> list[SuppressionCaus
         if name.startswith(CAUSE_PREFIX)
     ]
     locked = instant(fields["locked"]) if "locked" in fields else None
-    if locked is None:  # An earlier release carries out START by deleting that field.
+    if locked is None:  # 0.7 and earlier carried out START by deleting that field.
         causes = [each for each in causes if not each.protected]
     if not any(_describes(fields, each) for each in causes):
         causes.append(_described_cause(channel, fields, locked))
@@ -265,7 +265,7 @@ def _fields(
     widest = causes[0]
     fields = {"recipient": recipient, "reason": widest.reason, "source": widest.source}
     fields |= {"by": comment, "since": str(micros(widest.since))}
-    # Earlier releases know the scope only for email, so they stop every message to a phone.
+    # 0.7 knows the scope only for email, so after a rollback it stops every message to a phone.
     if widest.scope == "optional" and not has_phone_numbers(channel):
         fields["scope"] = widest.scope
     if opt_outs := [each.opted_out_at for each in causes if each.opted_out_at]:

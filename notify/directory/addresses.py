@@ -4,7 +4,7 @@
                                 the member "filled" says that a sweep has reached its end
     PREFIX:addresses:current    a hash from "PERSON:CHANNEL" to the hash of the indexed address
 
-The scripts that write a person maintain it. An earlier release does not, so the archiver repairs
+The scripts that write a person maintain it. 0.3 and earlier did not, so the archiver repairs
 it, and ``PersonStore.having`` checks each candidate. A device needs no entry: it has an owner.
 """
 

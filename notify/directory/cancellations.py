@@ -72,7 +72,7 @@ local function apply_cancellation(prefix, hash, fact, former)
     local field = selector or old.kind .. ' ' .. old.value
     local stored = redis.call('HGET', cancelled, field)
     if stored and cjson.decode(stored).before ~= old.before then
-      selector = nil -- An earlier release has replaced it without logging that.
+      selector = nil -- 0.4 or earlier has replaced it without logging that.
     else
       redis.call('HDEL', cancelled, field)
     end
@@ -145,7 +145,7 @@ CONCEAL: Final = Script(
     _PRELUDE
     + """
 if redis.call('HGET', cancelled, selector) ~= json then return 0 end
--- If an earlier release has written it, it may lack its subject, or a later one may be restored.
+-- If 0.4 or earlier has stored it, it may lack its subject, or a later one may be restored.
 local restored = redis.call('HGET', cancelled, hashed)
 if not restored or cjson.decode(restored).before <= cjson.decode(json).before then
   local logged = redis.call('HGET', key, 'entry')
@@ -160,12 +160,12 @@ return 1
 """
 )
 
-# Writes the subject of what an earlier release has cancelled. The archiver's copier then logs it.
+# Writes the subject of what 0.4 or earlier has cancelled. The archiver's copier then logs it.
 ADOPT: Final = Script(
     _PRELUDE
     + """
 if redis.call('HGET', cancelled, selector) ~= json then return end
--- An archiver of an earlier release may have restored a later one. The times are in UTC.
+-- An archiver of 0.4 or earlier may have restored a later one. The times are in UTC.
 local known, own = unpack(redis.call('HMGET', key, 'entry', 'selector'))
 if known and not own and cjson.decode(known).before > cjson.decode(json).before then return end
 write_fact(key, {entry = entry, kept_until = kept_until, selector = selector})

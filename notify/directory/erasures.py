@@ -6,8 +6,8 @@
     PREFIX:erasure:checked       the number of the last dead letter that the archiver has checked
 
 A phone number can be worked out from its hash, so the first three expire, also in the archive. A
-mark is no field of the address's suppression, because an earlier release would take the hash for
-one.
+mark is no field of the address's suppression, because 0.4 would take the hash for one after a
+rollback.
 """
 
 from collections.abc import Collection, Iterable

@@ -24,7 +24,7 @@ from notify.core.times import micros
 from notify.directory.suppression_edits import SuppressionEdit
 
 EARLIER_STOPS_OF: Final = {"whatsapp": "sms"}
-"""The channels that obey the STOPs which an earlier release has stored for another channel.
+"""The channels that obey the STOPs which 0.7 or earlier has stored for another channel.
 
 Those releases sent WhatsApp through the channel sms, and did not store where a STOP arrived.
 """
@@ -93,7 +93,7 @@ def carry_out(reply: Reply, providers: Sequence[AnyProvider], edit: SuppressionE
 
 
 def confine_earlier_stops(edit: SuppressionEdit, by: str, before: datetime | None) -> bool:
-    """Confines an earlier release's STOPs to their own channel, and returns whether there were any.
+    """Confines the STOPs of 0.7 and earlier to their own channel; returns whether there were any.
 
     A STOP that was not sent ``before`` that time stays as it is.
     """

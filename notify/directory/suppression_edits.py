@@ -66,7 +66,7 @@ class SuppressionEdit:
         self._require_restored()
         if not (names := [each.name for each in causes]):
             return False
-        # The change also has the new description, for an archiver of an earlier release.
+        # The change also has the new description, for 0.7's archiver after a rollback.
         rest = without_causes(self.channel, self.fields, names)
         changed = {name: v for name, v in rest.items() if self.fields.get(name) != v}
         unset = tuple(dict.fromkeys((*names, *(each for each in self.fields if each not in rest))))
@@ -88,7 +88,7 @@ class SuppressionEdit:
         """
         erased = {"recipient": ERASED, "by": ""}
         if any(each.protected and each.origin for each in self.causes):
-            # In an entry of an earlier release, only the comment may show an opt-out.
+            # In an entry that 0.7 or earlier has stored, only the comment may show an opt-out.
             stored = without_causes(self.channel, self.fields, ())
             erased = {name: v for name, v in stored.items() if name not in self.fields} | erased
         self._log(ERASED, by, ChangeMode.FORGET, set=erased, keep=_KEPT_IN_ERASURE)

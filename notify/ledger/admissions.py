@@ -10,8 +10,8 @@ the claim deletes it, notes take memory for the backlog only. A note is one stri
     pending or accepted|hash|send_at|accepted at|channel|priority|request hash|details
 
 ``details`` is a JSON array of the masked recipient, the template, the labels, the recipient's hash,
-the callback, and the offset of the ``send_at``'s time zone if it has one. Notes of earlier releases
-end after the priority, or after the labels.
+the callback, and the offset of the ``send_at``'s time zone if it has one. The notes that 0.2 has
+stored end after the priority, and those of 0.3 and 0.4 after the labels.
 """
 
 import json
@@ -82,7 +82,7 @@ class Admission:
     """The HTTP API's note of a notification that no worker has claimed yet.
 
     It holds no content, and ``recipient`` is masked. It is ``kept`` for so many seconds.
-    ``recipient`` and ``labels`` are None in the notes of earlier releases.
+    ``recipient`` and ``labels`` are None in the notes that 0.2 has stored.
     """
 
     id: str
@@ -141,7 +141,7 @@ class Allowance:
 
 
 def admission_keys(prefix: str, id: str) -> tuple[str, str]:
-    """Returns the key of an id's note, and the key under which earlier releases stored it.
+    """Returns the key of an id's note, and the key under which 0.2 stored it.
 
     Provider state shares the old key's prefix, and an id can spell any key there. So the old key is
     never written, and only ``scripts.NOTE_FUNCTIONS`` may read or delete it.

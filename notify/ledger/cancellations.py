@@ -103,7 +103,7 @@ class Cancellation:
     """Whether the cancellation spares notifications that ``send_at`` has scheduled for later."""
     kept_until: int = 0
     """When Redis may forget the cancellation, in epoch seconds."""
-    # Earlier releases ignore the remaining fields, and so cancel at least as much.
+    # After a rollback, 0.5 ignores the remaining fields, and so cancels at least as much.
     made_at: datetime | None = None
     """When the cancellation was made, if ``before`` was in the future then."""
     scheduled_before: datetime | None = None

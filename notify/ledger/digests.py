@@ -44,7 +44,7 @@ class Digest:
     published: bool
     """Whether RabbitMQ is known to have the digest's run."""
     published_at: datetime | None = None
-    """When RabbitMQ confirmed the digest's run. Earlier releases do not note it."""
+    """When RabbitMQ confirmed the digest's run. 0.4 and earlier did not store it."""
     resumed_at: datetime | None = None
     """When a recovery last published the digest's run again."""
     read_at: datetime
@@ -189,7 +189,7 @@ class DigestStore:
         ]
 
     def member(self, id: str, item_id: str) -> Member | None:
-        """Returns an item's metadata, or None for an item that an earlier release has added."""
+        """Returns an item's metadata, or None for an item that 0.3 has stored."""
         return self._members(id, [item_id])[0]
 
     def members(self, id: str) -> Iterator[dict[str, Member]]:
@@ -205,9 +205,9 @@ class DigestStore:
             yield {item: Member.from_json(text) for item, text in found.items()}
 
     def all_members(self, digest: Digest) -> Iterator[Mapping[str, Member]]:
-        """Yields pages of item metadata, including defaults for the items of an earlier release.
+        """Yields pages of item metadata, including defaults for the items that 0.3 has stored.
 
-        Such a release kept only their ids.
+        That release kept only their ids.
         """
         known = set[str]()
         for page in self.members(digest.id):

@@ -17,7 +17,7 @@ from notify.redis_client.connection import Command, Script
 
 UNKNOWN_MEMBER: Final = ""
 
-# Earlier releases mark a broadcast without naming its members.
+# 0.5 and earlier marked a broadcast without naming its members.
 # KEYS: the members and the mark. ARGV: milliseconds to keep them, and members
 _ADD_MEMBERS: Final = Script(f"""
 if redis.call('EXISTS', KEYS[1]) < redis.call('EXISTS', KEYS[2]) then

@@ -59,7 +59,7 @@ class FanOuts:
     def recent(self, id: str) -> RecentMembers | None:
         """Returns the members whose runs a broadcast has published most recently.
 
-        Returns None if an earlier release has published the last page.
+        Returns None if 0.4 has published the last page.
         """
         if not (text := (stored := self._read(id)).get("recent")):
             return None

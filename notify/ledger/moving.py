@@ -44,8 +44,8 @@ HOME: Final = "home"
 CLUSTER: Final = "cluster"
 MOVING: Final = "moving"
 
-# The families of keys that end with an id, and what each becomes. "a" has the notes of earlier
-# releases, which are strings, among the hashes of providers.
+# The families of keys that end with an id, and what each becomes. "a" has the notes that 0.2 has
+# stored, which are strings, among the hashes of providers.
 _OF_IDS: Final = {each: each for each in ("n", "note", "run", "fan-out", "again")} | {"a": "note"}
 _LOCK_SECONDS: Final = 30
 _KEYS_PER_SCRIPT: Final = 100

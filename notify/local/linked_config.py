@@ -28,7 +28,7 @@ def link_config(source: Path, config: Path) -> None:
     The optional channels are switched on.
     """
     channels = source / _CHANNELS
-    if config.joinpath(_CHANNELS).is_symlink():  # as an earlier release has left it
+    if config.joinpath(_CHANNELS).is_symlink():  # as 0.2 or earlier has left it
         config.joinpath(_CHANNELS).unlink()
     config.joinpath(_CHANNELS).mkdir(parents=True, exist_ok=True)
     _link(config / _CHANNELS, [*channels.glob("*.toml"), *channels.glob("optional/*.toml")])

@@ -203,7 +203,7 @@ def _namespace(directory: Path) -> str:
     """Returns this directory's own virtual host and Redis prefix, so runs can share servers."""
     path = directory / "namespace"
     if not path.exists():
-        # The data of earlier releases is under the plain name.
+        # The data that 0.2 or earlier has stored is under the plain name.
         is_new = not (directory / "archive.sqlite3").exists()
         with private_file(path) as file:
             file.write((f"{_NAME}-{secrets.token_hex(4)}" if is_new else _NAME).encode())

@@ -70,7 +70,7 @@ def list_deliveries(
     key = hash_recipient("webhook", endpoint.address)
     wanted = RecordFilter(recipient_key=key, since=endpoint.created_at, limit=limit, cursor=cursor)
     page, conflicts = _page_with_conflicts(endpoint, wanted, stores)
-    # An earlier release accepted the endpoint's placeholder as a person's address.
+    # 0.4 accepted the endpoint's placeholder as a person's address.
     records = [each for each in page.records if each.kind is not Kind.MESSAGE]
     # The archive learns only of a first retry, and of the end.
     live = stores.ledger.records([each.id for each in records if each.state not in SENT_STATES])

@@ -37,7 +37,7 @@ def describe_losses(archive: Database, schema: int) -> str:
 
 
 def generalise_opt_outs(stores: Stores) -> int:
-    """Makes each opt-out for one tenant a general one, which a release without tenants obeys.
+    """Makes each opt-out for one tenant a general one, which 0.3 obeys after a rollback.
 
     It reads all people, and returns how many have changed. Raises ``Unavailable``.
     """
@@ -57,7 +57,7 @@ def generalise_opt_outs(stores: Stores) -> int:
 
 
 def delete_content(settings: Settings) -> int:
-    """Deletes all kept content, which an earlier release would neither expire nor erase.
+    """Deletes all kept content, which 0.7 would neither expire nor erase after a rollback.
 
     The archive keeps its schema, which may just have been downgraded. Returns the number of stored
     copies. Raises ``Unavailable``.
@@ -89,7 +89,7 @@ def downgrade(settings: Settings, archive: Database, schema: int) -> None:
 
 
 def _secure_opt_outs(settings: Settings) -> None:
-    """Does the work that an earlier archiver cannot do, so that Redis has every opt-out.
+    """Does the work that 0.2 cannot do after a rollback, so that Redis has every opt-out.
 
     After a loss of Redis, only the archive has them. Others wait in queued replies and receipts.
     """

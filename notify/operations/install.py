@@ -46,7 +46,7 @@ def back_up(archive: Database) -> None:
 
 
 def _compaction_problems(settings: Settings) -> list[str]:
-    """Says why a release that cannot read compacted entries must not run yet."""
+    """Says why a rollback to 0.3 or earlier, which cannot read compacted entries, must wait."""
     if settings.redis.compact_after is not None:
         return ["redis.compact_after is set: remove it, and restart the archivers"]
     with Stores(settings) as stores:

@@ -1,4 +1,4 @@
-"""Finds running workers of an earlier release, by their connections to RabbitMQ.
+"""Finds running workers of any earlier release, by their connections to RabbitMQ.
 
 Even while it is paused, a worker has Celery's connection, and one of its own for publishing. Before
 0.8, only the latter shows its release, so an old publisher on such a worker's host is reported too.
@@ -16,12 +16,12 @@ from notify.core.notification import Notification
 from notify.errors import InvalidNotification, OldWorkersRunning, Unavailable
 
 # The first revisions whose workers know these.
-WIDE_CANCELLATIONS: Final = 1
-ENDPOINT_HEADERS: Final = 2
-CONDITIONS: Final = 3
-FINISHED_EMAIL: Final = 4
-SMTP_RECIPIENTS: Final = 5
-SUCCESS_CODES: Final = 5
+WIDE_CANCELLATIONS: Final = 1  # A running worker of 0.4 or earlier ignores them silently.
+ENDPOINT_HEADERS: Final = 2  # A running worker of 0.4 or earlier omits them silently.
+CONDITIONS: Final = 3  # A running worker of 0.5 or earlier can ignore them silently.
+FINISHED_EMAIL: Final = 4  # for a running worker of 0.7 or earlier
+SMTP_RECIPIENTS: Final = 5  # for a running worker of 0.8 or earlier
+SUCCESS_CODES: Final = 5  # for a running worker of 0.8 or earlier
 
 # Seconds for which RabbitMQ's answer is used, and for which requests wait for a new one.
 _ASK_AGAIN_AFTER: Final = 10.0
@@ -32,7 +32,7 @@ class OldWorkerGuard:
     """Refuses what a worker that is known to run could not send. Thread-safe.
 
     Sending must not depend on the management API. If that does not answer, the notification is
-    accepted, and an old worker that gets it makes it a dead letter.
+    accepted, and a worker of 0.7 or earlier that gets it makes it a dead letter.
     """
 
     def __init__(self) -> None:

@@ -89,7 +89,7 @@ def _check_wanted(original: Notification, record: NotificationRecord, stores: St
     if original.kind is Kind.DELIVERY:
         raise UsageError("it is an event's delivery; the application must send a new event")
     channel = stores.settings.channels.get(original.channel)
-    if channel and channel.is_code(original):  # Earlier releases have kept these.
+    if channel and channel.is_code(original):  # 0.8 has stored the content of these.
         raise UsageError("it has a provider's authentication template, and is never resent")
     # Only the original tells whether its run was cancelled or withdrawn, and what was sent again.
     if first := InternalLabels(original.labels).resend_of:

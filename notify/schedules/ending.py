@@ -74,7 +74,7 @@ def without_cancelled(schedules: EntryStore, entries: Sequence[Entry]) -> list[E
     """Ends the due notifications that a cancellation covers, and returns the other entries.
 
     Cancelling ends what is stored at that moment. This finds what was accepted later within its
-    ``--for``, or was left by an interrupted command or an earlier release.
+    ``--for``, or was left by an interrupted command or by 0.2 or earlier.
     """
     in_force, others = _in_force(schedules, entries), []
     for entry in entries:

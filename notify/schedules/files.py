@@ -6,7 +6,7 @@ not know a copy's stamp, it was emptied or restored from an older state, and sch
 copy has count as lost, until the copy is applied.
 
 A scheduled run is preceded by a line with the files of its workflow's version, once for each
-version. That line has the key "copy", like the first, so earlier releases skip it.
+version. That line has the key "copy", like the first, so 0.8 skips it after a rollback.
 """
 
 import json
@@ -147,8 +147,8 @@ def apply(schedules: Schedules, differences: Sequence[Difference]) -> list[str]:
     return skipped
 
 
-# A stamp begins with this and its time, and so sorts after the hexadecimal ones of earlier
-# releases.
+# A stamp begins with this and its time, and so sorts after the hexadecimal ones that 0.4 and
+# earlier stored.
 _DATED: Final = "t"
 # Redis keeps so many stamps of copies with the name of a host's own, and as many of the others.
 _MOST_STAMPS: Final = 1000

@@ -83,7 +83,7 @@ def once_values(request: SendRequest, built: Notification) -> dict[str, Any]:
     values = {
         name: getattr(built if hasattr(built, name) else request, name) for name in REQUEST_FIELDS
     }
-    # A repeat must equal the schedule that an earlier release has stored. The firing adds it.
+    # A repeat must equal the schedule that 0.7 or earlier has stored. The firing adds it.
     values["labels"] = without_template_category(built.labels)
     values["attachments"] = [each.to_dict() for each in built.attachments]
     if built.template is None or not request.language:
@@ -221,6 +221,6 @@ def _is_same_origin(stored: Schedule, new: Schedule) -> bool:
     """Whether both have the same template and variables, whatever these were rendered to."""
     if new.rendered is None:
         return False
-    if stored.rendered is None:  # Earlier releases stored only the template and its variables.
+    if stored.rendered is None:  # 0.2 and earlier stored only the template and its variables.
         return (stored.template, stored.variables) == (new.template, new.variables)
     return stored.rendered.request_hash == new.rendered.request_hash != ""

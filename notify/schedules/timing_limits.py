@@ -1,7 +1,7 @@
 """The limits on a schedule's timing fields, which are checked before these are parsed. Pure.
 
 They apply to new values from a request or a command. Stored schedules, copies and configuration
-files may exceed them, because earlier releases had no limits.
+files may exceed them, because 0.6 and earlier had no limits.
 """
 
 from collections.abc import Mapping

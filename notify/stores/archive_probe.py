@@ -131,7 +131,8 @@ def _open_read_only(file: Path) -> "sqlite3.Connection":
 def print_progress(*, whole: bool = False) -> None:
     """The child's program. It reads the URL from standard input, because of the password.
 
-    After an upgrade in place, its parent may be a worker of 0.7, which refuses unknown fields.
+    After an upgrade in place, its parent may be a running worker of 0.7, which refuses unknown
+    fields.
     """
     _load_libraries()
     sys.stdout.write("loaded\n")

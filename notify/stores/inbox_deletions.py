@@ -22,7 +22,7 @@ ANYBODY: Final = ""
 _SENDER: Final = "sender"
 _DELETION_KEPT: Final = 30 * 86400
 _UNDATED: Final = "1"
-"""What earlier releases store for a deleted item."""
+"""What 0.5 and earlier stored for a deleted item."""
 _AT_ONCE: Final = 10
 
 # KEYS: the note, and the unfinished withdrawals. ARGV: the id, and the seconds to keep the note

@@ -73,7 +73,7 @@ def _note_missing(names: set[str], api: Management, stores: Stores) -> tuple[set
     declared = stores.queue_losses.declared()
     missing = names - api.queues().keys()
     lost = missing & declared
-    # An earlier release keeps no list. If its site has had notifications, it has had queues.
+    # 0.4 and earlier stored no list. If such a site has had notifications, it has had queues.
     if not declared and missing == names and stores.ledger.has_entries():
         lost = missing
     if lost:

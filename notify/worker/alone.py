@@ -106,7 +106,7 @@ def main(channel: str, document: dict[str, Any]) -> int:
         return _PAUSED
     except RequeueMarked:
         return _REQUEUED
-    except Requeue:  # a worker of an earlier release would take the newer code for a crash
+    except Requeue:  # A running worker of 0.6 or earlier would take the newer code for a crash.
         return int(document.get("not_attempted", _REQUEUED))
     finally:
         pipeline.providers.close()

@@ -1,4 +1,4 @@
-"""What a downgrade loses, and the rows that an earlier release cannot read.
+"""What a downgrade loses, and the rows that its target, any earlier release, cannot read.
 
 The migrations take back tables and columns. Values that came without a change of the tables, such
 as a state or a channel, are removed here first.

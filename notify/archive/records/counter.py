@@ -89,5 +89,5 @@ def advance_counter(archive: Database, known: int, since: datetime | None) -> It
 
 
 def _raise_checkpoint(archive: Database, number: int) -> None:
-    ensure_identity(archive)  # Afterwards it would pass for an earlier release's.
+    ensure_identity(archive)  # Afterwards it would pass for one that 0.5 has stored.
     raise_meta(archive, {CHECKPOINT: number})

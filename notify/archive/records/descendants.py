@@ -215,7 +215,7 @@ def open_concerns(
 ) -> tuple[list[NotificationRecord], bool]:
     """Returns the ``Judgment.concerns`` of a broadcast's runs whose dead letters are not closed.
 
-    Also returns whether records from before the upgrade still lack their results.
+    Also returns whether records that 0.5 or earlier has stored still lack their results.
     """
     runs = NOTIFICATIONS.alias("runs")
     named = runs.c.result_concerns

@@ -1,8 +1,8 @@
 """The link between a digest and its items, with lookups in both directions.
 
 The link is a few columns of the item's record, so it is purged, erased and copied with that record.
-They are derived from the histories of the item and the digest, whichever is written last. An
-earlier release leaves them empty, and ``link_remaining`` fills them.
+They are derived from the histories of the item and the digest, whichever is written last. 0.4 and
+earlier left them empty, and ``link_remaining`` fills them.
 
 Functions raise ``StoreUnavailable``.
 """
@@ -126,7 +126,7 @@ def any_unlinked(archive: Database) -> bool:
 
 
 def link_remaining(connection: Connection) -> None:
-    """Links a page of the items that an earlier release has written. The caller has the lock."""
+    """Links a page of the items that 0.4 or earlier has stored. The caller has the lock."""
     _link(connection, _select_unlinked(_PAGE))
 
 

@@ -1,4 +1,4 @@
-"""Corrects the parents that earlier releases stored as unknown after an interrupted evaluation."""
+"""Corrects the parents that 0.6 and earlier stored as unknown after an interrupted evaluation."""
 
 from dataclasses import replace
 from typing import Final

@@ -37,7 +37,7 @@ def insert_result_callbacks(
     }
     if not runs:
         return
-    # A process of an earlier release drops the result when it writes the record again.
+    # A record has lost its result if 0.5 or earlier has stored it again.
     query = select(*_OUTBOX["id", "generation", "state", "at"]).order_by(_OUTBOX.seq)
     query = query.where(among(connection, _OUTBOX.id, [each.id for each in runs.values()]))
     reported = {(row.id, row.generation): row for row in connection.execute(query)}
@@ -57,7 +57,7 @@ def insert_result_callbacks(
 
 
 def delete_orphans(archive: Database, after: int) -> int:
-    """Deletes, in one page, the rows whose records an earlier release has pruned or erased.
+    """Deletes, in one page, the rows whose records 0.5 or earlier has pruned or erased.
 
     Returns the ``after`` of the next page, which is 0 after the last.
     """

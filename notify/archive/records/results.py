@@ -1,8 +1,8 @@
 """Keeps the result on each run's record up to date.
 
 It follows the numbers of the changes, so it does not matter which release or process has written a
-record. A new result is a change too, so that ``changed_after`` lists it. The records from before
-the upgrade get their results afterwards, newest first, and that is no change.
+record. A new result is a change too, so that ``changed_after`` lists it. The records that 0.5 or
+earlier has stored get their results afterwards, newest first, and that is no change.
 
 Runs are judged outside the lock. Whatever is written meanwhile has a later number, and is judged in
 the next round. Functions raise ``StoreUnavailable``.
@@ -73,7 +73,7 @@ def preview_results(
 ) -> tuple[list[tuple[FamilyRecord, Judgment]], bool]:
     """Judges the newest changes that the archiver has not judged yet, and stores nothing.
 
-    Also returns whether records from before the upgrade still lack their results.
+    Also returns whether records that 0.5 or earlier has stored still lack their results.
     """
     meta, judged = _read_cursors(connection), []
     if (followed := meta.get(_FOLLOWED, 0)) < (last := meta[LAST_RECORD]):

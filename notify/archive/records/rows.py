@@ -154,7 +154,7 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
 
 
 def _was_interrupted(record: NotificationRecord) -> bool:
-    """Whether an earlier release may have taken an evaluation for a send without a response."""
+    """Whether 0.6 or earlier may have stored an evaluation as a send without a response."""
     is_poison = record.reason == Reason.POISON and record.kind in PARENT_KINDS
     return is_poison or any(is_interruption(each, record.kind) for each in record.attempts)
 

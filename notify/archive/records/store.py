@@ -62,7 +62,7 @@ class RecordStore(Database):
             return new + save_receipts(connection, receipts, self.subscriptions, self.sharing)
 
     def link_digest_items(self) -> bool:
-        """Links some items that an earlier release has written; returns whether there were any."""
+        """Links some items that 0.4 or earlier has stored; returns whether there were any."""
         if found := digest_items.any_unlinked(self):
             with self.writing() as connection:
                 lock_records(connection)

@@ -247,7 +247,7 @@ def read_provider_errors(connection: Connection, periods: Periods) -> dict[tuple
 def read_deliveries(connection: Connection, periods: Periods) -> list[DeliveryCount]:
     """Returns the sums of each period, by channel, provider and template.
 
-    Archivers of earlier releases count nothing, so a row may have a receipt without its message.
+    0.5 and earlier stored no sums, so a row may have a receipt without its message.
     """
     columns = DELIVERY_SUMS.c
     keys = _period(DELIVERY_SUMS, periods), columns.channel, columns.provider, columns.template

@@ -4,7 +4,8 @@ Such a transaction is a ``WriteTurn``. It holds these locks, all of which end wi
 that dies leaves nothing to hand over:
 
 - the gate, shared. ``lock_records`` takes it exclusively, so an erasure or a dead letter excludes
-  all turns. Earlier releases know only the counter's row, so a turn shares that too.
+  all turns. A running process of 0.3 or earlier knows only the counter's row, so a turn shares that
+  too.
 - its partitions. A record and its receipts meet under that lock.
 - a block of numbers above the counter, for its changes.
 

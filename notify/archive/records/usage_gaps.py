@@ -56,7 +56,7 @@ def note_gaps(archive: Database, now: datetime, keep_sent: float, dropped: int |
         spans[Gap.NOT_KEPT] = checked, now
     elif has_uncounted(meta) and checked + 2 * _RENEWED_AFTER < kept_since:
         spans[Gap.EXPIRED] = checked, kept_since
-    if dropped > known and checked != EPOCH:  # An earlier release's count has no time.
+    if dropped > known and checked != EPOCH:  # 0.7 and earlier stored no time with it.
         spans[Gap.DROPPED] = checked, now
     with archive.writing() as connection:
         _store(connection, spans, {_CHECKED: micros(now), _DROPPED: dropped})

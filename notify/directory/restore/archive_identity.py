@@ -61,7 +61,7 @@ local function causes_of(fields)
   return causes
 end
 local function merge_suppressions(newer, older)
-  -- An entry of an earlier release has its cause only in its description, so that must stay.
+  -- 0.7 and earlier stored an entry's cause only in its description, so that must stay.
   local has_only_description = next(causes_of(newer)) and not next(causes_of(older))
   if (not older.scope and newer.scope) or (has_only_description and older.scope == newer.scope) then
     newer, older = older, newer

@@ -171,7 +171,7 @@ class ChangeSync:
         )
 
     def reindex(self, subjects: Sequence[str]) -> None:
-        """Repairs the lists of ``INDEXED`` subjects, which an earlier release does not restore."""
+        """Repairs the lists of ``INDEXED`` subjects, which 0.3 and earlier did not restore."""
         self._redis.run(_REINDEX, self._keys, subjects)
 
     # Copying what Redis has and the archive lacks.
@@ -447,7 +447,7 @@ for _, each in ipairs(restored) do
   if merging then fields = merged(subject, fields, tonumber(changed_at)) end
   note_time(changed_at)
   local index, recipient_key = string.match(subject, '^(' .. SUPPRESSIONS .. '[^:]+):(.+)$')
-  -- An earlier release adds suppressions without logging them. The log's times are milliseconds.
+  -- 0.2 and earlier stored suppressions without logging them. The log's times are milliseconds.
   local since = index and tonumber(redis.call('HGET', key, 'since'))
   local unlogged = since and since >= tonumber(changed_at) + 1000
   if not unlogged or fields.since and not fields.scope then

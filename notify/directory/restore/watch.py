@@ -67,7 +67,7 @@ local function watch_restore(state, known)
     lost, ended = begin_hold(state), false
     raise_counter(state, durable)
     redis.call('HSET', state, 'restored', 1, 'noticed', snapshot or '', 'seen', seen)
-  elseif held and not lost then  -- The archiver of an earlier release has ended the wait.
+  elseif held and not lost then  -- An archiver of 0.5 or earlier has ended the wait.
     lost = held
     redis.call('HSET', state, 'lost', lost)
   end

@@ -1,6 +1,7 @@
 """Keeps a change to a person that arrives late from undoing a newer one.
 
-It reads the person's history, which also covers earlier releases and survives a loss of Redis.
+It reads the person's history, which also covers what any earlier release has logged, and survives a
+loss of Redis.
 """
 
 from collections.abc import Mapping

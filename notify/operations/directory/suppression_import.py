@@ -115,13 +115,13 @@ def _earlier_imports(
 ) -> list[SuppressionCause]:
     """Returns the causes that stop everything, and that an import of this row has made.
 
-    Only their notes tell that. An earlier release has not marked imported causes.
+    Only their notes tell that. 0.7 and earlier did not mark imported causes.
     """
     imported = [each for each in causes if each.origin and each.source == row.source]
     same = [each for each in imported if each.reason == row.reason]
     if not same and not row.has_own_reason:
         same = [each for each in imported if each.reason == DEFAULT_REASON]
-    # With another source, such a cause of an earlier release may be a provider's own report.
+    # With another source, such a cause of 0.7 or earlier may be a provider's own report.
     return [
         each
         for each in same

@@ -1,6 +1,7 @@
 """Lifts some causes of suppressions, and keeps the others: for one recipient, or by a filter.
 
-Functions raise ``Unavailable``. They need the archive only for a cause of an earlier release.
+Functions raise ``Unavailable``. They need the archive only for a cause that 0.7 or earlier has
+stored.
 """
 
 from collections import Counter, defaultdict
@@ -74,7 +75,7 @@ class RemovalCounts:
     still_suppressed: int = 0
     """Those of them who have another."""
     may_hide_unsubscribe: int = 0
-    """Those of them who get all email again, after a bounce that an earlier release has stored.
+    """Those of them who get all email again, after a bounce that 0.7 or earlier has stored.
     It recorded no unsubscribe that came later."""
     spared: Counter[str] = field(default_factory=Counter)
     """Those with a matching cause that stays, by ``CauseFilter.spares``."""
@@ -124,7 +125,7 @@ def describe_causes(causes: Iterable[SuppressionCause]) -> str:
 
 
 def overwritten_causes(channel: str, history: Iterable[Change]) -> list[SuppressionCause]:
-    """Returns the unsubscribes that an earlier release has replaced with a wider cause. Pure."""
+    """Returns the unsubscribes that 0.7 or earlier has replaced with a wider cause. Pure."""
     fields: dict[str, str] = {}
     overwritten: list[SuppressionCause] = []
     for change in history:

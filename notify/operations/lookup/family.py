@@ -164,7 +164,7 @@ def _with_digests(item: Story, read: Reader, stores: Stores) -> Story:
 def _digest_ids(item: Story, read: Reader) -> list[str]:
     """The id of the digest that has this run, if any.
 
-    Once Redis has forgotten a digest that an earlier release split, these are all its parts.
+    Once Redis has forgotten a digest that 0.4 or earlier has split, these are all its parts.
     """
     if item.state is State.CANCELLED:
         return []

@@ -35,7 +35,7 @@ def judge_story(run: Story, kept_since: datetime) -> Judgment:
         return RunFacts(outcome(parent, run), read_history(parent.history), messages)
 
     own = facts(run)._replace(stored=stored)
-    # An earlier release did not note which part of a split digest has the item.
+    # 0.4 and earlier did not store which part of a split digest has the item.
     judged = [judge_run(own._replace(digest=facts(each))) for each in run.digests] or [
         judge_run(own)
     ]

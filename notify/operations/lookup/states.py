@@ -114,7 +114,7 @@ def known_details(
         stored = {name: getattr(letter, name) for name in ("channel", "priority", "labels")}
         sources.append(stored | {"recipient": letter.recipient and mask(letter.recipient)})
     known = {k: v for source in reversed(sources) for k, v in source.items() if v is not None}
-    if "labels" in known:  # A worker of an earlier release records every label.
+    if "labels" in known:  # 0.3 and earlier stored every label.
         known["labels"] = without_conditions(known["labels"])
     return Details(**known)
 

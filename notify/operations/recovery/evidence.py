@@ -211,8 +211,8 @@ def is_behind(entry: LedgerEntry | None, record: NotificationRecord) -> bool:
 def _behind(evidence: LossEvidence) -> set[Partition]:
     """The partitions that lack one of the newest results, which the ledger itself has written.
 
-    This finds a loss that no counter covers: of the last second, or under an earlier release. It
-    never causes a hold.
+    This finds a loss that no counter covers: of the last second, or of what 0.5 or earlier has
+    stored. It never causes a hold.
     """
     stores, found = evidence.stores, set()
     for page in islice(latest_records(stores.database, evidence.horizon), 2):

@@ -64,7 +64,7 @@ class Housekeeping:
                 self._metrics.schedules.labels(state).set(count)
 
     def _release_readable(self) -> Iterator[None]:
-        """Ends the quarantine of entries that an earlier release could not read, page by page.
+        """Ends the quarantine of entries that any earlier release could not read, page by page.
 
         Applications' schedules that are valid again are released too: one mistake in a template
         can quarantine more of them than anybody could resume.

@@ -378,8 +378,8 @@ def encode_definition(schedule: Schedule) -> str:
     """RedBeat's definition. The schedule is nested as text, because RedBeat's decoder would turn
     parts of it into objects.
 
-    The origin of rendered content is stored beside the schedule. So the beats of earlier releases,
-    which refuse unknown keys, can read the schedule, and send its content as it is.
+    The origin of rendered content is stored beside the schedule. So after a rollback, the beat of
+    0.2, which refuses unknown keys, can read the schedule, and send its content as it is.
     """
     origin = {*once.ORIGIN_FIELDS} if schedule.rendered else set()
     kwargs = {"schedule": schedule.to_json(exclude=origin)}

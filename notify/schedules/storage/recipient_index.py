@@ -3,8 +3,8 @@ schedules by their template and their labels, for cancelling, and by the applica
 
 ``PREFIX:beat::recipients`` is a sorted set of "HASH:NAME", read by prefix. Its member "filled" says
 that it has covered all schedules once. An entry's hash has two fields for it: ``recipients``, the
-hashes under which it is listed, and ``indexed``, a hash of the definition that they came from. An
-earlier release writes neither, which is how the beat's sweep finds its work.
+hashes under which it is listed, and ``indexed``, a hash of the definition that they came from. 0.3
+and earlier stored neither, which is how the beat's sweep finds its work.
 
 For lookups, it also lists schedules by their topics and by the addresses in their ``to``. Release
 0.6 leaves those out. A "+" at the end of ``recipients`` says that an entry has them, and the member
@@ -235,7 +235,7 @@ class RecipientIndex(Generic[_Entry]):
     def send_at_key(self) -> str:
         """The key of the smallest sorted set that has all ``send_at``s by their due times.
 
-        An earlier release does not write the mirror, which is then not used until a sweep.
+        0.5 and earlier did not write the mirror, which is then not used until a sweep.
         """
         is_mirrored = self._redis.run(_IS_MIRRORED, (self._due_key,), ())
         return self._mirror_key if is_mirrored else self._due_key
@@ -256,7 +256,7 @@ class RecipientIndex(Generic[_Entry]):
         return [*found.values()], len(members) > limit
 
     def covers_topics(self) -> bool:
-        """Whether the schedules of earlier releases are listed by topics and inline addresses."""
+        """Whether what 0.6 and earlier stored is listed by topics and inline addresses."""
         with translated(self._client):
             return self._client.zscore(self._key, _TOPICS_FILLED) is not None
 
@@ -288,7 +288,7 @@ class RecipientIndex(Generic[_Entry]):
             pass
 
     def add_missing(self) -> None:
-        """Indexes the entries that an earlier release has written, without a whole ``sweep``."""
+        """Indexes the entries that 0.3 or earlier has stored, without a whole ``sweep``."""
         for page in self._pages(self._due_key):
             if keys := [e for e in page if not application_of(e.removeprefix(self._prefix))]:
                 self._repair(keys)

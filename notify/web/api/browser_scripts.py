@@ -15,7 +15,7 @@ _HEADERS: Final = {
     # A browser fetches a module with CORS. The code is public.
     "Access-Control-Allow-Origin": "*",
     "Cross-Origin-Resource-Policy": "cross-origin",
-    # The modules import each other, so a browser must not keep some of an earlier release.
+    # The modules import each other, so a browser must not keep some of any earlier release.
     "Cache-Control": "no-cache",
     "Vary": "Accept-Encoding",
     "X-Content-Type-Options": "nosniff",

@@ -38,7 +38,7 @@ def person_link(request: Request, key: str | None) -> str | None:
 
 
 def key_in_path(services: Services, segment: str) -> str:
-    """Returns the person's hash. The links of earlier releases have it in plain form."""
+    """Returns the person's hash. The links that 0.3 gave out have it in plain form."""
     if not _TOKEN.fullmatch(segment):
         return segment
     return _cipher(services).decryptor().update(urlsafe_b64decode(f"{segment}==")).hex()

@@ -15,7 +15,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    # Earlier releases cannot read this state. Like "pending", it changes no record.
+    # After a rollback, 0.2 cannot read this state. Like "pending", it changes no record.
     op.execute("UPDATE receipts SET state = 'pending' WHERE state = 'unlisted'")
     op.drop_column("notifications", "parts")
     for name in ("recipient_key", "part", "parts"):

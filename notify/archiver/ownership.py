@@ -82,7 +82,7 @@ AdmissionVerdict = MayWork | KeepLooking | NeedsRedis | OtherArchive
 def judge_admission(facts: AdmissionFacts) -> AdmissionVerdict:
     own, meta, roll = facts.own, facts.meta, facts.roll
     rivals = tuple(roll.rivals(own.identity, own.location))
-    live = [each for each in rivals if _is_alive(each, facts)]
+    live = [each for each in rivals if each not in facts.first]  # Only a renewal proves life.
     if live and WAITED_FOR not in meta:
         return OtherArchive(rivals=rivals, remember=live[0].identity)
     if live or roll.needs_recover(meta, own.location):
@@ -97,12 +97,6 @@ def judge_without_redis(meta: Mapping[str, int]) -> AdmissionVerdict:
     if WAITED_FOR in meta:
         return OtherArchive()
     return MayWork() if has_history(meta) else NeedsRedis()
-
-
-def _is_alive(rival: ArchiverNote, facts: AdmissionFacts) -> bool:
-    """Only a renewal proves life. An archiver of 0.6 may be upgraded before its next one."""
-    has_other_archive = rival.identity != facts.own.identity
-    return rival not in facts.first or (rival.is_earlier_release and has_other_archive)
 
 
 def _expects_other(facts: AdmissionFacts) -> bool:

@@ -19,14 +19,14 @@ def live_rivals(stores: Stores, meta: Mapping[str, int], *, copies: bool) -> lis
     """The archivers that work with another archive, or with one of this archive's ``copies``.
 
     A killed archiver leaves its note behind, and so does a snapshot. This therefore waits some
-    seconds, until a note is renewed or expires. Those of 0.6 are renewed too rarely for that.
+    seconds, until a note is renewed or expires.
     """
     identity, first = identity_of(meta), stores.archivers.read()
     if not any(copies or each.identity != identity for each in first.notes):
         return []
     location, roll = archive_location(stores.settings.archive.url), first
     while rivals := (roll.rivals if copies else roll.owners)(identity, location):
-        if live := [each for each in rivals if each.is_earlier_release or each not in first.notes]:
+        if live := [each for each in rivals if each not in first.notes]:
             return live
         time.sleep(_PAUSE)
         roll = stores.archivers.read()

@@ -14,7 +14,6 @@ from notify.core.archive_meta import EARLIER_ARCHIVE, IDENTITY, WAITED_FOR
 from notify.directory.changes import state_key
 from notify.directory.restore.archive_identity import has_history
 from notify.redis_client.connection import Command, Script, SharedRedis
-from notify.stores.process_notes import ProcessNotes
 
 RENEW_EVERY: Final = 2.0
 LIVE_FOR: Final = 10.0
@@ -23,7 +22,8 @@ _READ: Final = Script("""
 return {redis.call('TIME')[1], redis.call('HGETALL', KEYS[1]),
   redis.call('HMGET', KEYS[2], 'archive', 'location')}
 """)
-# An expired note outlasts the one in ``ProcessNotes``, which alone would pass for one of 0.6.
+# An expired note is kept, for ``has_silent``. It must outlast the one in ``ProcessNotes``, which a
+# running archiver of 0.8 would otherwise take for that of a rival.
 # ARGV: the process, its note, and for a claim the processes that the caller has seen working
 _WRITE: Final = Script("""
 local time, own, KEPT = redis.call('TIME'), cjson.decode(ARGV[2]), 300
@@ -64,7 +64,6 @@ class ArchiverNote:
     """Stands for the location in processes that do not connect; see ``sharing.archive_address``."""
     waits: bool = False
     renewal: str = ""
-    is_earlier_release: bool = False
     problem: str = ""
     """Why the archiver cannot use its archive, if it cannot."""
     is_restored: bool = False
@@ -96,7 +95,6 @@ class ArchiverRoll:
             if not each.waits
             and location not in (each.location, each.address)
             and not (is_named and each.identity != identity)
-            and not (is_named and each.is_earlier_release and location == self.location)
         ]
 
     def owners(self, identity: int, location: str) -> list[ArchiverNote]:
@@ -118,7 +116,6 @@ class ArchiverNotes:
     def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
         self._redis = redis
         self._keys = f"{prefix}:archivers", state_key(prefix)
-        self._uses = ProcessNotes(redis, prefix=prefix)
 
     def read(self) -> ArchiverRoll:
         now, flat, (named, location) = self._redis.run(_READ, self._keys)
@@ -133,18 +130,6 @@ class ArchiverNotes:
             )
             for process, each in stored.items()
             if abs(int(now) - int(each["at"])) < LIVE_FOR
-        ]
-        # An archiver of 0.6 notes no identity, but always makes Redis name its archive.
-        notes += [
-            ArchiverNote(
-                process=process,
-                identity=int(named),
-                location=archive,
-                renewal=at,
-                is_earlier_release=True,
-            )
-            for process, (at, archive) in self._uses.read_with_times().items()
-            if named and process.startswith("archiver ") and process not in stored
         ]
         silent = stored.keys() - {each.process for each in notes}
         return ArchiverRoll(

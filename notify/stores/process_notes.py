@@ -33,18 +33,14 @@ class ProcessNotes:
 
     def read(self) -> dict[str, str]:
         """The fact about each process."""
-        return {process: fact for process, (_, fact) in self.read_with_times().items()}
-
-    def read_with_times(self) -> dict[str, tuple[str, str]]:
-        """The time of each process's note, and its fact."""
         with translated(self._client):
             return self._read()[1]
 
-    def _read(self) -> tuple[int, dict[str, tuple[str, str]], list[str]]:
+    def _read(self) -> tuple[int, dict[str, str], list[str]]:
         """The time of Redis, the valid notes, and the processes whose notes have expired."""
         now, stored, valid = self._client.time()[0], self._client.hgetall(self._key), {}
         for process, text in stored.items():
             at, _, fact = text.partition(" ")
             if at.isdecimal() and now - int(at) < _VALID_FOR:
-                valid[process] = at, fact
+                valid[process] = fact
         return now, valid, [*stored.keys() - valid.keys()]

@@ -23,8 +23,6 @@ HERE, THERE = "here", "there"
 OWN = ArchiverNote(process="own", identity=OURS, location=HERE)
 RIVAL = ArchiverNote(process="rival", identity=THEIRS, location=THERE, renewal="1")
 COPY = replace(RIVAL, identity=OURS)
-OLD_RIVAL = replace(RIVAL, is_earlier_release=True)
-OLD_COPY = replace(COPY, is_earlier_release=True)
 NEW = {IDENTITY: OURS, LAST_CHANGE: 0}
 USED = {IDENTITY: OURS, LAST_CHANGE: 50, COUNTER: 7}
 WORK, LOOK = MayWork(), KeepLooking()
@@ -91,11 +89,6 @@ CASES = {
         facts(THEIRS, THERE, renewed=[RIVAL], stale=[third := replace(RIVAL, identity=THIRD)]),
         yields_to(RIVAL, third),
     ),
-    # An archiver of 0.6 renews its note rarely.
-    "0.6 with another archive": (facts(THEIRS, THERE, stale=[OLD_RIVAL]), yields_to(OLD_RIVAL)),
-    "0.6 with a copy": (facts(OURS, THERE, stale=[OLD_COPY]), LOOK),
-    "0.6 with a copy, renewed": (facts(OURS, THERE, renewed=[OLD_COPY]), yields_to(OLD_COPY)),
-    "0.6, and Redis has this location": (facts(OURS, HERE, renewed=[OLD_COPY]), WORK),
     # This archive's archiver has waited before.
     "the rival still lives": (
         facts(THEIRS, THERE, renewed=[RIVAL], meta=waited(THIRD)),

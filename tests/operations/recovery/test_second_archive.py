@@ -24,8 +24,6 @@ from notify.operations.doctor.checks import Severity, causes_first
 from notify.operations.downgrade import generalise_opt_outs
 from notify.schedules.store import Schedules
 from notify.stores.archivers import LIVE_FOR
-from notify.stores.process_notes import ProcessNotes
-from notify.stores.sharing import archive_location
 from notify.telemetry.jobs import Jobs
 from notify.worker.restore import start_watching
 from tests.operations.recovery.backed_up_site import BackedUpSite, site
@@ -179,14 +177,9 @@ def test_only_recover_ends_the_wait(hosts, site, deployment, kind):
 
 @on_sqlite
 @every_kind
-@pytest.mark.parametrize("release", ["current", "0.6"])
-def test_nothing_on_the_second_host_adopts_or_holds(hosts, site, deployment, kind, release):
-    right, second = hosts.working(), hosts.second(kind)
-    if release == "0.6":
-        right.close()
-        site.redis.client.hdel(site.ledger.restore.key, "location")
-        location = archive_location(site.settings.archive.url)
-        ProcessNotes(site.redis, prefix=site.prefix).note("archiver on one (pid 1)", location)
+def test_nothing_on_the_second_host_adopts_or_holds(hosts, site, deployment, kind):
+    hosts.working()
+    second = hosts.second(kind)
     site.shop.put("ada", sms=NUMBER)
     before = hosts.state()
     start_worker_and_beat(second)

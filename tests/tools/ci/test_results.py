@@ -223,3 +223,28 @@ def test_a_release_accepts_what_passed_for_every_commit(checkout) -> None:
     assert not linted(".ci/release")
     assert any("soak" in call.arguments for call in checkout.scripts.calls())
     assert linted(".ci/release", "linters")
+
+
+@pytest.mark.parametrize(
+    ("file", "keeps_results"),
+    [("CHANGELOG.md", True), ("ops/performance.md", True), ("ops/CHANGELOG.md", False)],
+)
+def test_only_the_releases_own_stages_outlast_a_change_to_the_changelog_or_the_figures(
+    checkout, file: str, keeps_results: bool
+) -> None:
+    def has_passed(*names: str) -> bool:
+        return checkout.scripts.run(".ci/release", "--status", *names).returncode == 0
+
+    def change(text: str) -> None:
+        checkout.scripts.write(file, text)
+        checkout.commit()
+
+    change("one\n")
+    checkout.scripts.run(".ci/release", "linters", "upgrade")
+    assert has_passed("linters", "upgrade")
+    change("two\n")
+    assert not has_passed("linters")
+    assert has_passed("upgrade") == keeps_results
+    done = checkout.scripts.run(".ci/release", "--resume", "linters", "upgrade")
+    assert ("upgrade is skipped" in done.stdout) == keeps_results
+    assert has_passed("linters", "upgrade")

@@ -25,7 +25,7 @@ _OCCURRENCE: Final = re.compile(r"schedule:([a-z0-9_-]+):([0-9]{8}T[0-9]{6})(?:_
 _ROW: Final = re.compile(r"(schedule-([a-z0-9_-]+)-([0-9]{8}T[0-9]{6})(?:[0-9]{6})?Z):([0-9]+)")
 _REPORT: Final = re.compile(r"endpoint-disabled:([0-9a-f]{32}):[0-9-]{10}:(\w+)")
 _OWN_PREFIXES: Final = ("schedule:", "endpoint-disabled:")
-# The mark takes the place of a provider's name, which older workers pass on and ignore.
+# The mark takes the place of a provider's name, which 0.2 passes on after a rollback.
 _UNVERIFIED: Final = "?unverified"
 # The clock of the beat's host may be this far ahead.
 _CLOCK_TOLERANCE: Final = timedelta(seconds=60)

@@ -1,9 +1,9 @@
 """The archiver's job that erases the dead letters which arrive after their person's erasure.
 
 A worker drops an erased person's notification at its claim. But a dead letter may already be in
-RabbitMQ, may be made without a claim, or may come from an earlier release. This job follows the
-archive, so that storing letters needs no Redis. An erasure leaves its marks before it searches the
-archive, so each letter is found by one of the two.
+RabbitMQ, may be made without a claim, or may have been queued by 0.3 or earlier. This job follows
+the archive, so that storing letters needs no Redis. An erasure leaves its marks before it searches
+the archive, so each letter is found by one of the two.
 """
 
 import logging
@@ -28,9 +28,11 @@ def has_unchecked_letters(poll: Poll) -> bool:
 
 
 class LateLetters:
-    """Checks each new dead letter against the erasures, and erases those that one covers.
+    """The job that erases dead letters which reach the archive after their recipient's erasure.
 
-    Several may run at once. If Redis has lost the last checked letter's number, all are checked.
+    It reads the letters in order, and notes in Redis the number of the last one that it has
+    checked. If Redis loses that number, it starts again with the first letter. Checking a letter
+    twice does no harm, so several archivers may run this job at once.
     """
 
     def __init__(self, stores: Stores) -> None:

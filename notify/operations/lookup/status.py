@@ -4,16 +4,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache, partial
-from typing import Any, Final
+from typing import Any
 
 from notify.archive import ArchivedLetter
 from notify.batches.old_letters import was_never_queued
-from notify.config import Settings
 from notify.config.destinations import sandbox_names
 from notify.core.kinds import PARENT_KINDS, Kind, kind_from_labels
-from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT, PERSON, left_its_digest
+from notify.core.runs import EVENT, PERSON
 from notify.core.status import (
     DEAD_STATES,
     PENDING_STATES,
@@ -22,7 +20,6 @@ from notify.core.status import (
     derive_state,
     may_have_arrived,
 )
-from notify.core.times import in_words, utc
 from notify.ledger import Cancellation, LedgerEntry
 from notify.ledger.admissions import Admission
 from notify.ledger.cancellations import AcceptedAs, tag
@@ -30,11 +27,13 @@ from notify.ledger.digests import Digest
 from notify.operations.lookup.dead_letters import examine_letter, explain_attempts
 from notify.operations.lookup.descendants import with_descendants
 from notify.operations.lookup.family import digest_items, kind_of_routed, with_children
+from notify.operations.lookup.headlines import headline_of
 from notify.operations.lookup.provider_waits import provider_trouble, provider_wait
 from notify.operations.lookup.resends import recorded_resends
 from notify.operations.lookup.run_result import judge_story
 from notify.operations.lookup.second_tries import remark_on_tries, without_stopped_try
 from notify.operations.lookup.secrecy import exclusion_of
+from notify.operations.lookup.sources import StorySources, read_sources
 from notify.operations.lookup.states import (
     first_covering,
     known_acceptance,
@@ -51,26 +50,6 @@ from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.stores.cancellations import Candidate, covering_each
 from notify.workflows.digest_runs import digest_labels
-
-_HEADLINES: Final = {
-    None: "no worker has recorded it",
-    State.QUEUED: "accepted, and waiting in its queue",
-    State.SENDING: "being sent at this moment",
-    State.WAITING: "waiting for a retry",
-    State.SENT: "sent",
-    State.DELIVERED: "delivered, as the provider's receipt says",
-    State.UNDELIVERED: "sent, but the provider's receipt says that it did not arrive",
-    State.FAILED: "not delivered",
-    State.UNKNOWN: "nobody knows whether it arrived",
-    State.CANCELLED: "cancelled",
-    State.ROUTED: "routed: its workflow has finished",
-}
-_SCHEDULED_HEADLINES: Final = {
-    "scheduled": "scheduled, and not sent yet",
-    "paused": "scheduled, but paused: it is not sent until it is resumed",
-    "quarantined": "scheduled, but set aside: as it is it cannot be sent",
-    "missed": "not sent: its time was over before any beat could send it",
-}
 
 
 def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
@@ -127,7 +106,7 @@ def look_up_scheduled(
         now = datetime.now(UTC)
         if story.kind is Kind.RUN:
             story = replace(story, judgment=judge_story(story, now))
-        return replace(story, headline=_headline(story, stores.settings, now))
+        return replace(story, headline=headline_of(story, stores.settings, now))
 
     return [story_of(each) for each in entries if each.name in statuses]
 
@@ -170,76 +149,42 @@ def _note_of(digest: Digest) -> Admission:
 def _collect(
     id: str, stores: Stores, schedules: Schedules, implied: Admission | None = None
 ) -> Story:
-    # In the order in which a notification passes them, so that one on the move is not missed.
-    scheduled = schedules.scheduled(id)
-    entry = schedules.read([id])[0] if scheduled else None
-    note = stores.ledger.admission(id) or implied
-    delay = stores.ledger.throttled.get(id)
-    ledger = stores.ledger.record(id)
-    if ledger and ledger.state == "dead" and not ledger.queue:  # see ``Ledger.cancel_erased``
-        ledger = None
-    unarchived = stores.stream.find(id, ledger.changed_at) if ledger else None
-    records = stores.records.get(id)
-    rows = stores.dead_letters.get(id)
-    receipts = tuple(stores.records.receipts([id]).get(id, ()))
+    """Returns a notification's own story, without its family."""
+    sources = read_sources(id, stores, schedules, implied)
+    story = _derive_story(sources, stores)
+    story = _with_letters(story, sources, stores)
+    story = _with_resending(story, stores)
+    return _with_headline(without_stopped_try(story), stores)
 
-    # The note is outdated if it has just been claimed, or has ended without a claim.
-    outdated = note and (ledger or (records and records[-1].changed_at >= note.at))
-    admission = None if outdated else note
-    changes = [each.changed_at for each in (ledger, *records[-1:]) if each]
-    # A wait that was noted after a claim is that of a duplicate.
-    if delay and (any(at >= delay.at for at in changes) or (ledger and not delay.by_throttle)):
-        delay = None
-    if ledger is None and (scheduled or admission or delay):
-        # Whatever the archive has is of an earlier use of the id.
-        records, rows, receipts = [], [], ()
-    generation = _current_generation(ledger, records, rows)
-    record = _current_record(generation, records, unarchived)
-    row = _current_letter(generation, rows, alone=not (ledger or record))
 
-    evidence = StatusEvidence(
-        scheduled=scheduled["state"] if scheduled else None,
-        accepted=bool(admission or delay),
-        ledger=ledger.progress if ledger else None,
-        record=record,
-        letter=row.ending if row else None,
-        receipts=receipts,
-    )
-    details = known_details(record, ledger, note or delay, entry, row)
-    accepted = partial(known_acceptance, id, details, ledger, entry, admission, delay)
-    key = next((e.recipient_key for e in (record, note, delay, *records[-1:]) if e), "")
+def _derive_story(sources: StorySources, stores: Stores) -> Story:
+    """Derives the state, with any cancellation that decides it, and the history."""
+    id, ledger, record, entry = sources.id, sources.ledger, sources.record, sources.entry
+    admission, delay = sources.admission, sources.delay
+    details = known_details(record, ledger, sources.note or delay, entry, sources.row)
     evidence, cancellation, membership = with_cancellation(
         id,
-        evidence,
+        sources.evidence,
         stores.ledger,
         record=ledger,
         entry=entry,
-        accepted=accepted,
+        accepted=partial(known_acceptance, id, details, ledger, entry, admission, delay),
         details=details,
-        key=key,
+        key=sources.recipient_key,
     )
     state = derive_state(evidence)
 
-    earlier = [each for each in records if each.generation != generation]
-    letters = {each.seq: examine_letter(each, stores, reveal=False) for each in rows}
-    # An attempt without a response can be settled as undelivered, and then has its dead letter.
-    denied = state is State.UNDELIVERED and record is not None and record.sent_at is None
-    replayable = (state in DEAD_STATES or denied) and not cancellation
+    earlier = [each for each in sources.records if each.generation != sources.generation]
     entries = merged_attempts(ledger, [*earlier, record] if record else earlier)
     kind = kind_from_labels(id, details.channel, details.labels or {})
     explained = explain_attempts(entries, details.channel, stores.settings, kind)
-    channel = stores.settings.channels.get(details.channel or "")
-    # A channel may have kept content earlier, which matters only for a message that has failed.
-    may_be_resent = state is State.UNDELIVERED or (
-        state in SENT_STATES and channel and channel.content.keep
-    )
-    story = Story(
+    return Story(
         id=id,
         state=state,
         may_have_arrived=may_have_arrived(evidence),
-        generation=generation,
+        generation=sources.generation,
         details=details,
-        records=tuple(records),
+        records=tuple(sources.records),
         record=record,
         ledger=ledger,
         accepted_for=_accepted_for(admission, entry),
@@ -249,20 +194,52 @@ def _collect(
         history=tuple(each for each in entries if each.get("outcome") == EVENT),
         membership=membership,
         wait=wait_of(ledger, stores) if ledger and state is State.WAITING else None,
-        receipts=receipts,
-        callbacks=tuple(stores.records.callbacks(id)) if records else (),
-        letters=tuple(facts for facts, _ in letters.values()),
-        letter=letters[row.seq][0] if row and replayable else None,
-        advice_by_letter={seq: advice for seq, (_, advice) in letters.items()},
-        schedule_problem=_schedule_problem(row) if row and replayable else "",
-        scheduled=scheduled,
+        receipts=sources.receipts,
+        callbacks=tuple(stores.records.callbacks(id)) if sources.records else (),
+        scheduled=sources.scheduled,
         cancellation=cancellation,
-        sandboxes=sandbox_names(channel),
-        may_have_content=bool(record and not exclusion_of(record, stores.settings)),
-        resends=recorded_resends(record, stores) if record and may_be_resent else {},
+        sandboxes=sandbox_names(stores.settings.channels.get(details.channel or "")),
     )
-    story, now = without_stopped_try(story), datetime.now(UTC)
-    headline = _headline(story, stores.settings, now) + remark_on_tries(story)
+
+
+def _with_letters(story: Story, sources: StorySources, stores: Stores) -> Story:
+    """Adds its dead letters, and which of them a replay would send."""
+    if not sources.rows:
+        return story
+    state, record = story.state, story.record
+    letters = {each.seq: examine_letter(each, stores, reveal=False) for each in sources.rows}
+    # An attempt without a response can be settled as undelivered, and then has its dead letter.
+    denied = state is State.UNDELIVERED and record is not None and record.sent_at is None
+    row = sources.row if (state in DEAD_STATES or denied) and not story.cancellation else None
+    return replace(
+        story,
+        letters=tuple(facts for facts, _ in letters.values()),
+        letter=letters[row.seq][0] if row else None,
+        advice_by_letter={seq: advice for seq, (_, advice) in letters.items()},
+        schedule_problem=_schedule_problem(row) if row else "",
+    )
+
+
+def _with_resending(story: Story, stores: Stores) -> Story:
+    """Adds whether its content may be kept for a resend, and the resends that are recorded."""
+    if (record := story.record) is None:
+        return story
+    channel = stores.settings.channels.get(story.details.channel or "")
+    # A channel may have kept content earlier, which matters only for a message that has failed.
+    may_be_resent = story.state is State.UNDELIVERED or (
+        story.state in SENT_STATES and channel and channel.content.keep
+    )
+    return replace(
+        story,
+        may_have_content=not exclusion_of(record, stores.settings),
+        resends=recorded_resends(record, stores) if may_be_resent else {},
+    )
+
+
+def _with_headline(story: Story, stores: Stores) -> Story:
+    """Adds the headline, and the trouble of its providers, which the headline may name."""
+    now = datetime.now(UTC)
+    headline = headline_of(story, stores.settings, now) + remark_on_tries(story)
     if trouble := provider_trouble(story, stores):
         story = replace(story, provider_trouble=trouble)
     if _needs_a_provider(story, now) and (wait := provider_wait(story, stores)):
@@ -279,41 +256,8 @@ def _needs_a_provider(story: Story, now: datetime) -> bool:
     return story.state is State.QUEUED
 
 
-def _current_generation(
-    ledger: LedgerEntry | None,
-    records: Sequence[NotificationRecord],
-    rows: Sequence[ArchivedLetter],
-) -> int:
-    if ledger:
-        return ledger.generation
-    archived = [each.generation for each in records] or [row.letter.generation for row in rows]
-    return max(archived, default=1)
-
-
-def _current_record(
-    generation: int, records: Sequence[NotificationRecord], unarchived: NotificationRecord | None
-) -> NotificationRecord | None:
-    """Returns the archive's record of the generation, unless a newer one waits for the archiver."""
-    record = next((each for each in records if each.generation == generation), None)
-    if unarchived is None or unarchived.generation != generation:
-        return record
-    return record if record and record.changed_at >= unarchived.changed_at else unarchived
-
-
 def _schedule_problem(row: ArchivedLetter) -> str:
     return without_directories(row.letter.detail) if was_never_queued(row.letter) else ""
-
-
-def _current_letter(
-    generation: int, rows: Sequence[ArchivedLetter], *, alone: bool
-) -> ArchivedLetter | None:
-    """Returns the generation's latest dead letter.
-
-    A conflict is the letter of another notification, and counts only if nothing else is known.
-    """
-    current = [row for row in rows if row.letter.generation == generation]
-    own = [row for row in current if alone or row.letter.reason != Reason.CONFLICT]
-    return max(own, key=lambda row: (row.letter.reason != Reason.CONFLICT, row.seq), default=None)
 
 
 def merged_attempts(
@@ -333,43 +277,6 @@ def _accepted_for(note: Admission | None, entry: Entry | None) -> str:
     if entry and entry.schedule:
         return recipient_key(entry.schedule)
     return note.recipient_key if note else ""
-
-
-def _headline(story: Story, settings: Settings, now: datetime) -> str:
-    state, ledger, record = story.state, story.ledger, story.record
-    if story.is_lost:
-        lost = "lost before it had finished" if story.history else "not sent: it was lost"
-        return "cancelled after it was lost" if story.cancellation else lost
-    if story.cancellation and story.membership:
-        return "cancelled; its digest will be sent without it"
-    if state is State.CANCELLED and left_its_digest(story.history):
-        return "cancelled, and taken out of its digest"
-    if state and story.cancellation:
-        return "cancelled; it will be archived instead of sent"
-    if story.scheduled and not ledger:
-        return _SCHEDULED_HEADLINES[story.scheduled["state"]]
-    if until := story.throttled_until(now):
-        return f"held by its recipient's throttle until {utc(until)} UTC"
-    if story.wait:
-        return story.wait.text
-    if state is State.QUEUED and ledger:
-        return "replayed, and waiting in its queue"
-    if state is State.SENDING and ledger and ledger.lease_until and ledger.lease_until < now:
-        return "its worker stopped before it recorded an outcome; the next one takes over"
-    if state is State.SKIPPED:
-        return f"skipped: {story.skipped_because}"
-    if state in DEAD_STATES and story.letters:
-        return f"{_HEADLINES[state]}; it is in the dead-letter archive"
-    if story.awaits_letter:
-        return f"{_HEADLINES[state]}; it is not (or not yet) in the dead-letter archive"
-    if state is State.SENT and record and record.sent_at:
-        channel = settings.channel(record.channel) if record.channel in settings.channels else None
-        reporting = [p.name for p in channel.providers if p.receipt_spec] if channel else []
-        if not settings.receipts.url or record.provider not in reporting:
-            return _HEADLINES[state]
-        waited = (now - record.sent_at).total_seconds()
-        return "sent, no receipt yet" if waited < 60 else f"sent, no receipt for {in_words(waited)}"
-    return _HEADLINES[state]
 
 
 def _late_cancellation(parent: Story, stores: Stores) -> Cancellation | None:

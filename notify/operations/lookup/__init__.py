@@ -1,6 +1,7 @@
 """What became of a notification. Nothing here changes anything.
 
 - ``status``: looks up the ``story`` of one notification; ``short_ids`` and ``find`` find it
+- ``sources``, ``headlines``: what the stores have of it, and its state in words
 - ``timeline``, ``waits``, ``advice``: its history, what it waits for, and what to do
 - ``standstills``: what keeps it waiting until somebody acts
 - ``family``, ``descendants``: a parent's children, their counts, and which need attention
@@ -8,4 +9,5 @@
 - ``naming``: what prose calls each kind and its recipient
 - ``listing``: pages of records, for the HTTP API
 - ``status_report``, ``dead_letters``: a notification and a dead letter, as JSON and as text
+- ``find_report``: all that ``notify find`` shows, and its JSON
 """

@@ -100,6 +100,48 @@ class Found:
         return {each.schedule.name: each for each in self.agenda.items} if self.agenda else {}
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _Options:
+    """The options of ``search``."""
+
+    limit: int
+    state: str | None
+    result: str | None
+    cursor: str | None
+    merged: bool
+
+    @property
+    def is_first_page(self) -> bool:
+        return self.cursor is None
+
+    def selects(self, found: NotificationRecord | Story) -> bool:
+        return self.state in (None, found.state) and self.result in (None, found.result)
+
+
+@dataclass(kw_only=True, slots=True)
+class _Meanings:
+    """What a text stands for. If Redis fails, this keeps what was read until then."""
+
+    text: str
+    typed: list[tuple[str, str]]
+    """The addresses that the text itself can stand for, with their channels."""
+    who: Identities
+    ids: list[str] = field(default_factory=list)
+    stories: list[Story] = field(default_factory=list)
+    plans: list[SequencePlan] = field(default_factory=list)
+    people: list[Person] = field(default_factory=list)
+    agenda: Agenda | None = None
+    directory: DirectoryMatches = field(default_factory=DirectoryMatches)
+    suppressions: list[Suppression | None] = field(default_factory=list)
+    without_redis: bool = False
+
+    @property
+    def is_recipient(self) -> bool:
+        # Many ids have the form of a device, and a URL may be a tenant's endpoint.
+        is_personal = any(channel in ("sms", "email") for channel, _ in self.typed)
+        return bool(is_personal or self.who.people or (self.agenda and self.agenda.items))
+
+
 def search(
     text: str,
     stores: Stores,
@@ -121,8 +163,9 @@ def search(
     cannot be understood, this raises ``InvalidInput`` for the field ``recipient``.
     """
     empty, settings = [], stores.settings
+    options = _Options(limit=limit, state=state, result=result, cursor=cursor, merged=merged)
     for each in readings(text):
-        found = _search(each, stores, schedules, limit, state, result, cursor, merged)
+        found = _search(each, stores, schedules, options)
         if not found.is_empty:
             return found
         empty.append(found)
@@ -149,94 +192,114 @@ def _is_number(text: str, settings: Settings) -> bool:
     return is_phone and bool(recipients_meant(text, settings))
 
 
-def _search(
-    text: str,
-    stores: Stores,
-    schedules: Schedules,
-    limit: int,
-    state: str | None,
-    result: str | None,
-    cursor: str | None,
-    merged: bool,
-) -> Found:
-    without_redis = False
-    ids: list[str] = []
-    stories: list[Story] = []
-    plans: list[SequencePlan] = []
-    if cursor is None and ID_PATTERN.fullmatch(text):
-        try:
-            stories = [look_up(text, stores, schedules), *look_up_prefixed(text, stores, schedules)]
-            ids = [story.id for story in stories if story.state]
-            plans = plans_named(text, stores)
-        except LedgerUnavailable:
-            ids, without_redis = archived_with_prefix(text, stores), True
-    people: list[Person] = []
-    suppressions: list[Suppression | None] = []
-    directory, agenda, named = DirectoryMatches(), None, person_meant(text)
+def _search(text: str, stores: Stores, schedules: Schedules, options: _Options) -> Found:
+    """Searches for one reading of a text."""
     typed = _addresses_meant(text, stores.settings)
-    who = identities_of((), typed)
-    if text and not without_redis:
-        try:
-            people = [*islice(_people_at(who, stores), _MAX_PEOPLE + 1)]
-            meant = [stores.people.get_by_key(named)] if named else people[:_MAX_PEOPLE]
-            who = identities_of(meant, typed)
-            if cursor is None:
-                stories += held_for(who, stores, schedules, limit)
-                agenda = read_agenda(who, stores, schedules, limit) if who else None
-                stories += [each.story for each in agenda.items if each.story] if agenda else []
-                directory = match_directory(text, stores)
-                suppressions = stores.suppressions.get_many([*who.addresses.values()])
-        except LedgerUnavailable:
-            without_redis = True
+    meant = _Meanings(text=text, typed=typed, who=identities_of((), typed))
+    if options.is_first_page and ID_PATTERN.fullmatch(text):
+        _read_as_id(meant, stores, schedules)
+    if text and not meant.without_redis:
+        _read_as_recipient(meant, stores, schedules, options)
 
-    latest = [record for id in ids if id != text for record in stores.records.get(id)[-1:]]
-    narrowed: dict[str, Any] = {"state": state, "result": result, "cursor": cursor}
-    source: _Records = stores.records
-    current = latest
-    if not without_redis:
-        source = CurrentRecords(stores.records, schedules)
-        current = source.select(latest, RecordFilter())
-    matching = (e for e in current if state in (None, e.state) and result in (None, e.result))
-    prefixed = [*islice(matching, limit)]
-    narrowed["limit"] = max(1, limit - len(prefixed))
-    others, paged = RecordPage(), who if merged else replace(who, addresses={})
-    if not merged and cursor is None:
-        given = {hash_recipient(*each) for each in typed}
-        further = {key: each for key, each in who.addresses.items() if key not in given}
-        others = plain_messages(replace(who, addresses=further), source, RecordFilter(**narrowed))
-    page = find(text, source, stores.settings, who=paged, **narrowed)
-    records = [*(record for record in prefixed if record not in page.records), *page.records]
-    listed = {record.id for record in (*latest, *records)}
-    # Many ids have the form of a device, and a URL may be a tenant's endpoint.
-    is_personal = any(channel in ("sms", "email") for channel, _ in typed)
-    is_recipient = cursor is None and (is_personal or who.people or (agenda and agenda.items))
-    unseen = False
-    if cursor is None and not (ids or plans or without_redis):
-        with suppress(LedgerUnavailable):
-            unseen = has_unseen(channels_of(who) if is_recipient else CHANNELS, stores)
+    latest = [record for id in meant.ids if id != text for record in stores.records.get(id)[-1:]]
+    page, others = _pages(meant, latest, stores, schedules, options)
+    listed = {record.id for record in (*latest, *page.records)}
+    unrecorded = [e for e in meant.stories if e.state and options.selects(e) and e.id not in listed]
+    shows_recipient = options.is_first_page and meant.is_recipient
     return Found(
         text=text,
-        has_unseen=unseen,
-        page=replace(page, records=records),
+        has_unseen=options.is_first_page and _may_be_queued(meant, stores),
+        page=page,
         others=others,
-        ids=ids,
-        people=people[:_MAX_PEOPLE],
-        more_people=len(people) > _MAX_PEOPLE,
-        agenda=agenda if is_recipient else None,
-        replies=replies_from(who, stores, limit) if is_recipient else None,
-        suppressions=[*filter(None, suppressions)],
-        directory=directory,
-        named_sequences=plans,
-        unrecorded=[
-            each
-            for each in stories
-            if each.state
-            and state in (None, each.state)
-            and result in (None, each.result)
-            and each.id not in listed
-        ],
-        without_redis=without_redis,
+        ids=meant.ids,
+        people=meant.people[:_MAX_PEOPLE],
+        more_people=len(meant.people) > _MAX_PEOPLE,
+        agenda=meant.agenda if shows_recipient else None,
+        replies=replies_from(meant.who, stores, options.limit) if shows_recipient else None,
+        suppressions=[*filter(None, meant.suppressions)],
+        directory=meant.directory,
+        named_sequences=meant.plans,
+        unrecorded=unrecorded,
+        without_redis=meant.without_redis,
     )
+
+
+def _read_as_id(meant: _Meanings, stores: Stores, schedules: Schedules) -> None:
+    """Adds the notifications and sequences that have the text as their id."""
+    id = meant.text
+    try:
+        meant.stories = [look_up(id, stores, schedules), *look_up_prefixed(id, stores, schedules)]
+        meant.ids = [story.id for story in meant.stories if story.state]
+        meant.plans = plans_named(id, stores)
+    except LedgerUnavailable:
+        meant.ids, meant.without_redis = archived_with_prefix(id, stores), True
+
+
+def _read_as_recipient(
+    meant: _Meanings, stores: Stores, schedules: Schedules, options: _Options
+) -> None:
+    """Adds the people that the text means.
+
+    The first page also gets what waits for them, their suppressions, and the directory's matches.
+    """
+    named = person_meant(meant.text)
+    try:
+        meant.people = [*islice(_people_at(meant.who, stores), _MAX_PEOPLE + 1)]
+        people = [stores.people.get_by_key(named)] if named else meant.people[:_MAX_PEOPLE]
+        meant.who = who = identities_of(people, meant.typed)
+        if not options.is_first_page:
+            return
+        meant.stories += held_for(who, stores, schedules, options.limit)
+        meant.agenda = read_agenda(who, stores, schedules, options.limit) if who else None
+        if meant.agenda:
+            meant.stories += [each.story for each in meant.agenda.items if each.story]
+        meant.directory = match_directory(meant.text, stores)
+        meant.suppressions = stores.suppressions.get_many([*who.addresses.values()])
+    except LedgerUnavailable:
+        meant.without_redis = True
+
+
+def _pages(
+    meant: _Meanings,
+    latest: list[NotificationRecord],
+    stores: Stores,
+    schedules: Schedules,
+    options: _Options,
+) -> tuple[RecordPage, RecordPage]:
+    """Returns the ``page`` and the ``others`` of ``Found``.
+
+    The page begins with the ``latest`` records of the ids that have an application's prefix.
+    """
+    source: _Records = stores.records
+    if not meant.without_redis:
+        source = CurrentRecords(stores.records, schedules)
+        latest = source.select(latest, RecordFilter())
+    prefixed = [*islice(filter(options.selects, latest), options.limit)]
+    narrowed: dict[str, Any] = {
+        "state": options.state,
+        "result": options.result,
+        "cursor": options.cursor,
+        "limit": max(1, options.limit - len(prefixed)),
+    }
+    who, others = meant.who, RecordPage()
+    if not options.merged and options.is_first_page:
+        given = {hash_recipient(*each) for each in meant.typed}
+        further = {key: each for key, each in who.addresses.items() if key not in given}
+        others = plain_messages(replace(who, addresses=further), source, RecordFilter(**narrowed))
+    paged = who if options.merged else replace(who, addresses={})
+    page = find(meant.text, source, stores.settings, who=paged, **narrowed)
+    records = [*(record for record in prefixed if record not in page.records), *page.records]
+    return replace(page, records=records), others
+
+
+def _may_be_queued(meant: _Meanings, stores: Stores) -> bool:
+    """Whether queues hold messages that the search cannot see, and that might match."""
+    if meant.ids or meant.plans or meant.without_redis:
+        return False
+    try:
+        return has_unseen(channels_of(meant.who) if meant.is_recipient else CHANNELS, stores)
+    except LedgerUnavailable:
+        return False
 
 
 def _addresses_meant(text: str, settings: Settings) -> list[tuple[str, str]]:

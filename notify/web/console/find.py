@@ -6,6 +6,7 @@ text stays in a cookie that the browser sends to that path only.
 """
 
 import secrets
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Annotated, Final
 from urllib.parse import quote, unquote
@@ -83,28 +84,16 @@ def results(
         errors["text"] = f"This {error.problem}" if error.field == "recipient" else str(error)
     first_page = texts if after is None else []
     schedule = next(filter(None, (_schedule_named(each, services) for each in first_page)), None)
-    ids = filter(None, (person_meant(f"{PERSON}:{each}") for each in first_page))
-    named = next(filter(None, (_known_person(key, services) for key in ids)), None)
-    scheduled = found.scheduled
-    has_others = bool(found.directory or scheduled or (found.replies and found.replies.items))
+    named = _person_named(first_page, services)
     timelines = finding.sequences_in(found, stores, services.schedules) if after is None else []
-    plans = found.named_sequences
-    if len(plans) == 1 and replace(found, named_sequences=()).is_empty and not (named or schedule):
-        return redirect(url("/sequences", plans[0].id))
-    has_others = has_others or bool(plans)
+    if path := _path_of_only_match(found, named, schedule, services):
+        return redirect(path)
     if named:
-        others = [each for each in found.page.records if person_of(each) != named.key]
         people = [named, *(each for each in found.people if each.key != named.key)]
-        if not (others or found.unrecorded or has_others or schedule or found.people):
-            return redirect(person_path(services, named.key))
-        found, errors = replace(found, people=people), {}
-    only_the_id = all(each.id in found.ids for each in found.page.records) and not found.people
-    if len(found.ids) == 1 and only_the_id and not (has_others or schedule):
-        return redirect(url("/notifications", *found.ids))
-    if schedule:
-        if not (found.page.records or found.unrecorded or found.people or has_others):
-            return redirect(url("/schedules", schedule))
+        found = replace(found, people=people)
+    if named or schedule:
         errors = {}
+    scheduled = found.scheduled
     named_people = [*found.directory.subscribers, *(each.key for each in found.people)]
     return render(
         request,
@@ -127,6 +116,34 @@ def results(
         suppressions=None if found.without_redis else found.suppressions,
         kept=how_long_kept(settings),
     )
+
+
+def _path_of_only_match(
+    found: Found, person: Person | None, schedule: str | None, services: Services
+) -> str | None:
+    """Returns the path of a page that shows all that was found, if there is one.
+
+    ``person`` and ``schedule`` are those that have the text as their id or name.
+    """
+    plans, records = found.named_sequences, found.page.records
+    if len(plans) == 1 and replace(found, named_sequences=()).is_empty and not (person or schedule):
+        return url("/sequences", plans[0].id)
+    replies = found.replies.items if found.replies else ()
+    if any((plans, found.people, found.directory, found.scheduled, replies)):
+        return None
+    if person:
+        others = [each for each in records if person_of(each) != person.key]
+        return None if others or found.unrecorded or schedule else person_path(services, person.key)
+    if schedule:
+        return None if records or found.unrecorded else url("/schedules", schedule)
+    is_one_id = len(found.ids) == 1 and all(each.id in found.ids for each in records)
+    return url("/notifications", *found.ids) if is_one_id else None
+
+
+def _person_named(texts: Sequence[str], services: Services) -> Person | None:
+    """The first known person who has one of the texts as their id."""
+    keys = filter(None, (person_meant(f"{PERSON}:{each}") for each in texts))
+    return next(filter(None, (_known_person(key, services) for key in keys)), None)
 
 
 def _schedule_named(text: str, services: Services) -> str | None:

@@ -27,7 +27,7 @@ from notify.ledger.admissions import Admission
 from notify.ledger.digests import Membership
 from notify.ledger.throttled import ThrottleDelay
 from notify.operations.lookup.causes import explain_for
-from notify.operations.lookup.waits import Wait
+from notify.operations.lookup.waits import Wait, WaitReason
 
 UNRECORDED: Final = "unrecorded"
 """Stands for the state of a descendant whose record was purged, or is not kept."""
@@ -315,6 +315,17 @@ class Story:
         return next(own, None)
 
     @property
+    def retried_attempt(self) -> dict[str, Any] | None:
+        """The failed attempt for whose retry it waits."""
+        is_retried = self.wait is not None and self.wait.reason is WaitReason.RETRY
+        return self.last_attempt if is_retried else None
+
+    @property
+    def record_lags(self) -> bool:
+        """Whether its record is missing, or has another state."""
+        return self.record is None or self.record.state != self.state
+
+    @property
     def reason(self) -> str | None:
         """Why it was not sent, or did not arrive, if it has ended that way."""
         if self.state not in (*DEAD_STATES, State.UNDELIVERED, State.SKIPPED):
@@ -325,6 +336,23 @@ class Story:
             return str(self.letter["reason"])
         recorded = self.record.reason if self.record and self.record.state is self.state else None
         return recorded or (self.ledger and self.ledger.progress.reason) or None
+
+    @property
+    def status_reason(self) -> str | None:
+        """The ``reason`` of its status in the API: the latest obstacle, in any state.
+
+        Unlike ``reason``, it also explains a retry or a cancellation that no worker has seen yet,
+        and it never comes from a dead letter.
+        """
+        state, record, ledger = self.state, self.record, self.ledger
+        if state is State.WAITING and self.wait:  # The record has only the first wait.
+            return (self.retried_attempt or {}).get("reason") or None
+        if state is State.CANCELLED and self.membership:
+            return Reason.CANCELLED
+        has_ended_in_both = record and record.state in DEAD_STATES and state in DEAD_STATES
+        if ledger and self.record_lags and not has_ended_in_both:
+            return (ledger.step and ledger.step.reason) or None
+        return record.reason if record else None
 
     @property
     def cause(self) -> str:

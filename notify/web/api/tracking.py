@@ -1,6 +1,5 @@
 """What became of an application's notifications: look up, list, search; and cancel."""
 
-from dataclasses import asdict
 from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Path, Query, Request
@@ -10,10 +9,8 @@ from notify.archive.records import RecordFilter
 from notify.config.api_keys import ApiKey
 from notify.core.labels import TENANT_LABEL, is_own_label
 from notify.core.notification import MAX_LABELS
-from notify.core.outcomes import Reason
 from notify.core.record import State
-from notify.core.second_tries import SECOND, awaits_second_try
-from notify.core.status import DEAD_STATES
+from notify.core.second_tries import awaits_second_try
 from notify.errors import InvalidInput, LedgerUnavailable, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
 from notify.ledger.cancellations import LABEL
@@ -24,13 +21,9 @@ from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.identities import identities_of
 from notify.operations.lookup.readings import check_label_names
-from notify.operations.lookup.second_tries import has_second_try
 from notify.operations.lookup.status import look_up
-from notify.operations.lookup.status_report import outcome_facts
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.unclaimed import has_unseen, held_for
-from notify.operations.lookup.waits import WaitReason
-from notify.providers.explanations import explain
 from notify.recipients.pasted import pasted_label
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (
@@ -41,6 +34,7 @@ from notify.web.api.models import (
     RecipientSearch,
 )
 from notify.web.api.problems import ProblemError, documented
+from notify.web.api.statuses import status_of
 from notify.web.services import ArchiveSlot, Services, ServicesDep
 
 router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_class=KeyedRoute)
@@ -138,7 +132,7 @@ def search_notifications(
     shown = held[: search.limit - 1]
     page = _page(services, key, **dict(search) | {"limit": search.limit - len(shown)})
     recorded = {each.id for each in page.notifications}
-    first = [NotificationSummary(**dict(_status(e))) for e in shown if e.id not in recorded]
+    first = [NotificationSummary(**dict(status_of(e))) for e in shown if e.id not in recorded]
     return NotificationPage(
         notifications=first + page.notifications,
         next=page.next,
@@ -198,7 +192,7 @@ def get_notification(
         if id.endswith("/content"):  # The content's route has left the request to this one.
             require_scope(key, "content")
         raise
-    status, archive = _status(story), services.stores.dead_letters
+    status, archive = status_of(story), services.stores.dead_letters
     if reveal:
         letters = (row.letter for row in archive.get(story.id))
         if letter := next((each for each in letters if each.generation == status.generation), None):
@@ -280,72 +274,3 @@ def own_story(services: Services, key: ApiKey, id: str) -> Story:
     if story.state is None:
         raise ProblemError("not-found", "There is no notification with this id")
     return story
-
-
-def _status(story: Story) -> NotificationStatus:
-    """Takes the facts from the record or, while that lags behind, from Redis."""
-    record, ledger, note = story.record, story.ledger, story.admission
-    facts = asdict(record) if record else {}
-    if note:
-        facts = {"created_at": note.at, "changed_at": note.at, "send_at": note.send_at}
-    elif story.throttle_delay and not ledger:
-        facts = {
-            "created_at": story.throttle_delay.first_queued,
-            "changed_at": story.throttle_delay.at,
-        }
-    elif ledger and facts.get("state") != story.state:
-        facts |= {
-            "created_at": ledger.first_queued or facts.get("created_at"),
-            "provider": ledger.provider or None,
-            "provider_id": ledger.provider_id or None,
-            "reason": (ledger.step and ledger.step.reason) or None,
-            "code": None,
-            "sent_at": ledger.changed_at if ledger.state == "sent" else None,
-            "changed_at": ledger.changed_at,
-        }
-        if record and record.state in DEAD_STATES and story.state in DEAD_STATES:
-            facts["reason"] = record.reason
-    elif story.scheduled and not ledger:
-        facts = {}
-    if story.scheduled and not ledger:  # a time in the person's zone is not in the note
-        facts["send_at"] = story.scheduled["at"]
-    facts |= {"generation": story.generation, **asdict(story.details)}
-
-    attempts = [{name: value for name, value in each.items() if value} for each in story.attempts]
-    if sent_at := facts.get("sent_at"):
-        sent = {"at": sent_at, "provider": facts["provider"], "outcome": "sent"}
-        attempts.insert(_attempts_up_to(story, story.generation), sent)
-    if story.generation >= SECOND and has_second_try(story):
-        first = story.records[0]
-        sent = {"at": first.sent_at, "provider": first.provider, "outcome": "sent"}
-        attempts.insert(_attempts_up_to(story, first.generation), sent)
-    own = (each for each in story.receipts if each.of_recipient)
-    receipts = [each.receipt for each in own if each.generation == story.generation]
-    deciding = [each for each in receipts if each.state == str(story.state)]
-    if story.state is State.WAITING and story.wait:  # The record has only the first wait.
-        retried = story.last_attempt if story.wait.reason is WaitReason.RETRY else None
-        facts |= {name: (retried and retried[name]) or None for name in ("reason", "code")}
-    elif story.state is State.CANCELLED and story.membership:
-        facts["reason"] = Reason.CANCELLED
-    # The headline of a skipped notification has the reason already.
-    reason = None if story.state is State.SKIPPED else facts.get("reason")
-    cause = story.cause if reason == story.reason else reason and explain(reason).means
-    explanation = (
-        f"{story.headline}: {story.schedule_problem or cause}" if reason else story.headline
-    )
-    facts |= outcome_facts(story) | {
-        "id": story.id,
-        "state": story.state,
-        "explanation": story.outcome if reason and story.provider_wait else explanation,
-        "attempts": attempts,
-        "run": story.run_id,
-        "second_try": story.awaits_second_try,
-        "timeline": [each.facts() for each in story.run],
-        "copies": [*map(asdict, story.copies)],
-        "receipt": next(map(asdict, deciding or reversed(receipts)), None),
-    }
-    return NotificationStatus(**facts)
-
-
-def _attempts_up_to(story: Story, generation: int) -> int:
-    return sum(each["generation"] <= generation for each in story.attempts)

@@ -205,11 +205,22 @@ def _resend_command(story: Story) -> str:
 
 
 def _advise_own(story: Story, now: datetime) -> Advice:
-    state, record = story.state, story.record
+    """Advises on the notification itself, whatever became of its descendants."""
     if story.letter:
         return story.advice_by_letter[story.letter["seq"]]
     if story.id_is_taken:
         return Advice(_ID_TAKEN, runbook=explain(Reason.CONFLICT).runbook)
+    if advice := _advise_held_back(story) or _advise_without_letter(story):
+        return advice
+    if story.state is State.ROUTED and story.wait:
+        return _nothing("Notify sends it automatically")
+    if story.state in CLOSED_STATES:
+        return _no_action("nothing")
+    return _advise_sent(story) if story.state in SENT_STATES else _advise_pending(story, now)
+
+
+def _advise_held_back(story: Story) -> Advice | None:
+    """Advises on what a cancellation or the state of its schedule keeps from being sent."""
     if story.cancellation and (story.membership or story.is_lost):
         return _no_action(_SEND_ANEW)
     if story.cancellation:
@@ -217,8 +228,12 @@ def _advise_own(story: Story, now: datetime) -> Advice:
     if story.scheduled and not story.ledger and story.scheduled["state"] != "scheduled":
         text = "ask an operator to look at its schedule"
         return Advice(text, f"notify schedule show {story.id}", "schedules")
+    return None
 
-    runbook = explain(record.reason).runbook if record and record.reason else ""
+
+def _advise_without_letter(story: Story) -> Advice | None:
+    """Advises on what has failed or was cancelled, and has no dead letter to replay."""
+    state, record, runbook = story.state, story.record, _recorded_runbook(story)
     if story.letter_is_erased:
         return _nothing(_CLOSED[ERASED])
     if story.awaits_letter:
@@ -229,8 +244,6 @@ def _advise_own(story: Story, now: datetime) -> Advice:
     if state is State.SKIPPED and story.has_failed:
         text = "if the person still needs it, the application must send it again with a new id"
         return Advice(f"{text}. Notify does not redirect a message", runbook=runbook)
-    if state is State.ROUTED and story.wait:
-        return _nothing("Notify sends it automatically")
     if story.reason == Reason.LOST or (story.has_failed and _lacks_its_letter(story)):
         return _advise_recovered(story)
     if state is State.FAILED and record and lacks_its_items(record):
@@ -238,28 +251,41 @@ def _advise_own(story: Story, now: datetime) -> Advice:
         return Advice(text, runbook=runbook)
     if state in DEAD_STATES:
         return Advice(f"fix the cause. {_NO_CONTENT}", runbook=runbook)
-    if state is State.UNDELIVERED and story.awaits_second_try:
+    return None
+
+
+def _advise_sent(story: Story) -> Advice:
+    """Advises on a message that a provider has accepted."""
+    if story.state is State.UNDELIVERED and story.awaits_second_try:
         return _nothing("Notify sends it through another provider, unless it is stopped first")
     if story.resent_as:
         return _nothing(f"it {_resent(story)}", f"notify status {story.resent_as}")
     again = _KEPT_CONTENT if story.may_have_content else _NO_CONTENT
-    if state is State.UNDELIVERED and record and _blames_us(record.reason):
-        text = f"fix the account or the sender at {record.provider}, which its receipt blames"
-        return Advice(f"{text}. {again}", "notify providers", "provider-down")
-    if state is State.UNDELIVERED and story.provider_trouble:
-        text = f"ask an operator to check the provider ({story.provider_trouble})"
-        return Advice(f"{text}. {again}", "notify providers", "provider-down")
-    if state is State.UNDELIVERED:
-        command = _resend_command(story) if story.may_have_content else ""
-        return Advice(f"{undelivered_remedy(story.reason)}. {again}", command, runbook)
+    if story.state is State.UNDELIVERED:
+        return _advise_undelivered(story, again)
     if story.in_sandbox:
         return _advise_sandbox(story)
-    if state in CLOSED_STATES or (state in SENT_STATES and story.details.channel == "webhook"):
+    if story.details.channel == "webhook":
         return _no_action("nothing")
-    if state in SENT_STATES:
-        missing = "nothing, unless it is missing: then ask the provider, and quote its id"
-        return _no_action(f"{missing}. {again}")
-    return _advise_pending(story, now)
+    missing = "nothing, unless it is missing: then ask the provider, and quote its id"
+    return _no_action(f"{missing}. {again}")
+
+
+def _advise_undelivered(story: Story, again: str) -> Advice:
+    """``again`` is the sentence that says how the message can be sent again."""
+    if (record := story.record) and _blames_us(record.reason):
+        text = f"fix the account or the sender at {record.provider}, which its receipt blames"
+        return Advice(f"{text}. {again}", "notify providers", "provider-down")
+    if story.provider_trouble:
+        text = f"ask an operator to check the provider ({story.provider_trouble})"
+        return Advice(f"{text}. {again}", "notify providers", "provider-down")
+    command = _resend_command(story) if story.may_have_content else ""
+    return Advice(f"{undelivered_remedy(story.reason)}. {again}", command, _recorded_runbook(story))
+
+
+def _recorded_runbook(story: Story) -> str:
+    record = story.record
+    return explain(record.reason).runbook if record and record.reason else ""
 
 
 def undelivered_remedy(reason: str | None) -> str:
@@ -413,33 +439,12 @@ def advise_letter(
     """
     letter = row.letter
     explained = explain_letter(letter)
-    _, text, runbook = explained
-    is_needed = letter.reason not in DELIBERATE_REASONS
-    replay = (
-        f"notify dead replay {letter.id}{' --unknown' if may_have_arrived or repeats_steps else ''}"
-    )
-    hopeless = letter.reason in _NOT_REPLAYABLE and explained not in _FIXABLE
-    if letter.reason == Reason.CANCELLED and joined_a_digest(letter.attempts):
-        text, hopeless = _SEND_ANEW, True  # Its digest does not take it back.
-    elif letter.reason == Reason.INVALID and hopeless and letter.kind is Kind.MESSAGE:
-        text = (
-            "the last attempt says what is invalid. Fix that in the workflow's template or in the"
-            " person's address, then have the application send the run again with a new id"
-        )
-    elif letter.reason == Reason.CONFLICT and parent_id(letter.id or "", letter.labels):
-        text = _ID_TAKEN
-    elif letter.reason == Reason.RETRIES_EXHAUSTED and attempts:
-        fix = _setup_fix(attempts[-1], letter.channel)
-        text = f'{fix} Replay it once "notify providers test" succeeds' if fix else text
-    if hopeless or not (letter.id and letter.notification):
-        replay = ""
-    elif explained is ADDRESS_LEFT:
-        replay += " --new-recipient ADDRESS"
-
-    if cancelled and letter.reason != Reason.CANCELLED and row.state in (OPEN, DISMISSED):
-        return _nothing("it was cancelled, and is no longer wanted", runbook=runbook)
-    if row.state == DISMISSED and obstacle:
-        return _nothing("an operator has dismissed it", runbook=runbook)
+    text, is_replayable = _remedy(letter, explained, attempts)
+    runbook, is_needed = explained.runbook, letter.reason not in DELIBERATE_REASONS
+    is_risky = may_have_arrived or repeats_steps
+    replay = _replay_command(letter, explained, is_risky=is_risky) if is_replayable else ""
+    if because := _why_settled(row, cancelled=cancelled, obstacle=obstacle):
+        return _nothing(because, runbook=runbook)
     if row.state in _CLOSED:
         return _nothing(_CLOSED[row.state], replay if row.state == DISMISSED else "", runbook)
     if row.state == REPLAYED:
@@ -459,3 +464,39 @@ def advise_letter(
     if repeats_steps and replay:
         text += ". It is older than send.retention, so a replay also repeats what it has sent"
     return Advice(text, replay, runbook, is_needed)
+
+
+def _remedy(
+    letter: DeadLetter, explained: Explanation, attempts: Sequence[Mapping[str, Any]]
+) -> tuple[str, bool]:
+    """Returns what to do about the cause of a dead letter, and whether a replay can help."""
+    _, text, _ = explained
+    hopeless = letter.reason in _NOT_REPLAYABLE and explained not in _FIXABLE
+    if letter.reason == Reason.CANCELLED and joined_a_digest(letter.attempts):
+        text, hopeless = _SEND_ANEW, True  # Its digest does not take it back.
+    elif letter.reason == Reason.INVALID and hopeless and letter.kind is Kind.MESSAGE:
+        text = (
+            "the last attempt says what is invalid. Fix that in the workflow's template or in the"
+            " person's address, then have the application send the run again with a new id"
+        )
+    elif letter.reason == Reason.CONFLICT and parent_id(letter.id or "", letter.labels):
+        text = _ID_TAKEN
+    elif letter.reason == Reason.RETRIES_EXHAUSTED and attempts:
+        fix = _setup_fix(attempts[-1], letter.channel)
+        text = f'{fix} Replay it once "notify providers test" succeeds' if fix else text
+    return text, not hopeless
+
+
+def _replay_command(letter: DeadLetter, explained: Explanation, *, is_risky: bool) -> str:
+    """Returns "" for a letter that could not be parsed. A risky replay could send a duplicate."""
+    if not (letter.id and letter.notification):
+        return ""
+    command = f"notify dead replay {letter.id}{' --unknown' if is_risky else ''}"
+    return f"{command} --new-recipient ADDRESS" if explained is ADDRESS_LEFT else command
+
+
+def _why_settled(row: ArchivedLetter, *, cancelled: bool, obstacle: str | None) -> str:
+    """Says why an open or dismissed letter is not to be replayed any more, or returns ""."""
+    if cancelled and row.letter.reason != Reason.CANCELLED and row.state in (OPEN, DISMISSED):
+        return "it was cancelled, and is no longer wanted"
+    return "an operator has dismissed it" if row.state == DISMISSED and obstacle else ""

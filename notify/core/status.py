@@ -136,24 +136,35 @@ def may_have_arrived(evidence: StatusEvidence) -> bool:
 
     reasons = {each.reason for each in sources if not _ended_by_interruption(each)}
     cancelled = evidence.cancelled or Reason.CANCELLED in reasons
-    unanswered = {
+    if unanswered := _unanswered_sends(sources, generation, of_any_generation=cancelled):
+        return not unanswered <= _denied_sends(evidence.receipts)
+    if is_parent and any(each.reason for each in sources):
+        # Stored data: releases up to 0.6 recorded an interruption as an unknown outcome.
+        recorded = None
+    return recorded is State.UNKNOWN or not reasons.isdisjoint(_UNANSWERED_REASONS)
+
+
+def _unanswered_sends(
+    sources: Sequence[Progress | Ending], generation: int, *, of_any_generation: bool
+) -> set[tuple[str, str]]:
+    """Returns the generation and the provider of each attempt that got no response."""
+    return {
         (str(attempt.get("generation")), str(attempt.get("provider")))
         for each in sources
         for attempt in each.attempts
         if attempt.get("outcome") == "unknown"
         and not is_interruption(attempt, each.kind)
-        and (cancelled or attempt.get("generation") == generation)
+        and (of_any_generation or attempt.get("generation") == generation)
     }
-    denied = {
+
+
+def _denied_sends(receipts: Sequence[AppliedReceipt]) -> set[tuple[str, str]]:
+    """Returns the generation and the provider of each receipt that denies the delivery."""
+    return {
         (str(each.generation), each.receipt.provider)
-        for each in evidence.receipts
+        for each in receipts
         if each.receipt.denies_delivery and each.of_recipient
     }
-    if unanswered:
-        return not unanswered <= denied
-    if is_parent and any(each.reason for each in sources):
-        recorded = None  # an earlier release may have counted an interruption
-    return recorded is State.UNKNOWN or not reasons.isdisjoint(_UNANSWERED_REASONS)
 
 
 def is_interruption(entry: Mapping[str, Any], kind: Kind) -> bool:

@@ -151,35 +151,12 @@ def read_receipt(
     word = first(event, spec.state)
     if is_listed(event, word, spec.ignored):
         return IgnoredEvent.IGNORED
-    states = (s for s, words in spec.states.items() if any(same_code(word, w) for w in words))
-    state = next(states, ReceiptState.UNLISTED)
-
-    id = _text(event, spec.id, ID_PATTERN)
-    generation = _text(event, spec.generation, _GENERATION)
-    provider_id = _provider_id(event, spec)
-    if scope.id:
-        if id not in ("", scope.id):
-            return IgnoredEvent.UNIDENTIFIED
-        # The token does not cover the provider's id, which could be that of another notification.
-        id, generation, provider_id = scope.id, scope.generation, ""
+    id, generation, provider_id = _identify(event, spec, scope)
     if not id and not provider_id:
         return IgnoredEvent.UNIDENTIFIED
 
     address = bare_address(_text(event, spec.recipient, _ADDRESS))
-    failure, is_withheld = DeliveryFailure(Reason.REFUSED), False
-    if state is ReceiptState.UNLISTED:
-        failure.code = _text(event, spec.state, _CODE)
-        failure.detail = "the provider's profile does not list this status"
-    elif state is not ReceiptState.DELIVERED:
-        reply = _read_reply(event, spec, address) if scope.channel == "email" else None
-        failure = _read_failure(event, spec, reply)
-        automatic = any(has_values(event, each) for each in spec.auto_replies)
-        if automatic and state is ReceiptState.UNDELIVERED and not (reply and reply.code):
-            state = ReceiptState.PENDING
-            failure = DeliveryFailure(Reason.REFUSED, "an automatic reply, such as out of office")
-        elif any(has_values(event, each) for each in spec.not_tried):
-            failure = _not_tried(failure.code, is_listed(event, word, spec.unsubscribes))
-            is_withheld = state is ReceiptState.OPTED_OUT
+    state, failure, is_withheld = _read_outcome(event, word, spec, scope.channel, address)
     undelivered = state is ReceiptState.UNDELIVERED
     suppress = state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress)
     unwanted = suppress or (undelivered and _is_unwanted(event, word, spec, failure))
@@ -203,6 +180,43 @@ def read_receipt(
         part=_text(event, spec.part, PROVIDER_ID),
         parts=read_parts(event, spec.parts),
     )
+
+
+def _identify(event: Any, spec: ReceiptSpec, scope: ReceiptScope) -> tuple[str, str, str]:
+    """Returns the id, the generation and the provider's id that an event names; any may be "".
+
+    All are "" if it names another notification than its URL was made for.
+    """
+    id = _text(event, spec.id, ID_PATTERN)
+    if not scope.id:
+        return id, _text(event, spec.generation, _GENERATION), _provider_id(event, spec)
+    # The token does not cover the provider's id, which could be that of another notification.
+    return (scope.id, scope.generation, "") if id in ("", scope.id) else ("", "", "")
+
+
+def _read_outcome(
+    event: Any, word: Any, spec: ReceiptSpec, channel: str, address: str
+) -> tuple[ReceiptState, DeliveryFailure, bool]:
+    """Returns an event's state, its explanation, and whether an opt-out withheld the message."""
+    states = (s for s, words in spec.states.items() if any(same_code(word, w) for w in words))
+    state = next(states, ReceiptState.UNLISTED)
+    if state is ReceiptState.DELIVERED:
+        return state, DeliveryFailure(Reason.REFUSED), False
+    if state is ReceiptState.UNLISTED:
+        failure = DeliveryFailure(Reason.REFUSED)
+        failure.code = _text(event, spec.state, _CODE)
+        failure.detail = "the provider's profile does not list this status"
+        return state, failure, False
+    reply = _read_reply(event, spec, address) if channel == "email" else None
+    failure = _read_failure(event, spec, reply)
+    automatic = any(has_values(event, each) for each in spec.auto_replies)
+    if automatic and state is ReceiptState.UNDELIVERED and not (reply and reply.code):
+        failure = DeliveryFailure(Reason.REFUSED, "an automatic reply, such as out of office")
+        return ReceiptState.PENDING, failure, False
+    if any(has_values(event, each) for each in spec.not_tried):
+        failure = _not_tried(failure.code, is_listed(event, word, spec.unsubscribes))
+        return state, failure, state is ReceiptState.OPTED_OUT
+    return state, failure, False
 
 
 def _not_tried(code: str, is_unsubscribe: bool) -> DeliveryFailure:

@@ -21,7 +21,7 @@ from notify import errors
 from notify.telemetry.logs import recurring
 from notify.web.api.fastapi_internals import body_model, methods_at
 from notify.web.api.field_errors import describe_invalid, field_error
-from notify.web.api.models import Problem
+from notify.web.api.models import FieldError, Problem
 
 log = logging.getLogger(__name__)
 router = APIRouter(include_in_schema=False)
@@ -205,42 +205,7 @@ def problem_of(error: Exception, request: Request | None = None) -> Problem:
 
     Without a ``request``, the error is about an item of a batch, which has no parameters.
     """
-    kind, detail, fields = "internal", "", []
-    match error:
-        case ProblemError():
-            kind, detail = error.kind, str(error)
-            if error.parameter:
-                fields = [field_error(["query", error.parameter], detail)]
-        case errors.NotAllowed():
-            kind, detail = "not-allowed", str(error)
-        case errors.IdReused():
-            kind, detail = "id-reused", str(error)
-        case errors.RateExceeded():
-            kind, detail = "too-fast", str(error)
-        case RequestValidationError() | ValidationError():
-            kind, source = "invalid", ["body"] if isinstance(error, ValidationError) else []
-            for item in error.errors()[:MAX_ERRORS]:
-                fields.append(field_error([*source, *item["loc"]], describe_invalid(item)))
-        case errors.InvalidNotification(field="notification"):
-            kind, detail = "too-large", f"The notification {error.problem}"
-        case errors.InvalidNotification():
-            # Templates count the items of a list from 1, and JSON Pointer from 0.
-            path = [int(part) - 1 if part.isdecimal() else part for part in error.field.split(".")]
-            kind, fields = "invalid", [field_error(["body", *path], error.problem)]
-        case errors.UsageError():
-            kind, detail = "invalid", str(error)
-            if error.field:
-                place = "query" if request and _is_parameter(error.field, request) else "body"
-                fields = [field_error([place, error.field], error.problem)]
-        case HTTPException(status_code=status):
-            kind = next((name for name, t in PROBLEM_TYPES.items() if t.status == status), kind)
-        case errors.NotifyError():
-            kind = next((name for cls, name in _OUTAGES.items() if isinstance(error, cls)), kind)
-            if isinstance(error, errors.LedgerUnavailable):
-                detail = _NOT_DURABLE if error.not_durable else "Redis is not available"
-            elif isinstance(error, errors.ManagementUnavailable):
-                detail = "RabbitMQ's management API is not available"
-            log.warning("request not served", extra=recurring(type=kind, problem=str(error)))
+    kind, detail, fields = _translate(error, request)
     if fields and not detail:
         first = fields[0]
         detail = f"{first.parameter or (first.pointer or '')[2:] or 'The body'}: {first.detail}"
@@ -255,6 +220,62 @@ def problem_of(error: Exception, request: Request | None = None) -> Problem:
         id=getattr(error, "id", None),
         errors=fields or None,
     )
+
+
+def _translate(error: Exception, request: Request | None) -> tuple[str, str, list[FieldError]]:
+    """Returns an error's type of problem, its detail if it has one, and the fields at fault."""
+    match error:
+        case ProblemError():
+            at_fault = (
+                [field_error(["query", error.parameter], str(error))] if error.parameter else []
+            )
+            return error.kind, str(error), at_fault
+        case errors.NotAllowed():
+            return "not-allowed", str(error), []
+        case errors.IdReused():
+            return "id-reused", str(error), []
+        case errors.RateExceeded():
+            return "too-fast", str(error), []
+        case RequestValidationError() | ValidationError():
+            return "invalid", "", _invalid_fields(error)
+        case errors.InvalidNotification(field="notification"):
+            return "too-large", f"The notification {error.problem}", []
+        case errors.InvalidNotification():
+            # Templates count the items of a list from 1, and JSON Pointer from 0.
+            path = [int(part) - 1 if part.isdecimal() else part for part in error.field.split(".")]
+            return "invalid", "", [field_error(["body", *path], error.problem)]
+        case errors.UsageError():
+            return "invalid", str(error), _misused_fields(error, request)
+        case HTTPException(status_code=status):
+            kinds = (name for name, each in PROBLEM_TYPES.items() if each.status == status)
+            return next(kinds, "internal"), "", []
+        case errors.NotifyError():
+            return *_report_outage(error), []
+    return "internal", "", []
+
+
+def _invalid_fields(error: RequestValidationError | ValidationError) -> list[FieldError]:
+    source = ["body"] if isinstance(error, ValidationError) else []
+    items = error.errors()[:MAX_ERRORS]
+    return [field_error([*source, *item["loc"]], describe_invalid(item)) for item in items]
+
+
+def _misused_fields(error: errors.UsageError, request: Request | None) -> list[FieldError]:
+    if not error.field:
+        return []
+    place = "query" if request and _is_parameter(error.field, request) else "body"
+    return [field_error([place, error.field], error.problem)]
+
+
+def _report_outage(error: errors.NotifyError) -> tuple[str, str]:
+    """Logs the error's own text, and returns the type and the detail that the caller gets."""
+    kind = next((name for cls, name in _OUTAGES.items() if isinstance(error, cls)), "internal")
+    log.warning("request not served", extra=recurring(type=kind, problem=str(error)))
+    if isinstance(error, errors.LedgerUnavailable):
+        return kind, _NOT_DURABLE if error.not_durable else "Redis is not available"
+    if isinstance(error, errors.ManagementUnavailable):
+        return kind, "RabbitMQ's management API is not available"
+    return kind, ""
 
 
 def _is_parameter(name: str, request: Request) -> bool:

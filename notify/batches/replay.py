@@ -35,13 +35,16 @@ from notify.batches.preview import ChannelLoad, DuplicateDetector, estimate
 from notify.batches.replay_rules import (
     OWN,
     LeftOutReason,
+    LetterFacts,
     LetterVerdict,
     ReplayRequest,
     decide_replay,
+    decide_taken,
     ledger_would_remember,
     read_letter,
 )
-from notify.batches.store import FAILED, SENT, BatchStore, ReplayLetter
+from notify.batches.replay_window import ReplayWindow
+from notify.batches.store import FAILED, SENT, BatchStore, ReplayLetter, TakeResult
 from notify.broker import Outgoing, Publisher
 from notify.broker.topology import encode_for_queue
 from notify.config import Settings
@@ -52,7 +55,7 @@ from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.delivery.forecast import Forecast, forecasts
 from notify.directory.suppressions import SuppressionList
-from notify.errors import NotifyError, UsageError
+from notify.errors import UsageError
 from notify.ledger import REPLAY, Cancellation, Ledger, NewGeneration
 from notify.limits import Limits
 from notify.stores import Stores
@@ -342,68 +345,81 @@ class Replays:
         request: ReplayRequest,
         taken: Sequence[ReplayLetter] = (),
     ) -> list[LetterVerdict]:
-        """Gathers the facts for a page of letters in a few queries, and decides about each.
+        """Decides about each letter of a page.
 
         ``taken`` has the replay's row for each letter, except in a dry run. Raises ``Unavailable``.
         """
-        now, settings = site_now(), self.settings
-        ids = sorted({row.letter.id for row in rows if row.letter.id is not None})
+        now = site_now()
+        facts = self._gather_facts(rows, request, now)
+        if not taken:
+            return [decide_replay(each, request, now, "") for each in facts]
+        intact_since, verdicts = self.ledger.health().intact_since, []
+        for each, stored in zip(facts, taken, strict=True):
+            if stored.generation is None or each.notification is None:
+                verdicts.append(decide_replay(each, request, now, stored.batch))
+                continue
+            retention = self.settings.retention(each.row.letter.channel)
+            is_remembered = ledger_would_remember(
+                stored, intact_since=intact_since, retention=retention, now=now
+            )
+            verdicts.append(decide_taken(each, request, is_remembered=is_remembered))
+        return verdicts
+
+    def _gather_facts(
+        self, rows: Sequence[ArchivedLetter], request: ReplayRequest, now: datetime
+    ) -> list[LetterFacts]:
+        """Reads the facts for a page of letters, in a few queries."""
+        letters = [row.letter for row in rows]
+        ids = sorted({letter.id for letter in letters if letter.id is not None})
         records, now_ms = self.ledger.summaries(ids)
         progress, states = self.ledger.progress_of(records), latest_states(self.records, ids)
         deaths, generations = self.batches.deaths(ids), self.batches.generations(ids)
         receipts = self.records.receipts(ids)
-        current = self.occurrences.current([r.letter for r in rows], named=request.takes_cancelled)
-        facts = [
-            read_letter(row, request, settings, now, occurrence)
+        current = self.occurrences.current(letters, named=request.takes_cancelled)
+        parsed = [
+            read_letter(row, request, self.settings, now, occurrence)
             for row, occurrence in zip(rows, current, strict=True)
         ]
-        readable = [each.notification for each in facts if each.notification is not None]
+        readable = [each.notification for each in parsed if each.notification is not None]
         suppressions = iter(self.suppression_list.stopping_many(readable))
         down = self._providers_down(readable) if request.breaker_closed else {}
-        intact_since = self.ledger.health().intact_since if taken else None
-        cancelled = [] if request.takes_cancelled else self.cancellations([r.letter for r in rows])
-        verdicts = []
-        for number, each in enumerate(facts):
-            id, notification = each.row.letter.id or "", each.notification
-            provider_down = False
-            if notification is not None and down:
-                # If the letter's provider is no longer in use, all others of its channel count.
-                breakers = down[notification.channel]
-                provider_down = breakers.get(each.row.letter.provider or "", all(breakers.values()))
-            is_own = partial(self._is_same_use, each.row.letter)
-            replayed = generations.get(id, ())
-            died, retention = each.row.letter.dead_at, settings.retention(each.row.letter.channel)
+        cancelled = [] if request.takes_cancelled else self.cancellations(letters)
+        facts = []
+        for number, each in enumerate(parsed):
+            id = each.row.letter.id or ""
             each = replace(
                 each,
                 known=records.get(id),
                 now_ms=now_ms,
                 progress=progress.get(id),
                 record=states.get(id),
-                latest=max((n for n, at in deaths.get(id, ()) if is_own(at)), default=0),
-                generations=[letter for letter in replayed if is_own(letter.at)],
-                has_later_use=any(
-                    n == 1 and is_later_use(at, died, retention) for n, at in deaths.get(id, ())
-                ),
-                is_reused=not all(is_own(letter.at) for letter in replayed),
                 receipts=receipts.get(id, ()),
-                suppression=None if notification is None else next(suppressions),
+                suppression=None if each.notification is None else next(suppressions),
                 cancellation=cancelled[number] if cancelled else None,
-                provider_down=provider_down,
+                provider_down=_is_provider_down(each, down),
             )
-            stored = taken[number] if taken else None
-            if stored is None or stored.generation is None or notification is None:
-                verdicts.append(decide_replay(each, request, now, stored.batch if stored else ""))
-                continue
-            # A letter that an earlier run took is sent, unless the ledger may have lost its record.
-            lost = each.known is None and not ledger_would_remember(
-                stored, intact_since=intact_since, retention=retention, now=now
-            )
-            left_out = LeftOutReason.FORGOTTEN if lost and not request.unknown else None
-            if each.may_repeat_steps and not request.unknown:
-                left_out = left_out or LeftOutReason.UNKNOWN
-            note = left_out.explanation if left_out else ""
-            verdicts.append(LetterVerdict(facts=each, left_out=left_out, note=note, lost=lost))
-        return verdicts
+            facts.append(self._with_uses(each, deaths.get(id, ()), generations.get(id, ())))
+        return facts
+
+    def _with_uses(
+        self,
+        facts: LetterFacts,
+        deaths: Sequence[tuple[int, datetime]],
+        replayed: Sequence[ReplayLetter],
+    ) -> LetterFacts:
+        """Adds the id's dead and replayed generations, and tells those of its other uses apart."""
+        letter = facts.row.letter
+        is_own = partial(self._is_same_use, letter)
+        retention = self.settings.retention(letter.channel)
+        return replace(
+            facts,
+            latest=max((n for n, at in deaths if is_own(at)), default=0),
+            generations=[each for each in replayed if is_own(each.at)],
+            has_later_use=any(
+                n == 1 and is_later_use(at, letter.dead_at, retention) for n, at in deaths
+            ),
+            is_reused=not all(is_own(each.at) for each in replayed),
+        )
 
     def _count_needing_urgency(
         self, verdicts: Sequence[LetterVerdict], request: ReplayRequest
@@ -434,48 +450,55 @@ class Replays:
     ) -> Iterator[RowResult]:
         """Moves a window of letters through the four steps. With ``ending``, sends only those whose
         generation the ledger has already opened, and releases the others."""
-        window = self.batches.letters(name, [row.number for row in rows])
-        letters = {letter.number: letter for letter in window}
-        archived = self.batches.archived([letter.dead_seq for letter in window])
-        results: dict[int, ReplayLetter] = {}
-        errors: dict[int, NotifyError] = {}
-
-        def leave_out(number: int, reason: LeftOutReason, note: str = "", **more: Any) -> None:
-            """Without a generation, another replay may take it."""
-            changes = {"generation": None, "other": None, "note": reason.for_commands(note)} | more
-            results[number] = replace(letters[number], result=str(reason.stored), **changes)
-
-        def sent(number: int, generation: int) -> None:
-            changes: dict[str, Any] = {"generation": generation, "other": None, "note": ""}
-            results[number] = replace(letters[number], result=SENT, **changes)
-
-        # Decide which letters may be sent.
-        waiting = [letter for letter in window if letter.result in (None, FAILED)]
-        for letter in waiting:
-            if letter.dead_seq not in archived:
-                leave_out(letter.number, LeftOutReason.PURGED)
-        waiting = [letter for letter in waiting if letter.number not in results]
-        dead = [archived[letter.dead_seq] for letter in waiting]
-        ready: dict[int, LetterVerdict] = {}
+        letters = self.batches.letters(name, [row.number for row in rows])
+        archived = self.batches.archived([letter.dead_seq for letter in letters])
+        window = ReplayWindow(name, letters, archived)
         examined_at = site_now()
+        ready = self._choose(window, request, ending=ending)
+        taken = self._take(window, ready)
+        opening = {
+            number: self._new_generation(name, request, ready[number], each.generation, examined_at)
+            for number, each in taken.items()
+        }
+        self._publish(window, self._open(window, opening, taken))
+        self.occurrences.note_sent(window.sent_letters())
+        self.batches.record_results([*window.results.values()])
+        yield from window.row_results()
+
+    def _choose(
+        self, window: ReplayWindow, request: ReplayRequest, *, ending: bool
+    ) -> dict[int, LetterVerdict]:
+        """Returns the letters that may be sent, by number, and leaves out the others that wait."""
+        waiting = []
+        for letter in window.waiting():
+            if letter.dead_seq in window.archived:
+                waiting.append(letter)
+            else:
+                window.leave_out(letter.number, LeftOutReason.PURGED)
+        dead = [window.archived[letter.dead_seq] for letter in waiting]
+        ready = {}
         for letter, verdict in zip(waiting, self._examine(dead, request, waiting), strict=True):
-            known = verdict.facts.known
+            number, known = letter.number, verdict.facts.known
             opened = known is not None and known.generation >= (letter.generation or 0)
             if verdict.left_out is not None:
-                more = {"generation": letter.generation if verdict.lost else None}
-                leave_out(
-                    letter.number, verdict.left_out, verdict.note, other=verdict.other, **more
+                kept = letter.generation if verdict.lost else None
+                window.leave_out(
+                    number, verdict.left_out, verdict.note, other=verdict.other, generation=kept
                 )
             elif verdict.facts.cancellation and not opened:
-                leave_out(letter.number, LeftOutReason.UNWANTED)
+                window.leave_out(number, LeftOutReason.UNWANTED)
             elif ending and not opened:
-                leave_out(letter.number, LeftOutReason.CANCELLED)
+                window.leave_out(number, LeftOutReason.CANCELLED)
             else:
-                ready[letter.number] = verdict
+                ready[number] = verdict
+        return ready
 
-        # 1. Take them in the archive.
+    def _take(
+        self, window: ReplayWindow, ready: Mapping[int, LetterVerdict]
+    ) -> dict[int, TakeResult]:
+        """Takes the letters in the archive, and returns those that the replay has got."""
         wanted = [
-            replace(letters[number], generation=verdict.facts.generation + 1)
+            replace(window.letters[number], generation=verdict.facts.generation + 1)
             for number, verdict in ready.items()
         ]
         again = [
@@ -483,69 +506,79 @@ class Replays:
             for number, verdict in ready.items()
             if verdict.facts.forgotten or verdict.facts.is_reused
         ]
-        taken = self.batches.take_letters(wanted, again) if wanted else {}
-        opening: dict[int, NewGeneration] = {}
-        for number, answer in taken.items():
+        answers = self.batches.take_letters(wanted, again) if wanted else {}
+        taken = {}
+        for number, answer in answers.items():
             if not answer.other:
-                verdict = ready[number]
-                opening[number] = NewGeneration(
-                    envelope=Envelope(
-                        notification=labelled(verdict.notification, REPLAY, name),
-                        generation=answer.generation,
-                        first_queued=_queued_at(verdict, examined_at),
-                        trace=verdict.facts.row.letter.trace,
-                        provider=request.edits.provider,
-                    ),
-                    retention=self.settings.channel(verdict.notification.channel).send.retention,
-                    archived=verdict.facts.row.letter.attempt,
-                    content_hash=verdict.facts.content_hash,
-                )
-            elif answer.other == name:
-                leave_out(number, LeftOutReason.SAME_ID)
+                taken[number] = answer
+            elif answer.other == window.replay:
+                window.leave_out(number, LeftOutReason.SAME_ID)
             else:
                 note = f"{LeftOutReason.TAKEN.explanation}, {answer.other}"
-                leave_out(number, LeftOutReason.TAKEN, note, other=answer.other)
+                window.leave_out(number, LeftOutReason.TAKEN, note, other=answer.other)
+        return taken
 
-        # 2. Open their generations in the ledger.
-        outgoing: list[Outgoing] = []
+    def _new_generation(
+        self,
+        name: str,
+        request: ReplayRequest,
+        verdict: LetterVerdict,
+        generation: int,
+        examined_at: datetime,
+    ) -> NewGeneration:
+        return NewGeneration(
+            envelope=Envelope(
+                notification=labelled(verdict.notification, REPLAY, name),
+                generation=generation,
+                first_queued=_queued_at(verdict, examined_at),
+                trace=verdict.facts.row.letter.trace,
+                provider=request.edits.provider,
+            ),
+            retention=self.settings.channel(verdict.notification.channel).send.retention,
+            archived=verdict.facts.row.letter.attempt,
+            content_hash=verdict.facts.content_hash,
+        )
+
+    def _open(
+        self,
+        window: ReplayWindow,
+        opening: Mapping[int, NewGeneration],
+        taken: Mapping[int, TakeResult],
+    ) -> dict[int, Envelope]:
+        """Opens the generations in the ledger, and returns the envelopes to publish."""
+        opened = {}
         records = self.ledger.replay([*opening.values()]) if opening else []
         for (number, replaying), record in zip(opening.items(), records, strict=True):
             generation = replaying.envelope.generation
             if record.ok:
-                exchange, message = encode_for_queue(replaying.envelope, now=site_now())
-                outgoing.append(Outgoing(key=number, exchange=exchange, message=message))
+                opened[number] = replaying.envelope
             elif taken[number].before and record.generation >= generation:
                 # An earlier run published it, and a worker has received it.
-                sent(number, generation)
+                window.note_sent(number, generation)
             else:
-                leave_out(number, _REFUSALS.get(record.state, LeftOutReason.ON_ITS_WAY))
+                window.leave_out(number, _REFUSALS.get(record.state, LeftOutReason.ON_ITS_WAY))
+        return opened
 
-        # 3. Publish them, and wait for the confirms.
+    def _publish(self, window: ReplayWindow, envelopes: Mapping[int, Envelope]) -> None:
+        """Publishes the envelopes, and waits for the confirms."""
+        outgoing = []
+        for number, envelope in envelopes.items():
+            exchange, message = encode_for_queue(envelope, now=site_now())
+            outgoing.append(Outgoing(key=number, exchange=exchange, message=message))
         for published in self.publisher.publish_many(outgoing, window=len(outgoing) + 1):
-            number, error = published.key, published.error
-            if error is None:
-                sent(number, opening[number].envelope.generation)
-                continue
-            errors[number] = error
-            if not isinstance(error, TEMPORARY):
-                # Released: the next replay takes the letter as the same generation.
-                failed = replace(letters[number], generation=None, result=FAILED, note=str(error))
-                results[number] = failed
-
-        # 4. Store the results.
-        self.occurrences.note_sent(
-            [archived[each.dead_seq].letter for each in results.values() if each.result == SENT]
-        )
-        self.batches.record_results([*results.values()])
-
-        for number, letter in (letters | results).items():
-            id, row = letter.id or "", archived.get(letter.dead_seq)
-            if number in errors:
-                yield RowResult(number=number, id=id, error=errors[number])
-            elif letter.result == SENT:
-                yield RowResult(number=number, id=id, channel=(row and row.letter.channel) or "")
+            number = published.key
+            if published.error is None:
+                window.note_sent(number, envelopes[number].generation)
             else:
-                yield RowResult(number=number, left_out=True)
+                window.note_error(number, published.error)
+
+
+def _is_provider_down(facts: LetterFacts, down: Mapping[str, Mapping[str, bool]]) -> bool:
+    """If the letter's provider is no longer in use, all others of its channel count."""
+    if facts.notification is None or not down:
+        return False
+    breakers = down[facts.notification.channel]
+    return breakers.get(facts.row.letter.provider or "", all(breakers.values()))
 
 
 def _queued_at(verdict: LetterVerdict, examined_at: datetime) -> datetime:

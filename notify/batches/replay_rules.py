@@ -579,7 +579,7 @@ def _reason_to_leave_out(
     facts: LetterFacts, request: ReplayRequest, now: datetime
 ) -> LeftOutReason | None:
     """The first rule that keeps the letter from being sent; None if there is none."""
-    letter, known, later = facts.row.letter, facts.known, facts.later
+    letter = facts.row.letter
     if letter.id is None or letter.notification is None:
         return LeftOutReason.NOT_PARSED
     if not facts.configured:
@@ -592,11 +592,21 @@ def _reason_to_leave_out(
         return LeftOutReason.INVALID
     if is_probe(facts.notification):
         return LeftOutReason.PROBE
+    return (
+        _why_overtaken(facts, request)
+        or _why_not_asked_for(facts, request)
+        or _why_futile(facts, facts.notification, request, now)
+    )
+
+
+def _why_overtaken(facts: LetterFacts, request: ReplayRequest) -> LeftOutReason | None:
+    """The rules about what else has happened under the letter's id."""
+    known, later = facts.known, facts.later
     is_named = not isinstance(request.wanted, DeadLetterFilter)
     if facts.has_later_use and facts.row.state != OPEN and not is_named:
         return LeftOutReason.REUSED
     other_content = known is not None and facts.content_hash not in known.hashes
-    if letter.reason == Reason.CONFLICT or (
+    if facts.row.letter.reason == Reason.CONFLICT or (
         known is not None and other_content and known.generation <= facts.generation
     ):
         return LeftOutReason.CONFLICT
@@ -611,13 +621,26 @@ def _reason_to_leave_out(
         known is not None and died and known.generation > facts.generation
     ):
         return LeftOutReason.SUPERSEDED
-    if facts.cancellation or (letter.reason == Reason.CANCELLED and not request.takes_cancelled):
+    return None
+
+
+def _why_not_asked_for(facts: LetterFacts, request: ReplayRequest) -> LeftOutReason | None:
+    """The rules for cancelled and doubtful letters, which a request must expressly include."""
+    was_cancelled = facts.row.letter.reason == Reason.CANCELLED
+    if facts.cancellation or (was_cancelled and not request.takes_cancelled):
         return LeftOutReason.UNWANTED
     if facts.forgotten and not request.unknown:
         return LeftOutReason.FORGOTTEN
     if facts.doubtful and not request.unknown:
         return LeftOutReason.UNKNOWN
-    if facts.notification.expired(now):
+    return None
+
+
+def _why_futile(
+    facts: LetterFacts, notification: Notification, request: ReplayRequest, now: datetime
+) -> LeftOutReason | None:
+    """The rules for letters that would probably fail again."""
+    if notification.expired(now):
         return LeftOutReason.EXPIRED
     if facts.suppression is not None:
         return LeftOutReason.SUPPRESSED
@@ -626,6 +649,20 @@ def _reason_to_leave_out(
     if request.most_generations is not None and facts.generation > request.most_generations:
         return LeftOutReason.TOO_OFTEN
     return LeftOutReason.PROVIDER_DOWN if facts.provider_down else None
+
+
+def decide_taken(
+    facts: LetterFacts, request: ReplayRequest, *, is_remembered: bool
+) -> LetterVerdict:
+    """Decides about a letter that an earlier run of the replay has taken.
+
+    It is sent, unless that could repeat it. ``ledger_would_remember`` gives ``is_remembered``.
+    """
+    lost = facts.known is None and not is_remembered
+    if request.unknown or not (lost or facts.may_repeat_steps):
+        return LetterVerdict(facts=facts, lost=lost)
+    left_out = LeftOutReason.FORGOTTEN if lost else LeftOutReason.UNKNOWN
+    return LetterVerdict(facts=facts, left_out=left_out, note=left_out.explanation, lost=lost)
 
 
 def ledger_would_remember(

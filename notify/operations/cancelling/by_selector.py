@@ -136,63 +136,26 @@ def cancel(
     repaired first. Without ``search`` the work depends only on how much is cancelled.
     """
     before = site_now() + timedelta(seconds=request.ahead)
-    retentions = stores.settings.retentions()
     cancellation = Cancellation(
         kind=request.kind,
         value=request.value,
         before=before,
         by=request.by,
         keep_scheduled=request.keep_scheduled,
-    ).with_expiry(retentions)
+    ).with_expiry(stores.settings.retentions())
     report = CancelReport(cancellation=cancellation, done=not dry_run)
-    skew = time.time() + request.ahead - before.timestamp()
-    if abs(skew) > _NOTABLE_SKEW:
-        report.notes.append(
-            f"This host's clock is {duration(abs(skew))} {'ahead of' if skew > 0 else 'behind'}"
-            " Redis's, which dates the cancellation. Python's Client dates notifications by its"
-            " host's clock: see the runbook clock-skew."
-        )
+    _note_skew(time.time() + request.ahead - before.timestamp(), report)
     if request.kind == BATCH:
         _cancel_batch(stores, report)
         return report
 
-    ledger = stores.ledger
-    report.earlier = ledger.cancellation(cancellation.selector)
-    scheduled: list[Entry] = []
-    if search and request.kind in (LABEL, TEMPLATE, RECIPIENT, APPLICATION):
-        # What an earlier release has just stored may be due after the cancellation has expired.
-        with unless_full(report.notes):
-            schedules.by_recipient.add_missing()
-    if request.kind == SCHEDULE:
-        _pause_schedule(schedules, report)
-    elif scheduled := _find_scheduled(schedules, report, revoked=request.revoked):
-        # If this is interrupted before it has ended them, the beat does so at their times.
-        due = (each.schedule.at for each in scheduled if each.schedule)
-        cancellation = cancellation.with_expiry(retentions, *due)
-    # Reading many schedules may have taken some seconds.
-    now = stores.ledger.now().astimezone(UTC)
-    report.cancellation = replace(
-        cancellation,
-        before=now + timedelta(seconds=request.ahead),
-        made_at=now if request.ahead else None,
-        revoked_before=now if request.revoked else None,
-        revoked_by=request.by if request.revoked else "",
-    )
+    report.earlier = stores.ledger.cancellation(cancellation.selector)
+    scheduled = _examine_schedules(schedules, request, report, search=search)
+    report.cancellation = _dated(cancellation, request, scheduled, stores)
     if report.done:
-        ledger.cancel(report.cancellation)
-    if request.kind == ID and (joined := stores.digests.membership(request.value)):
-        _count_item(stores, joined, report)
-    elif search or request.kind == ID:
-        try:
-            count_records(stores, report)
-            if request.kind == ID and ledger.further_recipients(request.value):
-                report.notes.append("That covers every recipient of this email.")
-                report.notes += old_worker_notes(stores.settings, SMTP_RECIPIENTS)
-        except ShardUnavailable as error:
-            doubt = "It may have been sent" if request.kind == ID else "The numbers may be higher"
-            report.notes.append(f"{doubt}, because a shard could not be asked: {error}")
-        except StoreUnavailable as error:
-            report.notes.append(f"The numbers may be higher without the archive: {error}")
+        stores.ledger.cancel(report.cancellation)
+    if search or request.kind == ID:
+        _count_covered(stores, report)
     if report.done:
         with unless_full(report.notes):
             end_cancelled(schedules, scheduled, report.cancellation)
@@ -204,15 +167,82 @@ def cancel(
     if search and request.kind in (APPLICATION, RECIPIENT):
         report.notes += old_worker_notes(stores.settings)
     if search and (request.kind != ID or not report.counts):
-        try:
-            queues = read_queues(stores).queues
-        except Unavailable as error:
-            report.queued_at_most = None
-            report.notes.append(f"The queues could not be counted: {error}")
-        else:
-            queued = sum(each.messages for each in queues if each.name not in ARCHIVER_QUEUES)
-            report.queued_at_most = 1 if request.kind == ID else queued
+        _count_queued(stores, report)
     return report
+
+
+def _note_skew(skew: float, report: CancelReport) -> None:
+    """Warns if this host's clock is notably wrong. It is ``skew`` seconds ahead of Redis's."""
+    if abs(skew) > _NOTABLE_SKEW:
+        report.notes.append(
+            f"This host's clock is {duration(abs(skew))} {'ahead of' if skew > 0 else 'behind'}"
+            " Redis's, which dates the cancellation. Python's Client dates notifications by its"
+            " host's clock: see the runbook clock-skew."
+        )
+
+
+def _examine_schedules(
+    schedules: Schedules, request: CancelRequest, report: CancelReport, *, search: bool
+) -> list[Entry]:
+    """Pauses the schedule that the request names, or returns the ``send_at``s that it covers."""
+    if request.kind == SCHEDULE:
+        _pause_schedule(schedules, report)
+        return []
+    if search and request.kind in (LABEL, TEMPLATE, RECIPIENT, APPLICATION):
+        # Side by side: a process of 0.3 or earlier stores schedules without indexing them, and
+        # one of those may be due after the cancellation has expired.
+        with unless_full(report.notes):
+            schedules.by_recipient.add_missing()
+    return _find_scheduled(schedules, report, revoked=request.revoked)
+
+
+def _dated(
+    cancellation: Cancellation, request: CancelRequest, scheduled: list[Entry], stores: Stores
+) -> Cancellation:
+    """Returns the cancellation as it is stored: made now, and outlasting the ``scheduled``."""
+    if scheduled:
+        # If the command is interrupted before it has ended them, the beat does so at their times.
+        due = (each.schedule.at for each in scheduled if each.schedule)
+        cancellation = cancellation.with_expiry(stores.settings.retentions(), *due)
+    # Reading many schedules may have taken some seconds.
+    now = stores.ledger.now().astimezone(UTC)
+    return replace(
+        cancellation,
+        before=now + timedelta(seconds=request.ahead),
+        made_at=now if request.ahead else None,
+        revoked_before=now if request.revoked else None,
+        revoked_by=request.by if request.revoked else "",
+    )
+
+
+def _count_covered(stores: Stores, report: CancelReport) -> None:
+    """Counts the notifications that the cancellation covers, as far as the stores respond."""
+    by_id, value = report.cancellation.kind == ID, report.cancellation.value
+    if by_id and (joined := stores.digests.membership(value)):
+        _count_item(stores, joined, report)
+        return
+    try:
+        count_records(stores, report)
+        if by_id and stores.ledger.further_recipients(value):
+            report.notes.append("That covers every recipient of this email.")
+            report.notes += old_worker_notes(stores.settings, SMTP_RECIPIENTS)
+    except ShardUnavailable as error:
+        doubt = "It may have been sent" if by_id else "The numbers may be higher"
+        report.notes.append(f"{doubt}, because a shard could not be asked: {error}")
+    except StoreUnavailable as error:
+        report.notes.append(f"The numbers may be higher without the archive: {error}")
+
+
+def _count_queued(stores: Stores, report: CancelReport) -> None:
+    """Notes an upper bound of the covered notifications that no worker has recorded."""
+    try:
+        queues = read_queues(stores).queues
+    except Unavailable as error:
+        report.queued_at_most = None
+        report.notes.append(f"The queues could not be counted: {error}")
+    else:
+        queued = sum(each.messages for each in queues if each.name not in ARCHIVER_QUEUES)
+        report.queued_at_most = 1 if report.cancellation.kind == ID else queued
 
 
 def _count_item(stores: Stores, joined: Membership, report: CancelReport) -> None:

@@ -28,8 +28,11 @@ def after_edit(
     Unless only the content changes, the watermark moves to ``now``. So the new rules add nothing in
     the past, and no earlier erasure, removal or revocation covers the schedule.
     """
-    edited = _moved(position, old, new, now, anew=anew)
-    if old is None or new.origin == "once":
+    edited = _carried_over(position, old, new, now, anew=anew)
+    if old is None:
+        return replace(edited, watermark=now)
+    edited = _moved(edited, old, new, now, anew=anew)
+    if new.origin == "once":
         return edited
     if not anew and (old.times(), old.paused) == (new.times(), new.paused):
         return edited
@@ -65,9 +68,10 @@ def _rescheduled(
             yield last.planned, upcoming
 
 
-def _moved(
+def _carried_over(
     position: Position, old: Schedule | None, new: Schedule, now: datetime, *, anew: bool
 ) -> Position:
+    """Clears the error, and notes what has failed or begun under the old rules."""
     is_retimed = old is None or old.times() != new.times()
     was_invalid = bool(position.error) and not position.recoverable
     if old and (anew or is_retimed or new.paused or was_invalid):
@@ -75,10 +79,16 @@ def _moved(
     position = replace(position, error="")
     if new.at and new.zone and is_retimed:
         position = replace(position, offset=offset_at(new.at, new.tz))
-    if old is None:
-        return replace(position, watermark=now)
-    if old.spans_zones or new.spans_zones:
+    if old and (old.spans_zones or new.spans_zones):
         position = replace(position, begun=position.begun_under(old))
+    return position
+
+
+def _moved(
+    position: Position, old: Schedule, new: Schedule, now: datetime, *, anew: bool
+) -> Position:
+    """Moves the watermark, unless only the content changes."""
+    is_retimed = old.times() != new.times()
     anew = anew or old.paused != new.paused
     if new.origin == "once":  # Its watermark is the time of its acceptance.
         watermark = now if anew or is_retimed else position.watermark
@@ -95,13 +105,20 @@ def _moved(
     moved = replace(position, watermark=max([now, *filter(new.plans, early)]), kept=())
     if anew or new.paused:
         return replace(moved, tried=None)
+    return _with_pending(moved, position, old, new, now)
+
+
+def _with_pending(
+    moved: Position, before: Position, old: Schedule, new: Schedule, now: datetime
+) -> Position:
+    """Keeps the occurrences that the watermark has passed, and that are still to be sent."""
     most = max(new.misfire.cap, MOST_COUNTED)
     if new.spans_zones and not old.spans_zones:
-        coming = [*islice(_coming(position, old, new, now), most)]
+        coming = [*islice(_coming(before, old, new, now), most)]
         # A single one is sent at once where its time has passed. Several would arrive together.
         kept = ((e.astimezone(new.tz), e if coming[1:] else now) for e in coming)
         return replace(moved, kept=tuple(kept))
-    backlog = Backlog(old, position, now)
+    backlog = Backlog(old, before, now)
     pending = (
         (planned.astimezone(old.tz), min(now, backlog.due(planned)))
         for planned in islice(backlog.instants(now + TICK), MOST_EXAMINED)

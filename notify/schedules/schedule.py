@@ -68,6 +68,7 @@ _PRIVATE: Final = (
     "broadcast",
 )
 _LABELS: Final = ("schedule", "planned")
+_BY_OPERATORS: Final = ("command", "file")
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _MAX_NAME_WITH_TOPIC: Final = MAX_BROADCAST_ID - len("schedule::20270301T090000_000000Z")
 _KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
@@ -127,7 +128,8 @@ class Schedule(Recurrence):
     distributed over ``spread`` seconds. Notifications expire ``expires_after`` seconds after the
     planned instant. A schedule with the ``origin`` "once" is a single notification, whose id is the
     name. Its template is ``rendered`` when it is accepted; others render theirs for each firing.
-    The origin "api" marks an application's recurring schedule. Earlier releases cannot read it.
+    The origin "api" marks an application's recurring schedule. A process of 0.5 or earlier that
+    runs side by side cannot read it.
     """
 
     v: Literal[1] = 1
@@ -536,47 +538,74 @@ def _first_notification(schedule: Schedule, now: datetime, templates: Templates)
 def _problems(
     schedule: Schedule, settings: Settings, templates: Templates, now: datetime
 ) -> Iterator[FieldProblem]:
-    """Yields the problems that involve several fields, the settings or a template."""
-    # The name of a one-off schedule is its notification's id, and is checked as that below.
+    """Yields the problems that involve several fields, the settings or a template.
+
+    It stops at a problem with the origin, the zone or the topic, on which later checks rely.
+    """
+    if problem := _origin_problem(schedule) or _zone_problem(schedule):
+        yield problem
+        return
+    yield from _misplaced_fields(schedule)
+    if problem := _topic_problem(schedule):
+        yield problem
+        return
+    for name in _LABELS:
+        if name in schedule.labels:
+            yield FieldProblem("labels", f"{name} is set by the firing itself")
+    yield from _delay_problems(schedule, now)
+    if schedule.for_many:
+        yield from _batch_problems(schedule, settings)
+    else:
+        yield from _notification_problems(schedule, settings, templates, now)
+
+
+def _origin_problem(schedule: Schedule) -> FieldProblem | None:
+    # The name of a one-off schedule is its notification's id, and is checked as that.
     is_applications = schedule.origin == "api"
     if is_applications and (schedule.for_many or schedule.at or not schedule.application):
-        yield FieldProblem(
+        return FieldProblem(
             "origin", "api is for an application's recurring schedule to a recipient or a topic"
         )
-        return
-    is_operators = schedule.origin in ("command", "file")
-    if is_operators and not _NAME.fullmatch(schedule.name):
-        yield FieldProblem("name", "must be 1 to 64 lower-case letters, digits, '_' or '-'")
-        return
+    if schedule.origin in _BY_OPERATORS and not _NAME.fullmatch(schedule.name):
+        return FieldProblem("name", "must be 1 to 64 lower-case letters, digits, '_' or '-'")
     if schedule.rate and not is_applications:
-        yield FieldProblem("rate", "is set by an API key")
-        return
-    if schedule.zone == PERSONS_ZONE:
-        if schedule.channel != PERSON or schedule.for_many:
-            yield FieldProblem(
-                "zone", "person needs the channel person, and a recipient or a topic"
-            )
-            return
-        if schedule.topic is not None and schedule.expires_after is not None:
-            yield FieldProblem(
-                "expires_after", "for a topic with the zone person, set it in the template"
-            )
+        return FieldProblem("rate", "is set by an API key")
+    return None
+
+
+def _zone_problem(schedule: Schedule) -> FieldProblem | None:
+    if schedule.zone == PERSONS_ZONE and (schedule.channel != PERSON or schedule.for_many):
+        return FieldProblem("zone", "person needs the channel person, and a recipient or a topic")
+    return None
+
+
+def _misplaced_fields(schedule: Schedule) -> Iterator[FieldProblem]:
+    """Yields the fields that this kind of schedule must not set itself."""
+    is_local_broadcast = schedule.zone == PERSONS_ZONE and schedule.topic is not None
+    if is_local_broadcast and schedule.expires_after is not None:
+        yield FieldProblem(
+            "expires_after", "for a topic with the zone person, set it in the template"
+        )
     if schedule.local_time and schedule.origin != "once":
         yield FieldProblem("local_time", "is set by a send_at in the person's zone")
     if schedule.broadcast and schedule.origin != "once":
         yield FieldProblem("broadcast", "is set by a broadcast with send_at; use topic")
-    if schedule.topic is not None:
-        if schedule.channel != PERSON:
-            yield FieldProblem("topic", "needs the channel person")
-            return
-        if is_operators and len(schedule.name) > _MAX_NAME_WITH_TOPIC:
-            yield FieldProblem(
-                "name", f"must be at most {_MAX_NAME_WITH_TOPIC} characters with a topic"
-            )
-            return
-    for name in _LABELS:
-        if name in schedule.labels:
-            yield FieldProblem("labels", f"{name} is set by the firing itself")
+
+
+def _topic_problem(schedule: Schedule) -> FieldProblem | None:
+    if schedule.topic is None:
+        return None
+    if schedule.channel != PERSON:
+        return FieldProblem("topic", "needs the channel person")
+    if schedule.origin in _BY_OPERATORS and len(schedule.name) > _MAX_NAME_WITH_TOPIC:
+        return FieldProblem(
+            "name", f"must be at most {_MAX_NAME_WITH_TOPIC} characters with a topic"
+        )
+    return None
+
+
+def _delay_problems(schedule: Schedule, now: datetime) -> Iterator[FieldProblem]:
+    """Checks that no firing is delayed until the next one, or until it has expired."""
     gap = schedule.smallest_gap
     if gap is not None and schedule.jitter + schedule.spread >= gap:
         key = "spread" if schedule.spread else "jitter"
@@ -594,38 +623,47 @@ def _problems(
         yield FieldProblem(
             "expires_after", "must be longer than jitter, spread and quiet hours put it off"
         )
-    if schedule.for_many:
-        if schedule.column:
-            yield from _column_problems(schedule)
-        if schedule.channel is not None and schedule.channel not in settings.channels:
-            yield FieldProblem("channel", f"{schedule.channel} is not configured")
-        if schedule.callback is not None:
-            check_callback(schedule.callback, settings)
-        email = read_email_fields({name: getattr(schedule, name) for name in EMAIL_FIELDS})
-        check_sender(email["sender"], settings)
-        if schedule.provider_template is not None:
-            read_provider_template(schedule.provider_template, None, schedule.provider_language)
-        for key in ("data", "attachments"):
-            if getattr(schedule, key):
-                yield FieldProblem(key, "cannot be set for many recipients; set it in their rows")
-    elif schedule.channel is None:
+
+
+def _batch_problems(schedule: Schedule, settings: Settings) -> Iterator[FieldProblem]:
+    """Checks the fields that all rows of a schedule for many recipients share."""
+    if schedule.column:
+        yield from _column_problems(schedule)
+    if schedule.channel is not None and schedule.channel not in settings.channels:
+        yield FieldProblem("channel", f"{schedule.channel} is not configured")
+    if schedule.callback is not None:
+        check_callback(schedule.callback, settings)
+    email = read_email_fields({name: getattr(schedule, name) for name in EMAIL_FIELDS})
+    check_sender(email["sender"], settings)
+    if schedule.provider_template is not None:
+        read_provider_template(schedule.provider_template, None, schedule.provider_language)
+    for key in ("data", "attachments"):
+        if getattr(schedule, key):
+            yield FieldProblem(key, "cannot be set for many recipients; set it in their rows")
+
+
+def _notification_problems(
+    schedule: Schedule, settings: Settings, templates: Templates, now: datetime
+) -> Iterator[FieldProblem]:
+    """Checks a schedule whose firing is a single notification."""
+    if schedule.channel is None:
         yield FieldProblem("channel", "is required")
-    else:
-        if schedule.spread:
-            yield FieldProblem(
-                "spread",
-                "cannot be used with a topic"
-                if schedule.topic
-                else "is for many recipients; for one, use jitter",
-            )
-        # Build the notification once, to refuse now what could never be delivered.
-        ready = _first_notification(schedule, now, templates).evolve(expires_at=None)
-        prepare(ready, settings, now)
-        # Schedules share Redis's memory with the ledger, so attached content gets no extra room.
-        limit = settings.channel(ready.channel).send.max_bytes
-        if any(each.encoded_size for each in ready.attachments) and ready.size > limit:
-            yield FieldProblem(
-                "attachments",
-                f"a scheduled email may have {limit} bytes including its attachments"
-                f" in base64 (send.max_bytes), but this one has {ready.size}",
-            )
+        return
+    if schedule.spread:
+        yield FieldProblem(
+            "spread",
+            "cannot be used with a topic"
+            if schedule.topic
+            else "is for many recipients; for one, use jitter",
+        )
+    # Build the notification once, to refuse now what could never be delivered.
+    ready = _first_notification(schedule, now, templates).evolve(expires_at=None)
+    prepare(ready, settings, now)
+    # Schedules share Redis's memory with the ledger, so attached content gets no extra room.
+    limit = settings.channel(ready.channel).send.max_bytes
+    if any(each.encoded_size for each in ready.attachments) and ready.size > limit:
+        yield FieldProblem(
+            "attachments",
+            f"a scheduled email may have {limit} bytes including its attachments"
+            f" in base64 (send.max_bytes), but this one has {ready.size}",
+        )

@@ -51,25 +51,49 @@ def fire_now(
     if entry.state == "cancelled":
         raise NotFound(f"{name}: is cancelled")
     if planned is not None:
-        before = [each for each in position.history if each.planned == planned and each.id]
-        before = [each for each in before if schedule.for_many or not each.error]
-        if planned in position.running:
-            before.append(Occurrence(planned=planned, id=batch_name(name, planned)))
-        if before:
-            return schedule, before[0], True
-        following = schedule.next_after(planned - TICK)
-        if following != planned:
-            nearest = filter(None, (schedule.last_before(planned), following))
-            shown = " and ".join(f"{each:%Y-%m-%dT%H:%M:%SZ}" for each in nearest)
-            raise UsageError(f"--planned: {name} plans nothing then; it plans {shown}")
-        if schedule.paused:
-            raise NotFound(f"{name}: is paused")
-        if _is_past(planned, schedule, position):
-            raise NotFound(f"{name}: {planned:%Y-%m-%dT%H:%M:%SZ} was already fired or skipped")
+        if before := _fired_before(planned, schedule, entry):
+            return schedule, before, True
+        _check_planned(planned, schedule, entry)
         if planned > now + _CLOCK_TOLERANCE and not early:
             raise NotFound(f"{name}: that time is in the future; --early fires it now")
     elif schedule.origin == "once":
         raise UsageError(f"{name}: is sent once only; --planned and --early send it now")
+    return schedule, _fire(schedules, client, entry, schedule, planned, now), False
+
+
+def _fired_before(planned: datetime, schedule: Schedule, entry: Entry) -> Occurrence | None:
+    """Returns the instant's occurrence, if it was published or its batch has begun."""
+    for each in entry.position.history:
+        if each.planned == planned and each.id and (schedule.for_many or not each.error):
+            return each
+    if planned in entry.position.running:
+        return Occurrence(planned=planned, id=batch_name(entry.name, planned))
+    return None
+
+
+def _check_planned(planned: datetime, schedule: Schedule, entry: Entry) -> None:
+    """Raises ``UsageError`` or ``NotFound``, unless the schedule is still to fire this instant."""
+    name, following = entry.name, schedule.next_after(planned - TICK)
+    if following != planned:
+        nearest = filter(None, (schedule.last_before(planned), following))
+        shown = " and ".join(f"{each:%Y-%m-%dT%H:%M:%SZ}" for each in nearest)
+        raise UsageError(f"--planned: {name} plans nothing then; it plans {shown}")
+    if schedule.paused:
+        raise NotFound(f"{name}: is paused")
+    if _is_past(planned, schedule, entry.position):
+        raise NotFound(f"{name}: {planned:%Y-%m-%dT%H:%M:%SZ} was already fired or skipped")
+
+
+def _fire(
+    schedules: Schedules,
+    client: InternalClient,
+    entry: Entry,
+    schedule: Schedule,
+    planned: datetime | None,
+    now: datetime,
+) -> Occurrence:
+    """Publishes the planned or an extra occurrence, and then advances the schedule."""
+    name, position = entry.name, entry.position
     # An extra occurrence must not take the id of a planned one, which is at a whole second.
     instant = planned or (now if now.microsecond else now + TICK)
     plan = FiringPlan(fire=(instant,), watermark=planned or position.watermark, next_due=None)
@@ -88,7 +112,7 @@ def fire_now(
         return firing.advanced(entry, now)
 
     schedules.update(name, advance)
-    return schedule, firing.done[instant], False
+    return firing.done[instant]
 
 
 def _may_have_failed(planned: datetime, schedule: Schedule, position: Position) -> bool:

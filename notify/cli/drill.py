@@ -2,7 +2,7 @@
 
 import random
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 import click
@@ -178,32 +178,18 @@ def drill(
 
     demo injects no faults. It shows the main features in under a minute.
     """
-    if name != "disaster":
-        _refuse({"--lose": lose or None, "--careless": careless or None}, name)
+    options = {"--count": count, "--every": every, "--rate": rate, "--outage": outage}
+    others = {"--seed": seed, "--archive": archive, "--lose": lose or None}
+    flags = {"--careless": careless, "--cluster": cluster, "--stay": stay}
+    given = {option for option, value in (options | others).items() if value is not None}
+    _refuse_unused(name, given | {flag for flag, is_set in flags.items() if is_set})
     if name == _DEMO:
-        own = {"--count": count, "--rate": rate, "--archive": archive, "--cluster": cluster or None}
-        _refuse(own | {"--every": every, "--outage": outage, "--seed": seed}, name)
         if stay and as_json:
             raise click.UsageError("give either --stay or --json")
         command.exit(0 if run_demo(data, as_json=as_json, stay=stay) else FAILED)
-    _refuse({"--stay": stay or None}, name)
     chosen = DRILLS[name]
-    if chosen.replayed:
-        _refuse({"--every": every, "--outage": outage, "--seed": seed}, name)
-    elif chosen.disaster:
-        _refuse({"--count": count, "--every": every, "--rate": rate}, name)
-    else:
-        _refuse({"--archive": archive}, name)
-    if chosen.broadcast or chosen.noisy_sender:
-        _refuse({"--every": every, "--rate": rate}, name)
     if chosen.three_hosts:
-        _refuse({"--count": count, "--every": every, "--cluster": cluster or None}, name)
-        if rate is not None and not HOST_LOSS_RATE <= rate <= _MAX_HOST_LOSS_RATE:
-            # With less traffic, the ordinary gap between two arrivals would look like a stall.
-            raise click.UsageError(
-                f"--rate must be from {HOST_LOSS_RATE:g} to {_MAX_HOST_LOSS_RATE} for {name}"
-            )
-        count = round((rate or HOST_LOSS_RATE) * HOST_LOSS_SECONDS)
+        count = _host_loss_count(name, rate)
     if outage is not None and FaultKind.PROVIDER_OUTAGE not in chosen.kinds:
         raise click.UsageError("--outage is for provider-outage only")
     count = count or chosen.count
@@ -221,14 +207,54 @@ def drill(
         careless=careless,
         losses=tuple(each for each in Loss if each in lose or not lose),
     )
-    run = run_people_drill if chosen.people else run_drill
-    run = run_broadcast_drill if chosen.broadcast else run
-    run = run_noisy_sender_drill if chosen.noisy_sender else run
-    run = run_disaster_drill if chosen.disaster else run
-    command.exit(0 if run(plan, data, DrillScreen(as_json=as_json)) else FAILED)
+    command.exit(0 if _run(plan, data, DrillScreen(as_json=as_json)) else FAILED)
 
 
-def _refuse(options: Mapping[str, object], name: str) -> None:
-    for option, value in options.items():
-        if value is not None:
+def _refuse_unused(name: str, given: Collection[str]) -> None:
+    for option in _unused_options(name):
+        if option in given:
             raise click.UsageError(f"{option} is not for {name}")
+
+
+def _unused_options(name: str) -> Iterator[str]:
+    """Yields the options that would have no effect on this drill."""
+    if name != "disaster":
+        yield from ("--lose", "--careless")
+    if name == _DEMO:
+        yield from ("--count", "--rate", "--archive", "--cluster", "--every", "--outage", "--seed")
+        return
+    yield "--stay"
+    chosen = DRILLS[name]
+    if chosen.replayed:
+        yield from ("--every", "--outage", "--seed")
+    elif chosen.disaster:
+        yield from ("--count", "--every", "--rate")
+    else:
+        yield "--archive"
+    if chosen.broadcast or chosen.noisy_sender:
+        yield from ("--every", "--rate")
+    if chosen.three_hosts:
+        yield from ("--count", "--every", "--cluster")
+
+
+def _host_loss_count(name: str, rate: float | None) -> int:
+    """Returns how many notifications fill the drill's fixed duration at this rate."""
+    if rate is not None and not HOST_LOSS_RATE <= rate <= _MAX_HOST_LOSS_RATE:
+        # With less traffic, the ordinary gap between two arrivals would look like a stall.
+        raise click.UsageError(
+            f"--rate must be from {HOST_LOSS_RATE:g} to {_MAX_HOST_LOSS_RATE} for {name}"
+        )
+    return round((rate or HOST_LOSS_RATE) * HOST_LOSS_SECONDS)
+
+
+def _run(plan: DrillPlan, data: Path, screen: DrillScreen) -> bool:
+    """Runs the drill, and returns whether it has passed."""
+    if plan.drill.disaster:
+        return run_disaster_drill(plan, data, screen)
+    if plan.drill.noisy_sender:
+        return run_noisy_sender_drill(plan, data, screen)
+    if plan.drill.broadcast:
+        return run_broadcast_drill(plan, data, screen)
+    if plan.drill.people:
+        return run_people_drill(plan, data, screen)
+    return run_drill(plan, data, screen)

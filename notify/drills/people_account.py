@@ -173,28 +173,53 @@ def take_people_account(evidence: PeopleEvidence) -> RecordAccount:
         for problem in problems:
             wrong[problem].append(run.id)
         right[f"correct: {run.run_case}"] += not problems
+    missing = [*_missing_sms(evidence)]
+    excuses = check_excuses(missing, evidence.faults, evidence.slots)
+    messages = {
+        _REPEATED: [*_repeated_without_excuse(evidence)],
+        _ARCHIVED: [*_archived_without_excuse(evidence)],
+        UNEXCUSED: [*excuses.unexcused],
+    }
+    wrong |= {problem: ids for problem, ids in messages.items() if ids}
+    counts = {
+        "runs": len(evidence.runs),
+        **dict(sorted(right.items())),
+        **_traffic_counts(evidence),
+        "records lost with Redis": records_lost,
+        "SMS whose step ended first": sum(
+            each.reason == Reason.EXPIRED and each.out_of_time for each in missing
+        ),
+        UNSEEN: len(excuses.unseen),
+        **{what: len(wrong.get(what, ())) for what in (_LISTED_AGAIN, _UNWANTED, UNEXCUSED, LOST)},
+    }
+    return RecordAccount(counts=counts, wrong=dict(wrong))
+
+
+def _repeated_without_excuse(evidence: PeopleEvidence) -> Iterator[str]:
+    """Yields the id of each message that was sent again although its outcome was known."""
     # Only its record could show that an email had an unknown outcome.
     erased = {message_id(r.id, "email") for r in evidence.runs if r.run_case is RunCase.ERASED}
     for id, copies in evidence.deliveries.items():
         is_unrecorded = id in erased and id not in evidence.records
         if not is_unrecorded and len(copies) - 1 > excused_repeats(id, copies, evidence):
-            wrong[_REPEATED].append(id)
+            yield id
+
+
+def _archived_without_excuse(evidence: PeopleEvidence) -> Iterator[str]:
+    """Yields the id of each dead letter, except an SMS that was refused or may have arrived."""
     refused = {message_id(r.id, "sms") for r in evidence.runs if r.run_case is RunCase.REFUSED}
     for letter in evidence.letters:
         id = letter.id or ""
         unknown = letter.unanswered or letter.reason == Reason.UNKNOWN_OUTCOME
         if id not in refused and not (unknown and id.endswith(":sms")):
-            wrong[_ARCHIVED].append(id)
-    missing = [*_missing_sms(evidence)]
-    excuses = check_excuses(missing, evidence.faults, evidence.slots)
-    if excuses.unexcused:
-        wrong[UNEXCUSED] += excuses.unexcused
+            yield id
 
+
+def _traffic_counts(evidence: PeopleEvidence) -> dict[str, int]:
+    """Counts what has happened in the drill, whether rightly or not."""
     delivered = [run for run in evidence.runs if run.run_case is RunCase.DELIVERED]
     in_time = Counter(run.run_case for run in evidence.runs if evidence.opted_out_in_time(run))
-    counts = {
-        "runs": len(evidence.runs),
-        **dict(sorted(right.items())),
+    return {
         "messages": len(evidence.deliveries),
         "digests": len({each.id for emails in evidence.listings.values() for each in emails}),
         "emails after a late receipt": sum(
@@ -204,14 +229,7 @@ def take_people_account(evidence: PeopleEvidence) -> RecordAccount:
         "erasures while a run waited": in_time[RunCase.ERASED],
         "devices moved": sum(at < inf for at in evidence.moved.values()),
         "sent more than once": sum(len(copies) > 1 for copies in evidence.deliveries.values()),
-        "records lost with Redis": records_lost,
-        "SMS whose step ended first": sum(
-            each.reason == Reason.EXPIRED and each.out_of_time for each in missing
-        ),
-        UNSEEN: len(excuses.unseen),
-        **{what: len(wrong.get(what, ())) for what in (_LISTED_AGAIN, _UNWANTED, UNEXCUSED, LOST)},
     }
-    return RecordAccount(counts=counts, wrong=dict(wrong))
 
 
 def _missing_sms(evidence: PeopleEvidence) -> Iterator[MissingMessage]:

@@ -242,8 +242,31 @@ class _DrillRun:
         """Takes the account; all processes must have ended."""
         items = [item for each in self._publishers for item in each.items]
         arrivals, faults = self._read_arrivals(items), self._faults()
+        evidence = self._evidence(items, arrivals, faults)
+        measured = self._latencies(items, evidence)
+        records, _ = changed_records(self._records, self._plan.application, "0")
+        states = [(each.id, each.state) for each in records]
+        checked = self._check_records(items, evidence, states)
+        return DrillResult(
+            plan=self._plan,
+            broker=self._site.broker_version,
+            account=take_account(evidence),
+            records=unknown_reasons(records) | checked | take_usage_account(self._records),
+            evidence=evidence,
+            begun=self._begun,
+            seconds=seconds,
+            repeats=sum(each.repeats for each in self._publishers),
+            settled=self.settled,
+            ended_by_themselves=self._site.processes.ended_by_themselves,
+            latencies=measured,
+            replay=self._replay,
+        )
+
+    def _evidence(
+        self, items: Sequence[TrafficItem], arrivals: Sequence[Arrival], faults: Sequence[Fault]
+    ) -> Evidence:
         channels = self._site.settings.channels
-        evidence = Evidence(
+        return Evidence(
             published={id for each in self._publishers for id in each.confirmed},
             refused={item.id for item in items if item.fate == "refused"},
             queues={item.id: item.worker for item in items},
@@ -274,38 +297,27 @@ class _DrillRun:
             retried_for=RETRIED_FOR,
         )
 
-        begun, measured = self._publishers[-1].begun, {}
+    def _latencies(
+        self, items: Sequence[TrafficItem], evidence: Evidence
+    ) -> dict[str, list[float]]:
+        """Measures the latencies by which this drill is judged, if there are any."""
+        begun, arrivals = self._publishers[-1].begun, evidence.arrivals
         if self._plan.drill.noisy:
-            measured = latencies_of_others(items, begun, arrivals, faults)
-        elif self._hosts:
+            return latencies_of_others(items, begun, arrivals, evidence.faults)
+        if self._hosts:
             # What was archived may never arrive; the account answers for those.
             untimed = {*evidence.scheduled, *(letter.id for letter in evidence.letters)}
             urgent = {item.id for item in items if item.priority == "urgent"} - untimed
-            measured["urgent"] = latencies({id: evidence.begun[id] for id in urgent}, arrivals)
-        elif self._replay is not None:
-            start, end = self._replay.begun, self._replay.ended
-            before = {id: at for id, at in begun.items() if at < start}
-            during = {id: at for id, at in begun.items() if start <= at < end}
-            measured["urgent before"] = latencies(before, arrivals)
-            measured["urgent during"] = latencies(during, arrivals)
-
-        records, _ = changed_records(self._records, self._plan.application, "0")
-        states = [(each.id, each.state) for each in records]
-        checked = self._check_records(items, evidence, states)
-        return DrillResult(
-            plan=self._plan,
-            broker=self._site.broker_version,
-            account=take_account(evidence),
-            records=unknown_reasons(records) | checked | take_usage_account(self._records),
-            evidence=evidence,
-            begun=self._begun,
-            seconds=seconds,
-            repeats=sum(each.repeats for each in self._publishers),
-            settled=self.settled,
-            ended_by_themselves=self._site.processes.ended_by_themselves,
-            latencies=measured,
-            replay=self._replay,
-        )
+            return {"urgent": latencies({id: evidence.begun[id] for id in urgent}, arrivals)}
+        if self._replay is None:
+            return {}
+        start, end = self._replay.begun, self._replay.ended
+        before = {id: at for id, at in begun.items() if at < start}
+        during = {id: at for id, at in begun.items() if start <= at < end}
+        return {
+            "urgent before": latencies(before, arrivals),
+            "urgent during": latencies(during, arrivals),
+        }
 
     def _check_records(
         self, items: Sequence[TrafficItem], evidence: Evidence, records: list[tuple[str, State]]

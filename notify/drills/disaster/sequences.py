@@ -129,30 +129,58 @@ def _judge(
     case: SequenceCase, name: str, at: float, evidence: SequenceEvidence
 ) -> RequestResult | str | None:
     """Returns a text if something is wrong, and None for a step that rightly still waits."""
-    loss, is_forgotten = evidence.loss, case.is_forgotten(evidence.loss)
     copies = arrivals(f"({case.id} {name})", evidence.received)
-    before, status = (_step(each[case], name) for each in (evidence.recovered, evidence.ended))
+    status = _step(evidence.ended[case], name)
     if len(copies) > 1:
         across = sorted(each.at > evidence.lost_at for each in copies) == [False, True]
-        return RequestResult.REPEATED if across and is_forgotten else "sent more than once"
+        is_excused = across and case.is_forgotten(evidence.loss)
+        return RequestResult.REPEATED if is_excused else "sent more than once"
     if copies and (copies[0].at < at or name == TOMORROW):
         return "sent early"
     if case.is_acknowledged:
-        # One that was due earlier may have been on its way, but not until after the loss.
-        is_covered = at > evidence.acknowledged_at[case]
-        if copies and (is_covered or copies[0].at > evidence.lost_at):
-            return "sent after an acknowledgement"
-        if is_covered and not is_forgotten and status["state"] != State.CANCELLED:
-            return "not shown as cancelled"
-        return RequestResult.ONCE if copies else RequestResult.STOPPED
+        return _judge_acknowledged(case, at, status, copies, evidence)
     if name == TOMORROW:
-        is_lost = loss.of_redis and case.starts is StartsAt.LOSS
-        if not is_forgotten and before["state"] != (State.FAILED if is_lost else State.SCHEDULED):
-            return "lost without a report"
-        return None if status["state"] == State.SCHEDULED else "not stored by a repeat"
+        return _judge_waiting(case, status, evidence)
     if copies:
         is_untrue = status["reason"] == "lost"
         return "reported as lost although they arrived" if is_untrue else RequestResult.ONCE
+    return _judge_missing(case, at, status, evidence)
+
+
+def _judge_acknowledged(
+    case: SequenceCase,
+    at: float,
+    status: Mapping[str, Any],
+    copies: Sequence[Received],
+    evidence: SequenceEvidence,
+) -> RequestResult | str:
+    """Judges a step of a sequence that was acknowledged."""
+    # One that was due earlier may have been on its way, but not until after the loss.
+    is_covered = at > evidence.acknowledged_at[case]
+    if copies and (is_covered or copies[0].at > evidence.lost_at):
+        return "sent after an acknowledgement"
+    if is_covered and not case.is_forgotten(evidence.loss) and status["state"] != State.CANCELLED:
+        return "not shown as cancelled"
+    return RequestResult.ONCE if copies else RequestResult.STOPPED
+
+
+def _judge_waiting(
+    case: SequenceCase, status: Mapping[str, Any], evidence: SequenceEvidence
+) -> str | None:
+    """Judges the step ``TOMORROW``, after the recovery and after the repeat."""
+    is_lost = evidence.loss.of_redis and case.starts is StartsAt.LOSS
+    before = _step(evidence.recovered[case], TOMORROW)
+    expected = State.FAILED if is_lost else State.SCHEDULED
+    if not case.is_forgotten(evidence.loss) and before["state"] != expected:
+        return "lost without a report"
+    return None if status["state"] == State.SCHEDULED else "not stored by a repeat"
+
+
+def _judge_missing(
+    case: SequenceCase, at: float, status: Mapping[str, Any], evidence: SequenceEvidence
+) -> RequestResult | str:
+    """Judges a step that was due, and has not arrived."""
+    loss, is_forgotten = evidence.loss, case.is_forgotten(evidence.loss)
     # Without its entry, or with the archive of a backup, nothing shows whether it was published.
     is_in_doubt = loss is Loss.HOST or (loss.of_redis and case.starts is StartsAt.LOSS)
     is_unknown = State.UNKNOWN in (status["state"], status["result"])

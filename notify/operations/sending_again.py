@@ -50,8 +50,13 @@ class ResendPlan:
     warnings: tuple[str, ...] = ()
 
 
-def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) -> ResendPlan:
-    """Prepares the resend with this ``number``; by default the first that has not been used."""
+def plan_resend(
+    sent: SentContent, stores: Stores, number: int | None = None, *, anyway: bool = False
+) -> ResendPlan:
+    """Prepares the resend with this ``number``; by default the first that has not been used.
+
+    With ``anyway``, it is only a warning that a worker would stop the resend.
+    """
     record = sent.story.record
     if sent.content is None or record is None:
         return ResendPlan(refusal=sent.missing)
@@ -71,9 +76,9 @@ def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) ->
     except (ConfigError, InvalidNotification, UsageError) as error:
         return ResendPlan(earlier=earlier, number=number, refusal=str(error))
     (forecast,) = forecasts([again], stores)
-    if forecast.reason:
+    if forecast.reason and not anyway:
         return ResendPlan(earlier=earlier, number=number, refusal=forecast.remarks[0])
-    warnings = forecast.warnings + ((_READDRESSED,) if _is_readdressed(record, stores) else ())
+    warnings = forecast.remarks + ((_READDRESSED,) if _is_readdressed(record, stores) else ())
     return ResendPlan(earlier=earlier, number=number, notification=again, warnings=warnings)
 
 

@@ -268,6 +268,8 @@ def test_a_cancellation_that_comes_too_late_prevents_a_resend(site, kind):
     assert "a cancellation covers it" in site.said("resend", cancelled, "--yes")
     assert site.tries.status(cancelled)["state"] == "sent"
     resent(site, other)
+    assert site.people.deployment.cli("cancel", cancelled, "--lift", "--yes").returncode == 0
+    resent(site, cancelled)
 
 
 def test_a_digest_is_resent_unless_it_carries_a_cancelled_item(site):

@@ -81,7 +81,7 @@ _OPTION_GROUPS: Final = {
     " --unsubscribe",
     "A provider's template": "--provider-template --provider-var --provider-language",
     "People": "--to --tenant --channels",
-    "Sending a file": "--file --channel --name --rate --on-error --rejects --yes",
+    "Sending a file": "--file --channel --name --rate --on-error --rejects --strict --yes",
     "Reading that file": "--encoding --sheet --column --skip-column --ignore-extra-columns"
     " --apostrophes --decimal --date-order",
 }
@@ -160,6 +160,8 @@ def send(
     to continue where it stopped. A cell may have 131,072 characters, and a row 1,048,576. With
     --at, the notification is stored and a beat sends it.
     """
+    if file.strict and (file.path is None or preview is None):
+        raise UsageError("--strict: applies only to --file with --preview")
     # Batches, schedules and previews are imported late: that takes longer than a plain send.
     if file.path is not None:
         _send_file(context, file.path, file, content, preview, as_json=as_json)

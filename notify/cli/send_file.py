@@ -44,9 +44,7 @@ def send_file(
             name = _names(file, given)[0]
             summary = _check_rows(context, file, name, given)
             _report_invalid(summary, file, given)
-            if summary.first_unsendable:
-                problem = file.error(summary.first_unsendable)
-                warn(f"{problem}; such rows become dead letters, and --preview finds them all")
+            _report_unsendable(summary, file)
             if not _confirm(context, summary, file, given, as_json=as_json):
                 echo("nothing was published")
                 return FAILED
@@ -80,10 +78,11 @@ def preview_file(
 ) -> int:
     """Shows what would be sent, and needs no server. Invalid rows give the exit code of sending."""
     with _open(context, file_format, given) as file:
-        summary = _check_rows(context, file, _names(file, given)[0], given, strict=True)
+        summary = _check_rows(context, file, _names(file, given)[0], given)
     facts = preview_facts(summary, file.layout, context.settings, given.rate)
     show(facts, f"{preview_text(facts)}\nnothing was published", as_json=as_json)
     _report_invalid(summary, file, given)
+    _report_unsendable(summary, file)
     return PARTLY if summary.rejected else 0
 
 
@@ -124,7 +123,7 @@ def _find_batch(
 
 
 def _check_rows(
-    context: Context, file: RecipientFile, name: str, given: FileOptions, *, strict: bool = False
+    context: Context, file: RecipientFile, name: str, given: FileOptions
 ) -> BatchPreview:
     with (
         _rejects_writer(context.caller, given.rejects) as rejected,
@@ -135,7 +134,7 @@ def _check_rows(
             update(summary.rows, f"{summary.rejected} invalid" if summary.rejected else "")
 
         summary = preview(
-            file.rows(name), context.settings, rejected=rejected, watch=watch, strict=strict
+            file.rows(name), context.settings, rejected=rejected, watch=watch, strict=given.strict
         )
     if not summary.rows:
         echo(f"notify: warning: {file.name}: has no rows, so there is nothing to send", err=True)
@@ -152,6 +151,12 @@ def _report_invalid(summary: BatchPreview, file: RecipientFile, given: FileOptio
         error = file.error(summary.first_rejected)
         raise InvalidInput(f"{error} (and {more} more rows; {listed})" if more else str(error))
     echo(f"{summary.rejected} of {summary.rows} rows are invalid; {listed}", err=True)
+
+
+def _report_unsendable(summary: BatchPreview, file: RecipientFile) -> None:
+    if summary.first_unsendable:
+        problem = file.error(summary.first_unsendable)
+        warn(f"{problem}; such rows become dead letters, and --preview --strict finds them all")
 
 
 def _confirm(

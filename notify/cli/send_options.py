@@ -137,6 +137,7 @@ class FileOptions(TableOptions):
     rate: float
     on_error: str
     rejects: str | None
+    strict: bool
     default_channel: str | None
     decimal: str | None
     date_order: str | None
@@ -168,6 +169,11 @@ file_options = option_group(
         type=NamedFile(write=True),
         callback=_default_rejects,
         help="List invalid rows in this file.",
+    ),
+    click.option(
+        "--strict",
+        is_flag=True,
+        help="With --preview, count a row as invalid if no provider takes its template's values.",
     ),
     click.option(
         "--channel",

@@ -101,9 +101,7 @@ def test_a_digest_that_cannot_be_shortened_names_the_size(site):
     ],
     ids=lambda each: str(each)[:14],
 )
-def test_a_preview_refuses_what_a_worker_would_but_sending_goes_on(
-    site, tmp_path, number, value, problem
-):
+def test_only_a_strict_preview_refuses_what_a_worker_would(site, tmp_path, number, value, problem):
     rows = [
         {"recipient": to, "provider_template": "news", "provider_variables": {"list": text}}
         for to, text in ((GERMAN, "fine"), (number, value))
@@ -111,9 +109,11 @@ def test_a_preview_refuses_what_a_worker_would_but_sending_goes_on(
     (file := tmp_path / "rows.jsonl").write_text("\n".join(map(json.dumps, rows)))
     arguments = "send", "--file", str(file), "--channel", "whatsapp"
     previewed, sent = site.deployment.cli(*arguments, "--preview"), site.deployment.cli(*arguments)
-    assert sent.returncode == 0, sent.stderr
-    assert bool(previewed.returncode) is bool(problem)
-    for printed in (previewed.stderr, sent.stderr):
+    strict = site.deployment.cli(*arguments, "--preview", "--strict")
+    assert (previewed.returncode, sent.returncode) == (0, 0), sent.stderr
+    assert strict.returncode == (2 if problem else 0)
+    assert "--strict: applies only to" in site.deployment.cli(*arguments, "--strict").stderr
+    for printed in (previewed.stderr, sent.stderr, strict.stderr):
         assert (
             f"rows.jsonl:2: no provider can send it ({problem}" in printed
             if problem

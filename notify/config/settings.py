@@ -285,6 +285,14 @@ def _read_keyword(text: str) -> str:
 _Keyword = Annotated[str, AfterValidator(_read_keyword)]
 
 
+class PeopleSettings(Strict):
+    """Stored people."""
+
+    one_phone: bool = True
+    """Whether the same number for SMS and WhatsApp is one phone. Another number for SMS then
+    removes that for WhatsApp, and a run with another number in to.sms does not use it."""
+
+
 class SuppressionSettings(Strict):
     """Opt-outs."""
 
@@ -379,6 +387,7 @@ class Settings(OldSettings):
     smtp: SmtpSettings = SmtpSettings()
     console: ConsoleSettings = ConsoleSettings()
     receipts: ReceiptSettings = ReceiptSettings()
+    people: PeopleSettings = PeopleSettings()
     suppressions: SuppressionSettings = SuppressionSettings()
     allowlist: AllowlistSettings = AllowlistSettings()
     links: LinkSettings = LinkSettings()

@@ -163,8 +163,10 @@ class Stores:
 
     @_Once
     def people(self) -> PersonStore:
-        redis = self.settings.redis
-        return PersonStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+        redis, one_phone = self.settings.redis, self.settings.people.one_phone
+        return PersonStore(
+            self.redis, prefix=redis.prefix, replicas=redis.replicas, one_phone=one_phone
+        )
 
     @_Once
     def tenants(self) -> TenantStore:

@@ -301,7 +301,9 @@ class Router:
         if run.to:  # a program in another language may have published it unchecked
             to = read_to(run.to, self.settings.texts.default_region)
             has_other_phone = (
-                leaves_whatsapp(person.addresses, to.get("sms")) and "whatsapp" not in to
+                self.settings.people.one_phone
+                and "whatsapp" not in to
+                and leaves_whatsapp(person.addresses, to.get("sms"))
             )
             person = person.overlaid(to)
         evaluation = Evaluation(

@@ -1,5 +1,6 @@
 """What ops/install does with /etc/notify, and what it refuses before it begins."""
 
+import re
 import shutil
 import subprocess
 from collections.abc import Callable
@@ -84,6 +85,37 @@ def test_what_was_not_edited_is_renewed(configure: Callable[..., str], tmp_path:
     last_shipped(tmp_path, "# of the version before\n")
     assert "update /etc/notify/channels/sms.toml, which was not edited" in configure()
     assert sms.read_text() == (ROOT / "config/channels/sms.toml").read_text()
+
+
+@pytest.mark.parametrize(
+    ("name", "setting", "is_renewed"),
+    [
+        ("channels/sms.toml", r"\[second_try\]\W.*\nwithin", False),
+        ("notify.toml", "add_one_click", False),
+        ("categories.toml", "marketing", False),
+        ("templates/code/template.toml", "secret", False),
+        ("templates/welcome/template.toml", "# secret", True),
+        ("channels/sms.toml", "preset", True),
+    ],
+)
+def test_an_upgrade_switches_on_nothing_that_0_8_refuses(tmp_path, name, setting, is_renewed):
+    source, root = tmp_path / "source", tmp_path / "root"
+    source.mkdir()
+    files = f"config/{name}", "systemd/default"
+    subprocess.run(["cp", "--parents", *files, source], cwd=ROOT, check=True)
+    configure_from(source, root)
+    (root / "opt/notify/0.8.0").mkdir()
+    (root / "opt/notify/current").symlink_to("0.8.0")
+    file = root / "etc/notify" / name
+    new = file.read_text()
+    old = re.sub(rf"(?m)^{setting} = .*\n", "", new)
+    assert old != new
+    for each in (file, root / "opt/notify/.shipped" / name):
+        each.write_text(old)
+    configure_from(source, root)
+    assert file.read_text() == (new if is_renewed else old)
+    assert [each.read_text() for each in file.parent.glob("*.new")] == [new] * (not is_renewed)
+    assert configure_from(source, root) == ""
 
 
 def test_what_was_removed_stays_away(configure: Callable[..., str], tmp_path: Path) -> None:

@@ -288,7 +288,7 @@ _Keyword = Annotated[str, AfterValidator(_read_keyword)]
 class PeopleSettings(Strict):
     """Stored people."""
 
-    one_phone: bool = True
+    one_phone: bool = False
     """Whether the same number for SMS and WhatsApp is one phone. Another number for SMS then
     removes that for WhatsApp, and a run with another number in to.sms does not use it."""
 

@@ -92,7 +92,7 @@ class PersonStore:
         prefix: str = "notify",
         replicas: int | None = None,
         clock: Callable[[], float] | None = None,
-        one_phone: bool = True,
+        one_phone: bool = False,
     ) -> None:
         self._redis = redis
         self._replication = Replication(redis, replicas)

@@ -23,7 +23,7 @@ _OPTIONAL_DIGIT: Final = re.compile(
 class FakePeople:
     """Responds to requests below ``/people``. It neither checks nor masks addresses."""
 
-    def __init__(self, author: str, *, one_phone: bool = True) -> None:
+    def __init__(self, author: str, *, one_phone: bool = False) -> None:
         self._author = author
         self._one_phone = one_phone
         self.channels: set[str] = set()

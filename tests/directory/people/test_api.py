@@ -48,6 +48,8 @@ def site(servers, tmp_path_factory):
 def apps(site):
     config = site.directory / "config"
     shutil.copy(ROOT / "config" / "categories.toml", config)
+    with (config / "notify.toml").open("a") as main:
+        main.write("\n[people]\none_phone = true\n")
     keys = {name: create_key(config, name=name, **values)[1] for name, values in KEYS.items()}
     process = site.api()
     yield {name: Application(site.api_url, key) for name, key in keys.items()}
@@ -168,12 +170,13 @@ def test_only_a_test_keys_response_is_marked(apps, id):
             assert response.headers.get("Notify-Test-Key") == mark
 
 
-def test_another_number_for_sms_removes_the_same_number_for_whatsapp(apps, site, id):
+def test_another_number_for_sms_removes_the_same_number_for_whatsapp(apps, site, id, tmp_path):
     from notify_client import Client
     from notify_client.testing import FakeClient
 
+    (exported := tmp_path / "site.json").write_text(site.cli("config", "export").stdout)
     with Client(site.api_url, apps["support"].key) as real:
-        for client in (real, FakeClient()):
+        for client in (real, FakeClient(site=exported)):
             for stored, given, whatsapp in CHANGES_OF_PHONE:
                 for change in (client.put_person, client.update_person):
                     client.put_person(id, **stored)

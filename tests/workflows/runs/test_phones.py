@@ -32,6 +32,8 @@ def site(tmp_path_factory, servers):
     with people_site(tmp_path_factory.mktemp("phones"), servers, channels, **options) as site:
         shipped = (ROOT / "config/categories.toml").read_text()
         (site.config / "categories.toml").write_text(f'{shipped}[unmarked]\ntitle = "Other"\n')
+        with (site.config / "notify.toml").open("a") as main:
+            main.write("\n[people]\none_phone = true\n")
         site.reload()
         yield site
 

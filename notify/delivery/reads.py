@@ -36,7 +36,7 @@ class ClaimReads:
     @property
     def commands(self) -> list[Command[Any]]:
         own = self.person, self.tenant, self.subscriptions, self.endpoint, self.history
-        return [*filter(None, own), *self.others]
+        return [*(each for each in own if each), *self.others]
 
 
 def message_reads(message: Notification, stores: Stores) -> ClaimReads:

@@ -517,7 +517,7 @@ class Limits:
 
         The keys leave out the amount, so that changing it keeps the count.
         """
-        keys, described = [], []
+        keys, described = list[str](), []
         for quota in limits.quota:
             name = f"quota:{limits.unit}:{quota.seconds}"
             keys += self._keys(account, name, f"{name}:buckets")
@@ -537,7 +537,7 @@ class Limits:
     def _states_of(
         self, script: Script, providers: Mapping[str, Iterable[str]], values: Sequence[Any]
     ) -> dict[str, dict[str, ProviderState]]:
-        keys = []
+        keys: list[str] = []
         for channel, names in providers.items():
             for name in names:
                 account = ProviderAccount(channel=channel, provider=name)

@@ -11,7 +11,7 @@ from notify.core.record import NotificationRecord
 from notify.core.status import StatusEvidence
 from notify.ledger import LedgerEntry
 from notify.ledger.admissions import Admission
-from notify.ledger.throttled import ThrottleDelay
+from notify.ledger.throttled import WaitNote
 from notify.schedules.storage.entry import Entry
 from notify.schedules.store import Schedules
 from notify.stores import Stores
@@ -28,7 +28,7 @@ class StorySources:
     note: Admission | None
     """Like ``admission``, but even if it is outdated: it still has the details."""
     admission: Admission | None
-    delay: ThrottleDelay | None
+    delay: WaitNote | None
     ledger: LedgerEntry | None
     generation: int
     records: Sequence[NotificationRecord]
@@ -111,8 +111,8 @@ def _current_admission(
 
 
 def _current_delay(
-    delay: ThrottleDelay | None, ledger: LedgerEntry | None, records: Sequence[NotificationRecord]
-) -> ThrottleDelay | None:
+    delay: WaitNote | None, ledger: LedgerEntry | None, records: Sequence[NotificationRecord]
+) -> WaitNote | None:
     """Returns the note of a wait, unless the notification has changed since."""
     # A wait for a provider that was noted after a claim is that of a duplicate.
     if delay is None or (ledger and not delay.by_throttle):

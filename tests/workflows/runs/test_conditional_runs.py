@@ -315,7 +315,8 @@ def test_a_broadcast_for_later_keeps_the_fields_that_old_workers_refuse(site, no
 
 
 @pytest.mark.parametrize(
-    ("revision", "severity"), [(2, "WARNING"), (3, "NOTE"), (4, "NOTE"), (5, "FINE"), (None, "NOTE")]
+    ("revision", "severity"),
+    [(2, "WARNING"), (3, "NOTE"), (4, "NOTE"), (5, "FINE"), (None, "NOTE")],
 )
 def test_only_a_known_old_worker_causes_a_refusal_and_a_warning(site, revision, severity):
     clients = {"product": "py-amqp"}, {"connection_name": "notify", "notify_revision": revision}

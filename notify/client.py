@@ -11,6 +11,7 @@ from email.message import Message as EmailMessage
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from notify.broker import Outgoing, Publisher
+from notify.broker.publisher import AtHand
 from notify.broker.topology import DEAD, EXCHANGE, direct_to_queue
 from notify.config import Settings
 from notify.core import deadletter
@@ -214,7 +215,8 @@ class Client:
                     error.id = notification.id
                     invalid.append(Sent(id=notification.id, error=error))
 
-        for result in self._publisher.publish_many(messages(), window=window):
+        items = AtHand(messages()) if type(notifications) in (list, tuple) else messages()
+        for result in self._publisher.publish_many(items, window=window):
             error = result.error
             if error is not None:
                 self._files_sent.clear()

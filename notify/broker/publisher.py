@@ -97,6 +97,16 @@ class PublishResult:
     error: NotifyError | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class AtHand:
+    """Items for ``publish_many`` from a source that never waits, such as a list."""
+
+    items: Iterable[Outgoing]
+
+    def __iter__(self) -> Iterator[Outgoing]:
+        return iter(self.items)
+
+
 class Publisher:
     """Publishes with confirms. Safe in threads and after fork.
 
@@ -221,10 +231,11 @@ class Publisher:
         """
         timeout = timeout or self._broker.confirm_timeout
         pending = _Window(self._acquire, self._avoid, self._explain, window, timeout)
+        put = pending.put_at_hand if isinstance(items, AtHand) else pending.put
         done = False
         try:
             for item in items:
-                if pending.put(item):
+                if put(item):
                     yield from pending.results(window - 1)
             yield from pending.results(0)
             done = True
@@ -472,14 +483,7 @@ class _Window:
     def put(self, item: Outgoing) -> bool:
         """Adds a message, and returns whether it is time to send and to read confirms."""
         with self._lock:
-            self._unsent.append(item)
-            if (
-                self._connection is None
-                or len(self._unsent) >= _BATCH_SIZE
-                or len(item.message.body) >= _LARGE_BODY
-                or time.monotonic() - self._last_poll >= _LINGER
-                or self._is_full(self._size - 1)
-            ):
+            if self.put_at_hand(item) or self._connection is None:
                 return True
             first = len(self._unsent) == 1
         if self._thread is None:
@@ -490,6 +494,16 @@ class _Window:
         if first:
             self._lingering.set()
         return False
+
+    def put_at_hand(self, item: Outgoing) -> bool:
+        """Like ``put``, if the next message or the end follows at once. That needs no thread."""
+        self._unsent.append(item)
+        return (
+            len(self._unsent) >= _BATCH_SIZE
+            or len(item.message.body) >= _LARGE_BODY
+            or time.monotonic() - self._last_poll >= _LINGER
+            or self._is_full(self._size - 1)
+        )
 
     def results(self, limit: int) -> Iterator[PublishResult]:
         """Sends all messages, and yields results until at most ``limit`` are unconfirmed."""

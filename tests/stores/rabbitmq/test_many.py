@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from notify.broker import Outgoing, Publisher
+from notify.broker.publisher import AtHand
 from notify.core.message import Message
 from notify.errors import QueueFull, Unroutable
 from tests.support.deployment import sms
@@ -48,6 +49,26 @@ def test_no_more_than_the_window_is_unconfirmed(
         confirmed += result.error is None
         assert taken - confirmed < 10
     assert confirmed == 100
+
+
+@pytest.mark.parametrize(("count", "window"), [(0, 10), (1, 10), (30, 500), (200, 500), (100, 10)])
+def test_items_at_hand_keep_the_window_and_need_no_thread(
+    rabbit: Rabbit, publisher: Publisher, count: int, window: int
+) -> None:
+    notifications, taken, confirmed = [sms() for _ in range(count)], [], 0
+    before = set(threading.enumerate())
+
+    def items() -> Iterator[Outgoing]:
+        for each in notifications:
+            taken.append(each.id)
+            yield outgoing(each)
+
+    for result in publisher.publish_many(AtHand(items()), window=window):
+        confirmed += result.error is None
+        assert len(taken) - confirmed < window
+        assert "notify-late" not in {each.name for each in set(threading.enumerate()) - before}
+    assert confirmed == count
+    assert rabbit.ids(count) == taken
 
 
 def test_each_item_gets_its_own_error(rabbit: Rabbit, publisher: Publisher) -> None:

@@ -5,6 +5,7 @@ A machine's speed drifts over seconds, so whole runs of one program can differ b
 """
 
 import signal
+import subprocess
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -70,11 +71,13 @@ def paused(child: Child) -> Iterator[None]:
 
     It must get a turn every few seconds, or RabbitMQ misses its heartbeats.
     """
-    child.signal(signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        child.signal(signal.SIGCONT)
+    # If we are killed, the pipe closes, and the shell lets the process handle its SIGTERM.
+    with subprocess.Popen(["sh", "-c", f"read _; kill -CONT {child.pid}"], stdin=subprocess.PIPE):
+        child.signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            child.signal(signal.SIGCONT)
 
 
 def let_run(child: Child) -> None:

@@ -1,4 +1,4 @@
-"""Checks for running workers of 0.7 or earlier, which cannot send all that Notify accepts."""
+"""Checks for running workers of 0.8 or earlier, which cannot send all that Notify accepts."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -12,7 +12,7 @@ from notify.templates import Templates
 
 
 def check(settings: Settings) -> Finding:
-    """Checks for running workers of 0.7 or earlier.
+    """Checks for running workers of 0.8 or earlier.
 
     They are normal during an upgrade, so this warns only if the site uses what they lack.
     """

@@ -30,6 +30,7 @@ include_patterns = [
     *("*.md", "config/providers/*.md", "notify/*.md", "systemd/**.md", "tests/**.md"),
     *("ops/*.md", "ops/*/*.md", "ops/reference/vendors/*.md"),
     *("notify/*/README.md", ".ci/README.md", ".github/CONTRIBUTING.md"),
+    "ops/dev/benching/README.md",
 ]
 exclude_patterns = [".git", ".venv", ".*_cache", ".hypothesis", "var", "**/node_modules"]
 exclude_patterns += ["tests/compat/releases"]  # Stored samples, with their own notes.

@@ -39,6 +39,7 @@ GATEWAYS = "".join(
 OTHERS = [ROOT / name for name in ("CHANGELOG.md", "notify/README.md")]
 OTHERS += sorted(ROOT.glob("tests/**/README.md"))
 OTHERS += [ROOT / ".ci/README.md", ROOT / ".github/CONTRIBUTING.md"]
+OTHERS += [ROOT / "ops/dev/benching/README.md"]
 OTHERS += [ROOT / "notify/libraries.md", *sorted(ROOT.glob("notify/*/README.md"))]
 EXAMPLES = [page for page in VENDORS if any(name for name, _ in fenced(page, "toml"))]
 pages = pytest.mark.parametrize("page", [*GUIDES, *UPGRADES, *EXAMPLES], ids=lambda path: path.stem)

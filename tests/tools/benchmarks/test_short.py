@@ -12,6 +12,7 @@ from benching.registry import SCENARIOS
 from tests.support.forking import run_python
 
 ROOT = Path(__file__).parents[3]
+PAGES = "performance.md", "dev/benching/README.md"
 # A few that share servers, so that several processes can run them side by side.
 GROUPS = {
     "shipped": ("shipped", "small", "steady", "content", "second-tries"),
@@ -73,7 +74,7 @@ def test_the_short_form_compares_with_a_commit(tmp_path: Path, monkeypatch) -> N
 
 
 def test_each_scenario_is_reported() -> None:
-    page = (ROOT / "ops/performance.md").read_text()
+    page = "".join((ROOT / "ops" / each).read_text() for each in PAGES)
     assert [each.name for each in SCENARIOS if f"`{each.name}`" not in page] == []
 
 

@@ -91,7 +91,7 @@ def test_what_was_not_edited_is_renewed(configure: Callable[..., str], tmp_path:
     ("name", "setting", "is_renewed"),
     [
         ("channels/sms.toml", r"\[second_try\]\W.*\nwithin", False),
-        ("notify.toml", "add_one_click", False),
+        ("notify.toml", "(add_one_click|one_phone)", False),
         ("categories.toml", "marketing", False),
         ("templates/code/template.toml", "secret", False),
         ("templates/welcome/template.toml", "# secret", True),

@@ -33,6 +33,7 @@ def test_the_shipped_configuration_loads_without_any_environment() -> None:
 def test_the_shipped_files_say_what_holds_without_them_in_few_lines() -> None:
     shipped = load_settings(SHIPPED, {})
     common = Settings().model_dump()
+    common["people"]["one_phone"] = True
     common["smtp"]["add_one_click"] = False
     common["suppressions"]["stop_words"] += ("UNSUBSCRIBE FROM ALL",)
     common["suppressions"]["marketing_stop_words"] += ("UNSUBSCRIBE FROM PROMOS",)

@@ -1,6 +1,7 @@
 """What is nested too deep is refused before anything goes through it by recursion."""
 
 import json
+import sys
 import threading
 from struct import pack
 from typing import Any
@@ -103,7 +104,7 @@ def test_a_message_that_is_nested_too_deep_is_none() -> None:
 
 def test_headers_that_are_nested_too_deep_cost_a_message_its_headers_only() -> None:
     table = pack(">I", 0)
-    for _ in range(3_000):
+    for _ in range(max(3_000, sys.getrecursionlimit())):  # A library may have raised the limit.
         inner = b"\x01aF" + table
         table = pack(">I", len(inner)) + inner
     assert read_properties(b"\x20\x00" + table, 0)[0] == {}

@@ -86,8 +86,8 @@ RULE_MUTANTS = {
     ),
     "nothing-fails-over": Mutant(
         "notify.delivery.pipeline",
-        "if fails_over and envelope.provider",
-        "if False and envelope.provider",
+        "if envelope.provider not in tried and",
+        "if False and",
     ),
     "delays-are-too-long": Mutant(
         "notify.core.outcomes", "if delay >= seconds)", "if delay > seconds)"
@@ -250,8 +250,8 @@ FAILOVER_MUTANTS = {
     ),
     "a-pinned-message-fails-over": Mutant(
         "notify.delivery.pipeline",
-        "if fails_over and envelope.provider not in tried and",
-        "if fails_over and",
+        "if envelope.provider not in tried and",
+        "if",
     ),
 }
 RULE_MUTANTS |= CONSENT_MUTANTS | RECEIPT_MUTANTS | SECOND_TRY_MUTANTS | FAILOVER_MUTANTS

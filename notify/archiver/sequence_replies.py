@@ -17,7 +17,6 @@ from notify.errors import SequenceCancelled
 from notify.recipients import all_forms, hash_recipient
 from notify.stores import Stores
 from notify.telemetry.logs import event
-from notify.templates.directory import is_marked_secret
 
 log = logging.getLogger(__name__)
 
@@ -35,6 +34,9 @@ def acknowledge_by_reply(reply: ReplyText, stores: Stores, acknowledge: Acknowle
     messages, is_complete = _messages_before(reply, stores)
     if not (ids := {each.sequence for each in messages if each.sequence}):
         return
+    # The import is lazy, because templates take 5 MB, and most archivers never read one.
+    from notify.templates.directory import is_marked_secret
+
     is_marked = cache(lambda name: is_marked_secret(stores.settings.templates, name))
 
     def is_secret(record: NotificationRecord) -> bool:

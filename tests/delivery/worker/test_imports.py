@@ -1,6 +1,8 @@
 """A process loads what it works with: a library that it does not need is memory in each copy."""
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -106,3 +108,10 @@ def test_the_api_loads_no_markdown_before_a_page_needs_it(telling: Deployment) -
     found = loaded(api)
     assert "notify.web.console.runbooks" in found
     assert "markdown_it" not in found
+
+
+def test_an_archiver_starts_without_the_templates() -> None:
+    code = "import sys, notify.archiver.process; print(*sys.modules)"
+    found = set(subprocess.check_output([sys.executable, "-c", code], text=True).split())
+    assert "notify.archiver.sequence_replies" in found
+    assert found.isdisjoint({"jinja2", "notify.templates"})

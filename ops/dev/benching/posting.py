@@ -5,7 +5,8 @@ import re
 import selectors
 import socket
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
+from itertools import islice
 from typing import Final
 
 from benching.values import Broken
@@ -30,16 +31,15 @@ def sms_body(id: str) -> str:
 
 
 def post_all(port: int, requests: Iterable[bytes], status: int) -> list[bytes]:
-    """Like ``post_on``, with new connections."""
-    with connections_to(port) as connections:
-        return post_on(connections, requests, status)
-
-
-@contextmanager
-def connections_to(port: int) -> Iterator[list[socket.socket]]:
+    """Like ``post_on``, with new connections, but no more of them than there are requests."""
     with ExitStack() as stack:
-        opened = (socket.create_connection(("127.0.0.1", port)) for _ in range(CONNECTIONS))
-        yield [stack.enter_context(each) for each in opened]
+        return post_on(connections_to(port, stack), requests, status)
+
+
+def connections_to(port: int, stack: ExitStack) -> Iterator[socket.socket]:
+    """Opens each connection when it is needed. The ``stack`` closes them."""
+    for _ in range(CONNECTIONS):
+        yield stack.enter_context(socket.create_connection(("127.0.0.1", port)))
 
 
 def post_on(
@@ -51,7 +51,7 @@ def post_on(
     """
     waiting, bodies = iter(requests), []
     with selectors.DefaultSelector() as selector:
-        for connection, first in zip(connections, waiting, strict=False):
+        for first, connection in zip(islice(waiting, CONNECTIONS), connections, strict=False):
             connection.sendall(first)
             selector.register(connection, selectors.EVENT_READ, (connection, bytearray()))
         while selector.get_map():

@@ -82,7 +82,7 @@ def _share_the_requests(stage: Stage, checkouts: Sequence[Checkout]) -> list[Run
         started = [_start_warm(stage, each, place, stack) for place, each in enumerate(checkouts)]
         purge(stage.url, *POSTED_TO)
         for server, port, key in started:
-            clients[server] = stack.enter_context(connections_to(port)), key
+            clients[server] = [*connections_to(port, stack)], key
         usages = take_turns([*clients], post, lambda: not waiting)
     _check_queued(stage, _answered(chain.from_iterable(answers.values()), ids(count)))
     return [usage.run_of(len(answers[each])) for usage, each in zip(usages, clients, strict=True)]

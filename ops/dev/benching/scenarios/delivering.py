@@ -66,18 +66,19 @@ class Deliveries:
             return self.ours(concurrency)
 
     def celery(self, threads: int) -> Run:
-        stage, count = self._stage, self._stage.sizes.delivered_by_baselines
-        stage.redis.flushall()
-        refill(self._theirs, stage.peers_url, count)
-        place = Place(url=stage.peers_url)
-        return deliver(stage, count, place, lambda: [self._peers.celery(threads)])
+        count = self._stage.sizes.delivered_by_baselines
+        return self._from_our_messages(count, partial(self._peers.celery, threads))
 
     def floor(self, concurrency: int) -> Run:
-        stage, count = self._stage, self._stage.sizes.delivered
+        count = self._stage.sizes.delivered
+        return self._from_our_messages(count, partial(self._peers.floor, concurrency))
+
+    def _from_our_messages(self, count: int, start: Callable[[], Child]) -> Run:
+        """Measures a baseline that reads the messages which Notify publishes."""
+        stage = self._stage
         stage.redis.flushall()
         refill(self._theirs, stage.peers_url, count)
-        place = Place(url=stage.peers_url)
-        return deliver(stage, count, place, lambda: [self._peers.floor(concurrency)])
+        return deliver(stage, count, Place(url=stage.peers_url), lambda: [start()])
 
     def dramatiq(self, threads: int) -> Run:
         stage, count = self._stage, self._stage.sizes.delivered_by_baselines

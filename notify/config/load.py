@@ -212,6 +212,7 @@ class _Loader:
         require_config(self.root, environ=self.environ)
         main, folder = self.root / MAIN_FILE, self.root / "channels"
         values = self.read_main()
+        build_provider_validators()
         settings = self._validate(Settings, values, main)
         self.profiles = dict(self.read_profiles())
         channels: dict[str, ChannelSettings] = {}
@@ -378,7 +379,6 @@ class _Loader:
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""
-        build_provider_validators()
         values = {} if self.for_application and not path.exists() else self._read(path)
         if values and (
             errors := self.old.translate_channel(

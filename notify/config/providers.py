@@ -1048,6 +1048,6 @@ ProviderField = Annotated[
 
 
 def build_provider_validators() -> None:
-    """Builds the validators that all channels share. Each channel would otherwise build its own."""
+    """Builds the schemas that ``Settings`` and all channels share. Each would build its own."""
     for model in (Profile, ProfileProvider, SmtpProvider, PythonProvider, BuiltInProvider):
         model.model_rebuild()

@@ -8,7 +8,7 @@ from notify.core.channels import has_phone_numbers, has_segments
 from notify.core.notification import Notification
 from notify.core.segments import character_name, prepare_text
 from notify.errors import InvalidNotification
-from notify.recipients import mask, normalise_phone
+from notify.recipients import in_e164, mask, normalise_phone
 
 # The ASCII characters that take one septet in GSM 7-bit, and the room in a concatenated segment.
 _PLAIN: Final = re.compile(r"[\n\r -Z_a-z]+")
@@ -24,7 +24,7 @@ def prepare_sms(notification: Notification, settings: Settings) -> Notification:
     """
     if not has_phone_numbers(notification.channel):
         return notification
-    number = normalise_phone(notification.recipient).number
+    number = in_e164(notification.recipient)
     texts = settings.texts
     body = notification.body
     if body is None or not has_segments(notification.channel):

@@ -10,6 +10,7 @@ from notify.recipients.masking import mask
 from notify.recipients.phones import (
     Phone,
     country_of,
+    in_e164,
     is_region,
     load_numbering_plans,
     national_digits,
@@ -25,6 +26,7 @@ __all__ = [
     "country_of",
     "destination",
     "hash_recipient",
+    "in_e164",
     "is_region",
     "load_numbering_plans",
     "mask",

@@ -4,8 +4,8 @@
 should not spend memory on them.
 """
 
-from dataclasses import dataclass, field
-from functools import cached_property, lru_cache
+from dataclasses import dataclass
+from functools import lru_cache
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
@@ -52,25 +52,17 @@ _MOBILE: Final = ("mobile", "fixed line or mobile")
 _RECEIVE_TEXTS: Final = (*_MOBILE, "personal number", "pager", "voice over IP")
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Phone:
-    """A possible phone number. Sending needs only ``number``, which is in E.164."""
+    """A possible phone number.
+
+    ``number`` is in E.164. ``region`` is its ISO 3166 code, empty if it is unknown or the number
+    belongs to no country. ``kind`` is the type of line.
+    """
 
     number: str
-    parsed: "PhoneNumber" = field(repr=False, compare=False)
-
-    @cached_property
-    def region(self) -> str:
-        """The ISO 3166 code; empty if it is unknown, or the number belongs to no country."""
-        from phonenumbers import region_code_for_number
-
-        code = region_code_for_number(self.parsed) or ""
-        return code if code.isalpha() else ""
-
-    @cached_property
-    def kind(self) -> str:
-        """The type of line."""
-        return _kind(self.parsed)
+    region: str
+    kind: str
 
     @property
     def valid(self) -> bool:
@@ -87,12 +79,25 @@ class Phone:
 
 
 def normalise_phone(text: str, region: str | None = None) -> Phone:
+    """Like ``in_e164``, with the number's country and type of line, which take time to find."""
+    from phonenumbers import region_code_for_number
+
+    number, parsed = _read(text, region)
+    code = region_code_for_number(parsed) or ""
+    return Phone(number=number, region=code if code.isalpha() else "", kind=_kind(parsed))
+
+
+def in_e164(text: str, region: str | None = None) -> str:
     """Reads a number as people write it; one without a country code is in ``region``.
 
-    The number must be possible but need not be ``valid``, because networks open new ranges before
+    The number must be possible but need not be valid, because networks open new ranges before
     the metadata knows them. Raises ``InvalidNotification`` for field ``recipient``, without quoting
     the number.
     """
+    return _read(text, region)[0]
+
+
+def _read(text: str, region: str | None) -> tuple[str, "PhoneNumber"]:
     digits = phone_digits(text)
     if digits.startswith("+521"):  # Mexico's plan has dropped the 1, but replies still have it.
         digits = next(iter(other_forms("sms", digits)), digits)
@@ -100,7 +105,7 @@ def normalise_phone(text: str, region: str | None = None) -> Phone:
 
 
 @lru_cache(maxsize=1024)
-def _look_up(digits: str, region: str | None) -> Phone:
+def _look_up(digits: str, region: str | None) -> tuple[str, "PhoneNumber"]:
     """Looks up a number, with or without a leading +, in the numbering plans."""
     import phonenumbers
     from phonenumbers import NumberParseException, ValidationResult
@@ -123,8 +128,8 @@ def _look_up(digits: str, region: str | None) -> Phone:
     # Without this, numbers of many countries take 20 times longer: Python caches 512 patterns.
     phonenumbers.enable_pattern_cache()
     parsed, number = parse(digits, region)
-    phone, national = Phone(number=number, parsed=parsed), "+" not in digits
-    if national and phone.kind == "unknown" and len(digits) <= _SHORT_CODE:
+    national = "+" not in digits
+    if national and len(digits) <= _SHORT_CODE and _kind(parsed) == "unknown":
         raise _invalid(_SHORT)
     # Spreadsheets drop the plus, and the remaining digits may also be a number of this region.
     kind_with_plus = _kind_with_plus(digits) if national and f"+{digits}" != number else "unknown"
@@ -136,14 +141,14 @@ def _look_up(digits: str, region: str | None) -> Phone:
         raise _invalid(_SHORT if len(number) <= _DIGITS.start else _LONG)
     if kind_with_plus != "unknown" and (
         digits.startswith(str(parsed.country_code))
-        or phone.kind == "unknown"
-        or (kind_with_plus in _MOBILE and phone.kind not in _MOBILE)
+        or (kind := _kind(parsed)) == "unknown"
+        or (kind_with_plus in _MOBILE and kind not in _MOBILE)
     ):
         raise _invalid("can be read in two ways: write it with + and its country code")
     # The next program that reads the number would drop a surplus prefix (+49 00 170).
     if digits != number and parse(number, None)[1] != number:
         raise _invalid("has a national dialling prefix after its country code")
-    return phone
+    return number, parsed
 
 
 def _kind(number: "PhoneNumber") -> str:

@@ -3,7 +3,7 @@
 from notify.core.channels import CHANNEL_SPECS, DEVICE, PERSON_ID, PHONE_NUMBER, recipient_kind
 from notify.core.devices import Device
 from notify.core.recipient_syntax import trim
-from notify.recipients.phones import normalise_phone
+from notify.recipients.phones import in_e164
 
 
 def read_recipient(channel: str, text: str, region: str | None = None) -> str:
@@ -15,7 +15,7 @@ def read_recipient(channel: str, text: str, region: str | None = None) -> str:
     """
     kind = recipient_kind(channel)
     if kind is PHONE_NUMBER:
-        return normalise_phone(text, region).number
+        return in_e164(text, region)
     return kind.clean(text) if kind else trim(text)
 
 

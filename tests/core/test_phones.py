@@ -8,7 +8,7 @@ from phonenumbers import PhoneNumberFormat, PhoneNumberType
 
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
-from notify.recipients import is_region, normalise_phone
+from notify.recipients import Phone, in_e164, is_region, normalise_phone
 
 GERMAN = "+491701234567"
 
@@ -282,3 +282,8 @@ def test_a_number_in_e164_stays_that_country_s(text: str) -> None:
         return
     assert found == normalise_phone(text, "US")
     assert text.startswith(found.number[:2])
+
+
+def test_a_phone_is_a_plain_value() -> None:
+    assert normalise_phone("0170 1234567", "DE") == Phone(number=GERMAN, region="DE", kind="mobile")
+    assert in_e164("0170 1234567", "DE") == GERMAN

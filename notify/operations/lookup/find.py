@@ -42,7 +42,7 @@ from notify.operations.sequences.timeline import (
 from notify.recipients import (
     channel_of,
     hash_recipient,
-    normalise_phone,
+    in_e164,
     read_recipient,
 )
 from notify.recipients.pasted import pasted_recipient
@@ -440,7 +440,7 @@ def recipients_meant(text: str, settings: Settings) -> list[str]:
     # Gateways and spreadsheets leave out the plus, and many people write 00 for it.
     for spelling in (text, f"+{text.removeprefix('00')}"):
         with suppress(InvalidNotification):
-            numbers.append(normalise_phone(spelling, settings.texts.default_region).number)
+            numbers.append(in_e164(spelling, settings.texts.default_region))
     return [*dict.fromkeys(numbers)]
 
 

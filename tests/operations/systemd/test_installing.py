@@ -154,6 +154,20 @@ def test_only_a_new_site_gets_the_example_of_a_sequence(configure_again, tmp_pat
     assert [*tmp_path.glob("etc/notify/sequences"), *tmp_path.glob("etc/notify/*/trial-*")] == []
 
 
+def test_a_rollback_keeps_the_example_of_a_sequence(configure, first_installation, tmp_path):
+    """0.8 accepts its templates, but refuses their folders if files are missing."""
+    example = [
+        each.relative_to(ROOT / "config")
+        for pattern in ("sequences/*", "templates/trial-*/*")
+        for each in (ROOT / "config").glob(pattern)
+    ]
+    shutil.copytree(first_installation, tmp_path, dirs_exist_ok=True)
+    (tmp_path / "opt/notify/current").mkdir()
+    assert "remove /etc/notify/channels/email.toml" in configure()
+    assert example
+    assert [each for each in example if not (tmp_path / "etc/notify" / each).exists()] == []
+
+
 def test_what_this_version_does_not_have_goes_unless_it_was_edited(
     configure: Callable[..., str], tmp_path: Path
 ) -> None:

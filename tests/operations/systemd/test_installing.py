@@ -95,6 +95,7 @@ def test_what_was_not_edited_is_renewed(configure: Callable[..., str], tmp_path:
         ("categories.toml", "marketing", False),
         ("templates/code/template.toml", "secret", False),
         ("templates/welcome/template.toml", "# secret", True),
+        ("examples/whatsapp-login/template.toml", "secret", True),
         ("channels/sms.toml", "preset", True),
     ],
 )
@@ -114,8 +115,27 @@ def test_an_upgrade_switches_on_nothing_that_0_8_refuses(tmp_path, name, setting
         each.write_text(old)
     configure_from(source, root)
     assert file.read_text() == (new if is_renewed else old)
-    assert [each.read_text() for each in file.parent.glob("*.new")] == [new] * (not is_renewed)
+    unmerged = (root / "etc/notify").glob(
+        "templates.new/*/*" if "templates" in name else "**/*.new"
+    )
+    assert [each.read_text() for each in unmerged] == [new] * (not is_renewed)
     assert configure_from(source, root) == ""
+
+
+@pytest.mark.parametrize("name", ["code/template.toml", "welcome/text.txt", "_shared/letter.html"])
+def test_the_new_version_of_an_edited_template_stays_out_of_the_templates(
+    configure_again, tmp_path, name
+):
+    """No version accepts a template that has a further file."""
+    config = tmp_path / "etc/notify"
+    for folder in (config, tmp_path / "opt/notify/.shipped"):
+        with (folder / "templates" / name).open("a") as file:
+            file.write("\n" if folder == config else "\n\n")
+    before = {*(config / "templates").rglob("*")}
+    assert f"save the new version as templates.new/{name}" in configure_again()
+    assert {*(config / "templates").rglob("*")} == before
+    shipped = (ROOT / "config/templates" / name).read_text()
+    assert (config / "templates.new" / name).read_text() == shipped
 
 
 def test_what_was_removed_stays_away(configure: Callable[..., str], tmp_path: Path) -> None:

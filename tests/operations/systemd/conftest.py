@@ -12,6 +12,7 @@ from tests.operations.systemd.runbook import first_step
 
 _IMAGE = os.environ.get("NOTIFY_SYSTEMD_ROOT", "")
 _BOOTED = ["test_on_systemd.py", "test_package.py", "test_rotating.py", "test_second_hour.py"]
+_BOOTED += ["test_previous_release.py"]
 collect_ignore = [] if _IMAGE else _BOOTED
 
 

@@ -1,0 +1,68 @@
+"""A site of the previous release is upgraded by the installer, and rolled back.
+
+The tests follow one machine, in this order. They need git's history.
+"""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.compat.upgrade.releases import PREVIOUS
+from tests.operations.systemd.host import Host
+from tests.operations.systemd.runbook import commands, first_step
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
+
+ROOT = Path(__file__).parents[3]
+EDITED = "/etc/notify/templates/code/template.toml"
+MERGE = """
+cd /etc/notify
+find . -type f -name '*.new' | while read -r new; do mv "$new" "${new%.new}"; done
+if [[ -d templates.new ]]; then cp -r templates.new/. templates && rm -r templates.new; fi
+systemctl restart 'notify-*'
+"""
+
+
+def sends_a_code(host: Host, id: str) -> None:
+    code = "--template", "code", "--var", "code=123456"
+    host.run("notify", "send", "sms", "+491701234567", *code, "--id", id)
+    host.wait_delivered(id)
+
+
+@pytest.fixture(scope="module")
+def previous(bare: Host) -> str:
+    """The version that is installed first."""
+    checkout = bare.machine.shared / "previous"
+    checkout.mkdir()
+    files = subprocess.check_output(["git", "archive", PREVIOUS], cwd=ROOT)
+    subprocess.run(["tar", "x", "-C", checkout], input=files, check=True)
+    bare.follow(first_step(1))
+    bare.follow(first_step(2)[1:], "/srv/shared/previous")
+    bare.start_sandbox()
+    bare.follow(first_step(3)[1:])
+    bare.wait_green()
+    return bare.version()
+
+
+def test_the_upgrade_leaves_a_configuration_that_both_releases_accept(bare: Host, previous: str):
+    bare.shell(f"echo '# edited' >>{EDITED}")
+    bare.follow(commands("deploy.md", "Upgrade")[1:], bare.checkout("next", "99.0.0"))
+    assert bare.version().startswith("99.0.0+")
+    assert bare.machine.read(EDITED).endswith("# edited\n")
+    bare.run(f"/opt/notify/{previous}/bin/notify", "--config", "/etc/notify", "config", "check")
+    sends_a_code(bare, "upgraded")
+
+
+def test_with_the_new_files_merged_the_site_is_green(bare: Host):
+    bare.shell(MERGE)
+    bare.wait_green()
+    sends_a_code(bare, "merged")
+
+
+def test_the_rollback_returns_to_the_previous_files(bare: Host, previous: str):
+    bare.follow(commands("roll-back.md", "Mitigation"))
+    assert bare.version() == previous
+    bare.wait_green()
+    sends_a_code(bare, "rolled-back")
+    assert bare.accepted() == {"upgraded": 1, "merged": 1, "rolled-back": 1}

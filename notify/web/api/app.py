@@ -70,9 +70,8 @@ def build_api(services: Services) -> FastAPI:
     app.state.receipt_keys = ReceiptKeys()
     # Routes are tried in this order, so the busiest come first.
     # An included router would cost each of these requests a twentieth of its time.
-    app.router.routes += sending.router.routes
+    app.router.routes += (*sending.router.routes, *events.router.routes)
     app.include_router(receipts.router)
-    app.include_router(events.router)
     app.include_router(emails.router)
     app.include_router(alertmanager.router)
     app.include_router(content.router)  # before the status, whose id may have slashes

@@ -15,7 +15,12 @@ from notify.web.api.models import AcceptedNotification
 from notify.web.api.problems import documented
 from notify.web.api.sending import SEND_PARAMETERS, SEND_PROBLEMS, accept_with_others, given_id
 
-router = APIRouter(prefix="/v1/tenants/{id}", tags=["endpoints"], route_class=DirectRoute)
+router = APIRouter(
+    prefix="/v1/tenants/{id}",
+    tags=["endpoints"],
+    route_class=DirectRoute,
+    generate_unique_id_function=lambda route: route.name,
+)
 
 
 @router.post(

@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 from notify.config import load_settings
-from tests.compat.upgrade.releases import BEFORE_TENANTS, PREVIOUS, release
+from tests.compat.upgrade.releases import BEFORE_TENANTS, release
+from tests.support.release_data import PREVIOUS
 from tests.support.workflows.shop import FILES, Shop
 
 

@@ -12,8 +12,6 @@ import requests
 from benching.checkouts import HERE, Checkout, export
 from tests.support.deployment import Deployment, Process
 
-PREVIOUS = "bf9d42e9"
-"""The commit of the latest release. Change it when a release is made."""
 BEFORE_TENANTS = "f1eb9325"
 """The oldest release with today's schema. It knows no tenants, topics or endpoints."""
 

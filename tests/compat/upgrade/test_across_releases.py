@@ -14,13 +14,13 @@ import pytest
 from notify.archive import DeadLetterStore
 from tests.compat.upgrade.releases import (
     BEFORE_TENANTS,
-    PREVIOUS,
     TODAY,
     Release,
     feed,
     logged_errors,
 )
 from tests.compat.upgrade.traffic import Traffic
+from tests.support.release_data import PREVIOUS
 from tests.support.waiting import eventually
 from tests.support.workflows.shop import SCOPES, Shop
 

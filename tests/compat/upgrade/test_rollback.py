@@ -19,7 +19,6 @@ from notify.ledger.scripts import RecordField
 from notify.testing.sandbox import Answer
 from tests.compat.upgrade.releases import (
     BEFORE_TENANTS,
-    PREVIOUS,
     TODAY,
     feed,
     logged_errors,
@@ -27,6 +26,7 @@ from tests.compat.upgrade.releases import (
 )
 from tests.support.deployment import sms
 from tests.support.rabbitmq.amqp_client import connect
+from tests.support.release_data import PREVIOUS
 from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import KEY, verifies
 from tests.support.workflows.shop import SCOPES

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.upgrade.releases import PREVIOUS
 from tests.operations.systemd.host import Host
 from tests.operations.systemd.runbook import commands, first_step
+from tests.support.release_data import PREVIOUS
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
 

@@ -20,6 +20,14 @@ source=$3
 configure
 make_secrets
 """
+# What ops/rollback does with the files before the older version's check, and after its refusal.
+_REFUSED_ROLLBACK = """
+source ops/install
+root=$1 rabbitmq=elsewhere yes=yes direction=back
+source=$2
+configure
+configure_for_current
+"""
 
 
 def configure_from(source: Path, root: Path, rabbitmq: str = "elsewhere") -> str:
@@ -120,6 +128,32 @@ def test_an_upgrade_switches_on_nothing_that_0_8_refuses(tmp_path, name, setting
     )
     assert [each.read_text() for each in unmerged] == [new] * (not is_renewed)
     assert configure_from(source, root) == ""
+
+
+@pytest.mark.parametrize("is_merged", [False, True])
+@pytest.mark.parametrize("name", ["channels/sms.toml", "templates/code/template.toml"])
+def test_a_refused_rollback_leaves_the_files_as_they_were(tmp_path, name, is_merged):
+    """A file that the upgrade held back equals 0.8's, like one that the rollback has replaced."""
+    versions, file = tmp_path / "opt/notify", tmp_path / "etc/notify" / name
+    old, new = (versions / version / "share" for version in ("0.8.0", "0.9.0"))
+    for share in (old, new):
+        share.mkdir(parents=True)
+        files = f"config/{name}", "systemd/default"
+        subprocess.run(["cp", "--parents", *files, share], cwd=ROOT, check=True)
+    (old / "config" / name).write_text("# of 0.8\n")
+    configure_from(old, tmp_path)
+    (versions / "current").symlink_to("0.8.0")
+    configure_from(new, tmp_path)
+    (versions / "current").unlink()
+    (versions / "current").symlink_to("0.9.0")
+    expected = ((new if is_merged else old) / "config" / name).read_text()
+    if is_merged:
+        file.write_text(expected)
+    for _ in range(2):
+        command = ["bash", "-c", _REFUSED_ROLLBACK, "rollback", tmp_path, old]
+        subprocess.run(command, cwd=ROOT, check=True)
+        assert file.read_text() == expected
+        assert configure_from(new, tmp_path) == ""
 
 
 @pytest.mark.parametrize("name", ["code/template.toml", "welcome/text.txt", "_shared/letter.html"])

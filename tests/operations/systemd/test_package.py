@@ -160,6 +160,12 @@ def test_after_a_removal_the_next_installation_goes_on_where_it_stopped(bare: Ho
 
 def test_a_purge_leaves_only_data_passwords_and_own_files(bare: Host) -> None:
     bare.machine.write("/etc/notify/templates/mine/sms.txt", "Hello")
+    for unmerged in (
+        "channels/sms.toml.new",
+        "templates.new/code/template.toml",
+        "templates/_shared/letter.html.new",
+    ):
+        bare.machine.write(f"/etc/notify/{unmerged}", "")
     assert "No data is removed" in follow(bare, "Purge")
     left = bare.shell("find /etc /opt /usr/local /usr/sbin -path '*/notify*' ! -type d").split()
     assert set(left) == {

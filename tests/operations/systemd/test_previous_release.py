@@ -3,18 +3,17 @@
 The tests follow one machine, in this order. They need git's history.
 """
 
-import subprocess
-from pathlib import Path
+import shutil
 
 import pytest
 
+from benching.checkouts import export
 from tests.operations.systemd.host import Host
 from tests.operations.systemd.runbook import commands, first_step
 from tests.support.release_data import PREVIOUS
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
 
-ROOT = Path(__file__).parents[3]
 EDITED = "/etc/notify/templates/code/template.toml"
 MERGE = """
 cd /etc/notify
@@ -33,10 +32,8 @@ def sends_a_code(host: Host, id: str) -> None:
 @pytest.fixture(scope="module")
 def previous(bare: Host) -> str:
     """The version that is installed first."""
-    checkout = bare.machine.shared / "previous"
-    checkout.mkdir()
-    files = subprocess.check_output(["git", "archive", PREVIOUS], cwd=ROOT)
-    subprocess.run(["tar", "x", "-C", checkout], input=files, check=True)
+    caches = shutil.ignore_patterns("__pycache__", ".venv")
+    shutil.copytree(export(PREVIOUS).root, bare.machine.shared / "previous", ignore=caches)
     bare.follow(first_step(1))
     bare.follow(first_step(2)[1:], "/srv/shared/previous")
     bare.start_sandbox()
@@ -52,6 +49,16 @@ def test_the_upgrade_leaves_a_configuration_that_both_releases_accept(bare: Host
     assert bare.machine.read(EDITED).endswith("# edited\n")
     bare.run(f"/opt/notify/{previous}/bin/notify", "--config", "/etc/notify", "config", "check")
     sends_a_code(bare, "upgraded")
+
+
+def test_a_refused_rollback_changes_no_file(bare: Host):
+    # No release has this setting, so the test does not depend on what the previous one refuses.
+    bare.machine.write("/etc/notify/templates/mine/template.toml", "no_such_setting = true\n")
+    bare.shell("cp -a /etc/notify /root/before")
+    said = bare.shell("/opt/notify/current/share/ops/rollback --yes", check=False)
+    assert "nothing was switched" in said
+    assert bare.shell("diff -r /root/before /etc/notify", check=False) == ""
+    bare.shell("rm -r /etc/notify/templates/mine")
 
 
 def test_with_the_new_files_merged_the_site_is_green(bare: Host):

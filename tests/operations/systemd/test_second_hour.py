@@ -230,7 +230,8 @@ def test_smtp_is_off_until_its_sockets_are_enabled_and_only_the_api_reads_its_ke
     before = host.machine.read(main)
     try:
         host.follow(re.findall(r"(?m)^ {4}(.+)", section), "/root")
-        host.machine.write(main, before + re.findall(r"(?s)```toml.*?(\n.*?)```", section)[0])
+        table = re.findall(r"(?s)```toml.*?\n(.*?)```", section)[0]
+        host.machine.write(main, re.sub(r"(?m)^\[smtp\].*\n", table, before))
         host.run("systemctl", "enable", "notify-smtps.socket")
         host.run("systemctl", "restart", "notify-api", "notify-worker@normal")
         requesting(host, SUBMIT.format(key=key, folder=SMTP_TLS))

@@ -46,8 +46,9 @@ _RECEIVER = re.compile(r"http://127\.0\.0\.1:[0-9]+")
 # 2031 do so on a calendar day, which is stored too.
 _FIXED = r'(timestamp[\\": ]+|start[\\": ]+(?=203[01]))'
 _ISO_TIME = re.compile(_FIXED + r"?\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d")
-# Seconds, milliseconds or microseconds since 1970, for the years 2023 to 2033.
-_UNIX_TIME = re.compile(r"(?<![\w.+])(1[7-9]\d{8})(?=(?:\d{3}){0,2}\b)")
+# Seconds, milliseconds or microseconds since 1970, for the years 2023 to 2033. In a provider's
+# streaks they follow a tab, whose escape in JSON ends with a letter.
+_UNIX_TIME = re.compile(r"(?:(?<![\w.+])|(?<=\\t))(1[7-9]\d{8})(?=(?:\d{3}){0,2}\b)")
 # The encrypted URL and secrets of an endpoint: a Fernet token.
 _SEALED = re.compile(r"\bgAAAAA[\w-]+=*")
 

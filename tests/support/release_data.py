@@ -34,7 +34,7 @@ from tests.support.deployment import Deployment, Process
 from tests.support.rabbitmq.vhosts import new_vhost
 from tests.support.waiting import eventually
 
-PREVIOUS = "bf9d42e9"
+PREVIOUS = "a00493f2"
 """The commit of the latest release. Change it when a release is made."""
 RELEASES = Path(__file__).parents[1] / "compat/releases"
 DATABASES = ("sqlite", "postgresql")

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final
 
-from notify.compat.core import header_for_hashes
 from notify.config import Settings
 from notify.core import mime
 from notify.core.email_fields import MAX_NAME, Mailbox, name_problem, read_mailbox
@@ -21,6 +20,7 @@ from notify.core.notification import MAX_ID, MAX_LABEL_VALUE, MAX_LABELS, PRIORI
 from notify.core.thread_ids import message_id_prefix
 from notify.errors import InvalidNotification
 from notify.intake.finished_limits import check_envelope, check_site_limits
+from notify.intake.hashed_headers import header_for_hashes
 from notify.intake.permissions import checked_recipient, is_providers_own
 from notify.intake.request import SendRequest
 from notify.mail.headers import is_plain, readable

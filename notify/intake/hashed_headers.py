@@ -1,0 +1,23 @@
+"""Reads a finished email's header for its ids and hashes. This reading is a stored format."""
+
+from contextlib import suppress
+from email.errors import MessageError
+from email.header import decode_header
+
+
+def header_for_hashes(value: str) -> str:
+    """Returns the text that is hashed. It never changes, and is never shown or sent."""
+    value = _text(value.replace("\r\n", "").encode("latin-1"), "utf-8")
+    with suppress(ValueError, MessageError):
+        # decode_header would turn other characters into escapes.
+        words = decode_header(value.encode().decode("latin-1"))
+        if isinstance(words[0][0], bytes):
+            value = "".join(_text(bytes(text), charset) for text, charset in words)
+    return "".join(each if each.isprintable() else " " for each in value).strip()
+
+
+def _text(content: bytes, charset: str | None) -> str:
+    try:
+        return content.decode((charset or "utf-8").partition("*")[0])
+    except (LookupError, ValueError):
+        return content.decode("latin-1")

@@ -36,11 +36,11 @@ if TYPE_CHECKING:
         UsageError,
     )
     from notify.intake.attachments import attach
-    from notify.operations.directory.endpoints import Endpoint, Endpoints
-    from notify.operations.directory.inbox import Inbox
-    from notify.operations.directory.people import People
-    from notify.operations.directory.tenants import Tenants
-    from notify.operations.directory.topics import Topics
+    from notify.operations.people.inbox import Inbox
+    from notify.operations.people.people import People
+    from notify.operations.people.topics import Topics
+    from notify.operations.tenants.endpoints import Endpoint, Endpoints
+    from notify.operations.tenants.tenants import Tenants
     from notify.schedules.store import Schedules
     from notify.templates import Templates
 
@@ -84,21 +84,21 @@ _HOMES: Final = {
     "Attachment": "notify.core.attachments",
     "attach": "notify.intake.attachments",
     "Client": "notify.client",
-    "Endpoint": "notify.operations.directory.endpoints",
-    "Endpoints": "notify.operations.directory.endpoints",
-    "Inbox": "notify.operations.directory.inbox",
+    "Endpoint": "notify.operations.tenants.endpoints",
+    "Endpoints": "notify.operations.tenants.endpoints",
+    "Inbox": "notify.operations.people.inbox",
     "InboxItem": "notify.core.inbox",
     "InboxPage": "notify.core.inbox",
     "Notification": "notify.core.notification",
-    "People": "notify.operations.directory.people",
+    "People": "notify.operations.people.people",
     "Person": "notify.core.person",
     "Schedules": "notify.schedules.store",
     "Sent": "notify.client",
     "Settings": "notify.config",
     "Templates": "notify.templates",
     "Tenant": "notify.core.tenant",
-    "Tenants": "notify.operations.directory.tenants",
-    "Topics": "notify.operations.directory.topics",
+    "Tenants": "notify.operations.tenants.tenants",
+    "Topics": "notify.operations.people.topics",
     "load_settings": "notify.config",
     "run_batch": "notify.batches",
 }

@@ -8,7 +8,6 @@ from typing import Any, Final
 
 from notify.archive.content import PAGE, ContentHead
 from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
-from notify.archiver.erasure_check import require_all_erasures
 from notify.broker.topology import CONTENT
 from notify.core.clock import site_now
 from notify.core.kept_content import KeptCopy, decode_kept
@@ -16,6 +15,7 @@ from notify.core.times import micros
 from notify.errors import LedgerUnavailable, MessageError, StoreUnavailable
 from notify.stores import Stores
 from notify.stores.erased_content import are_erased
+from notify.stores.erasure_check import require_all_erasures
 from notify.telemetry.jobs import Job, repeating
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import ArchiverMetrics

@@ -12,12 +12,12 @@ from datetime import datetime
 
 from notify.archive import PrivacyStore
 from notify.archive.erasing import LetterHead
-from notify.archiver.erasure_check import redis_has_all_erasures
 from notify.archiver.poller import Poll
 from notify.core.deadletter import DeadLetter
 from notify.core.kinds import Kind
 from notify.core.person import Person
 from notify.stores import Stores
+from notify.stores.erasure_check import redis_has_all_erasures
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)

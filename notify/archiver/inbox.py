@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from notify.archiver.archiver import Archiver, ArchiverQueue
-from notify.archiver.erasure_check import require_all_erasures
 from notify.archiver.withdrawals import Withdrawals, are_withdrawn
 from notify.broker.topology import INBOX, archiver_queues
 from notify.core.inbox import NewItem, decode_item
 from notify.errors import LedgerUnavailable, MessageError, StoreUnavailable
 from notify.stores import Stores
+from notify.stores.erasure_check import require_all_erasures
 from notify.telemetry.jobs import Job, repeating
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import ArchiverMetrics

@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from notify.archiver.archiver import Archiver, ArchiverOptions, ArchiverQueue
-from notify.archiver.erasure_check import require_all_erasures
 from notify.archiver.mover import move_waiting
 from notify.archiver.replies import answered_sms
 from notify.archiver.sequence_replies import Acknowledge, acknowledge_by_reply
@@ -28,6 +27,7 @@ from notify.errors import (
     Unavailable,
 )
 from notify.stores import Stores
+from notify.stores.erasure_check import require_all_erasures
 from notify.telemetry.jobs import Job
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import ArchiverMetrics

@@ -34,6 +34,7 @@ from notify.cli.tables import show_fields, show_rows
 from notify.config import Settings
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable, UsageError
+from notify.lookup.spreadsheets import csv_cell
 from notify.operations.batches import (
     check_resumable,
     format_of,
@@ -42,7 +43,6 @@ from notify.operations.batches import (
     publish_file,
     rewind_batch,
 )
-from notify.operations.spreadsheets import csv_cell
 from notify.schedules.audience import firing_of, open_audience, run_audience
 from notify.schedules.failed.replaying import replays_on
 

@@ -29,10 +29,10 @@ from notify.cli.tables import show_fields
 from notify.core.notification import PRIORITIES
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
-from notify.operations.broadcasts import broadcast_status
+from notify.lookup.broadcasts import broadcast_status
+from notify.lookup.status_report import attention_line
 from notify.operations.cancelling.family import cancel_broadcast
 from notify.operations.cancelling.withdraw import withdraw_broadcast
-from notify.operations.lookup.status_report import attention_line
 from notify.schedules.store import Schedules
 
 

@@ -35,12 +35,12 @@ from notify.ledger.cancellations import (
     SCHEDULE,
     Cancellation,
 )
+from notify.lookup.short_ids import look_up_prefixed
 from notify.operations.cancelling import by_selector
 from notify.operations.cancelling.by_selector import CancelRequest
 from notify.operations.cancelling.counting import CancelReport
 from notify.operations.cancelling.targets import RECIPIENT_HASH, check_target, hashes_of_recipient
 from notify.operations.cancelling.withdraw import withdraw_items
-from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.schedules.store import Schedules
 
 _REACHED: Final = {

@@ -14,10 +14,10 @@ from notify.config.sequences import sequence_names
 from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
 from notify.errors import ConfigError, UsageError
-from notify.operations.libcurl import libcurl_problems
-from notify.operations.push_keys import push_key_problems
 from notify.operations.sequences.checks import check_sequences
 from notify.operations.site_export import export_site
+from notify.providers.http.libcurl import libcurl_problems
+from notify.providers.push.key_check import push_key_problems
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
 from notify.templates.directory import check_templates, condition_warnings

@@ -6,8 +6,8 @@ from notify.archive.meta import read_meta
 from notify.cli.context import Context, by_option, echo, pass_context
 from notify.directory.restore.watch import HOLD_REMEDY
 from notify.errors import StoreUnavailable, UsageError
-from notify.operations.directory import restore as operations
-from notify.operations.recovery.steps import restore_redis
+from notify.operations import restore as operations
+from notify.recovery.steps import restore_redis
 
 
 @click.group()

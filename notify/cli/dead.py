@@ -36,7 +36,7 @@ from notify.config import archive_url
 from notify.core.exact_json import json_writer
 from notify.core.times import utc
 from notify.errors import ConfigError, UsageError
-from notify.operations.lookup.dead_letters import (
+from notify.lookup.dead_letters import (
     CSV_COLUMNS,
     csv_row,
     export_facts,
@@ -44,7 +44,7 @@ from notify.operations.lookup.dead_letters import (
     letter_history,
     list_facts,
 )
-from notify.operations.lookup.naming import addressee
+from notify.lookup.naming import addressee
 
 # A list counts no further: counting a million takes a while, and tells a person nothing more.
 _MAX_COUNTED: Final = 10_000

@@ -12,9 +12,9 @@ from notify.cli.context import Context, options, pairs
 from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.errors import NotFound, UsageError
-from notify.operations.lookup.dead_letters import past_instant
-from notify.operations.lookup.letter_recipients import letter_recipient
-from notify.operations.lookup.short_ids import archived_with_prefix
+from notify.lookup.dead_letters import past_instant
+from notify.lookup.letter_recipients import letter_recipient
+from notify.lookup.short_ids import archived_with_prefix
 from notify.recipients.pasted import pasted_label, unwrapped
 from notify.stores import Stores
 

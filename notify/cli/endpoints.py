@@ -26,7 +26,7 @@ from notify.core.untrusted_json import read_json
 from notify.errors import UsageError
 from notify.intake import SendRequest
 from notify.intake.events import as_event
-from notify.operations.directory.endpoints import Endpoint, Endpoints
+from notify.operations.tenants.endpoints import Endpoint, Endpoints
 from notify.recipients import mask
 
 _COLUMNS: Final = ("id", "url", "events", "profile", "enabled", "disabled_reason")

@@ -13,21 +13,21 @@ from notify.core.kinds import Kind
 from notify.core.record import Result
 from notify.core.runs import PERSON
 from notify.core.times import utc
-from notify.operations.directory.suppression_removal import describe_causes
-from notify.operations.lookup import find as finding
-from notify.operations.lookup.agenda import AgendaItem
-from notify.operations.lookup.directory_matches import DirectoryMatches
-from notify.operations.lookup.find_report import (
+from notify.lookup import find as finding
+from notify.lookup.agenda import AgendaItem
+from notify.lookup.directory_matches import DirectoryMatches
+from notify.lookup.find_report import (
     RECEIPT_COLUMNS,
     FindReport,
     gather_report,
     report_facts,
 )
-from notify.operations.lookup.naming import in_prose, masked_in_prose
-from notify.operations.lookup.replies import RecordedReply
-from notify.operations.lookup.run_outcome import unsent_reasons
-from notify.operations.lookup.story import Advice, Story
-from notify.operations.lookup.timeline import join_lines
+from notify.lookup.naming import in_prose, masked_in_prose
+from notify.lookup.replies import RecordedReply
+from notify.lookup.run_outcome import unsent_reasons
+from notify.lookup.story import Advice, Story
+from notify.lookup.timeline import join_lines
+from notify.operations.suppressions.removal import describe_causes
 from notify.schedules.store import Schedules
 
 _COLUMNS: Final = ("created_at", "id", "recipient", "template", "state", "provider", "reason")

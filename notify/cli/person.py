@@ -28,8 +28,8 @@ from notify.core.channels import (
 )
 from notify.core.person import ALL_CHANNELS, PERSON_FIELDS, Person
 from notify.errors import NotFound
-from notify.operations.directory.people import People
-from notify.operations.directory.person_facts import person_facts
+from notify.lookup.person_facts import person_facts
+from notify.operations.people.people import People
 
 _CHOICES: Final = {"on": True, "off": False, "default": None}
 # The audit log prints arguments that are named "id", and a person's id may be personal data.

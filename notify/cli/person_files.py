@@ -31,8 +31,8 @@ from notify.cli.table_options import TableOptions
 from notify.core.properties import property_warnings
 from notify.directory.people import Imported, PersonUpdate
 from notify.errors import LedgerUnavailable
-from notify.operations.directory.people import People
-from notify.operations.directory.people_files import (
+from notify.operations.people.people import People
+from notify.operations.people.people_files import (
     ignore_other_whatsapp,
     people_columns,
     read_people,

@@ -22,9 +22,9 @@ from notify.cli.context import (
 from notify.cli.tables import print_table
 from notify.core.channels import CHANNELS
 from notify.core.times import utc
-from notify.operations.directory.privacy import UNREACHABLE, PersonalData, PersonReport
-from notify.operations.directory.privacy_schedules import schedule_remark
-from notify.operations.directory.subject import DataSubject, parse_person
+from notify.operations.privacy.personal_data import UNREACHABLE, PersonalData, PersonReport
+from notify.operations.privacy.schedules import schedule_remark
+from notify.operations.privacy.subject import DataSubject, parse_person
 from notify.recipients import mask
 
 _COUNT_LABELS: Final = {

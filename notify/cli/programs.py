@@ -70,7 +70,7 @@ def archiver(context: Context) -> None:
 
     def restore(stores: Stores, on_page: Callable[[], None]) -> None:
         # Its libraries take memory, which only a restore should cost.
-        from notify.operations.recovery.steps import restore_redis
+        from notify.recovery.steps import restore_redis
 
         restore_redis(stores, lambda _: on_page())
 
@@ -102,7 +102,7 @@ def beat(command: click.Context, context: Context) -> None:
 @_service()
 def exporter(command: click.Context, context: Context) -> None:
     """Serve metrics of the queues and Redis to Prometheus, and publish heartbeats."""
-    from notify.operations.exporter import run_exporter
+    from notify.exporter.process import run_exporter
 
     command.exit(run_exporter(context.settings))
 

@@ -37,7 +37,7 @@ from notify.config.receipts import ReceiptScope
 from notify.config.types import read_signing_secret
 from notify.errors import ConfigError, InvalidInput, NotFound, Unavailable, UsageError
 from notify.limits import Mode, ProviderAccount
-from notify.operations.providers import find_provider, pending_changes, provider_health
+from notify.lookup.providers import find_provider, pending_changes, provider_health
 
 _COLUMNS: Final = (
     *("channel", "provider", "state", "per_second", "limit_per_second", "sends", "errors"),

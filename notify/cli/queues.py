@@ -26,7 +26,7 @@ from notify.config import Settings
 from notify.config.platform import waits_for_servers
 from notify.core.times import utc
 from notify.errors import Unavailable
-from notify.operations.queues import QueueOverview, delay_queues, read_queues
+from notify.lookup.queues import QueueOverview, delay_queues, read_queues
 from notify.stores import provision
 from notify.stores.waiting import when_available
 from notify.telemetry.logs import set_up_logging

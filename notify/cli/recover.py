@@ -13,11 +13,11 @@ from notify.cli.context import Context, by_option, echo, json_option, pass_conte
 from notify.cli.progress import progress
 from notify.core.times import utc
 from notify.errors import UsageError
-from notify.operations.lookup.dead_letters import past_instant
-from notify.operations.recovery import steps
-from notify.operations.recovery.evidence import LossEvidence, gather
-from notify.operations.recovery.possibly_lost import ending_command
-from notify.operations.recovery.repairs import Repair, RepairAction
+from notify.lookup.dead_letters import past_instant
+from notify.recovery import steps
+from notify.recovery.evidence import LossEvidence, gather
+from notify.recovery.possibly_lost import ending_command
+from notify.recovery.repairs import Repair, RepairAction
 from notify.stores import provision
 
 _SUMMARIES: Final = {

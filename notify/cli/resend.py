@@ -4,10 +4,10 @@ import click
 
 from notify.cli.context import Context, by_option, json_option, pass_context, show, yes_option
 from notify.errors import NotFound, UsageError
-from notify.operations.lookup.content import sent_content
-from notify.operations.lookup.naming import masked_in_prose
-from notify.operations.lookup.short_ids import look_up_prefixed, read_id
-from notify.operations.lookup.status import look_up
+from notify.lookup.content import sent_content
+from notify.lookup.naming import masked_in_prose
+from notify.lookup.short_ids import look_up_prefixed, read_id
+from notify.lookup.status import look_up
 from notify.operations.sending_again import plan_resend, send_again
 from notify.schedules.store import Schedules
 

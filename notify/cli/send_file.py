@@ -23,7 +23,7 @@ from notify.cli.progress import progress
 from notify.cli.send_options import FileOptions
 from notify.cli.table_layout import row_warnings
 from notify.errors import ConfigError, InvalidInput, InvalidNotification, UsageError
-from notify.operations.spreadsheets import csv_cell
+from notify.lookup.spreadsheets import csv_cell
 from notify.stores.template_versions import TemplateVersions
 
 

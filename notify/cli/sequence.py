@@ -33,10 +33,10 @@ from notify.errors import (
     UsageError,
 )
 from notify.intake.sequences.request import SequenceRequest
+from notify.lookup.sequence_status import find_plan, sequence_status, status_at_start
+from notify.lookup.sequence_timeline import plans_named, timeline_of
 from notify.operations.sequences import ending
 from notify.operations.sequences.starting import start_sequence
-from notify.operations.sequences.status import find_plan, sequence_status, status_at_start
-from notify.operations.sequences.timeline import plans_named, timeline_of
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 

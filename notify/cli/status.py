@@ -7,25 +7,25 @@ import click
 from notify.cli.context import FAILED, Context, by_option, json_option, pass_context, show
 from notify.cli.sequence import show_sequence
 from notify.core.labels import InternalLabels
-from notify.operations.lookup.content import (
+from notify.lookup.content import (
     content_lines,
     sent_content,
     sent_contents,
     shown_content,
 )
-from notify.operations.lookup.provider_waits import all_obstacles
-from notify.operations.lookup.replies import replies_to
-from notify.operations.lookup.short_ids import look_up_prefixed, read_id
-from notify.operations.lookup.standstills import Standstills
-from notify.operations.lookup.status import look_up
-from notify.operations.lookup.status_report import (
+from notify.lookup.provider_waits import all_obstacles
+from notify.lookup.replies import replies_to
+from notify.lookup.sequence_timeline import plans_named
+from notify.lookup.short_ids import look_up_prefixed, read_id
+from notify.lookup.standstills import Standstills
+from notify.lookup.status import look_up
+from notify.lookup.status_report import (
     format_status,
     possible_queues,
     remark_on_restore,
     status_facts,
 )
-from notify.operations.lookup.story import Story
-from notify.operations.sequences.timeline import plans_named
+from notify.lookup.story import Story
 from notify.schedules.store import Schedules
 
 

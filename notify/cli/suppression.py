@@ -12,9 +12,10 @@ from notify.core.changes import Change, suppression_subject
 from notify.core.channels import CHANNELS
 from notify.core.suppression_causes import CAUSE_PREFIX, SuppressionScope, cause_named, read_causes
 from notify.core.times import utc
-from notify.operations.directory import consent
-from notify.operations.directory.consent import cause_facts, listed_recipient
-from notify.operations.lookup.naming import masked_in_prose
+from notify.lookup.directory_matches import cause_facts
+from notify.lookup.naming import masked_in_prose
+from notify.operations import consent
+from notify.operations.consent import listed_recipient
 from notify.recipients import canonical, hash_recipient, mask, read_recipient
 
 _COLUMNS = ("since", "channel", "recipient", "key", "reason", "scope", "source", "by")

@@ -29,13 +29,13 @@ from notify.cli.table_files import (
 from notify.cli.table_options import TableOptions
 from notify.core.channels import CHANNELS
 from notify.core.suppression_causes import SuppressionScope, has_scopes
-from notify.operations.directory.suppression_files import (
+from notify.operations.suppressions.files import (
     import_columns,
     read_suppressions,
     unread_status,
     write_suppressions,
 )
-from notify.operations.directory.suppression_import import (
+from notify.operations.suppressions.importing import (
     DEFAULT_REASON,
     ImportedSuppression,
     ImportEffect,

@@ -15,14 +15,15 @@ from notify.core.recipient_syntax import address_problem
 from notify.core.suppression_causes import IMPORT, CauseKind, SuppressionCause
 from notify.directory.suppressions import Suppression
 from notify.errors import NotFound, UsageError
-from notify.operations.directory.consent import cause_facts, listed_recipient
-from notify.operations.directory.suppression_removal import (
+from notify.lookup.directory_matches import cause_facts
+from notify.lookup.naming import masked_in_prose
+from notify.operations.consent import listed_recipient
+from notify.operations.suppressions.removal import (
     CauseFilter,
     RemovalCounts,
     describe_causes,
     remove_matching,
 )
-from notify.operations.lookup.naming import masked_in_prose
 from notify.recipients import all_forms
 
 _SPARED: Final = {

@@ -22,7 +22,7 @@ from notify.cli.tables import show_fields, show_rows
 from notify.core.person import ALL_CHANNELS
 from notify.core.tenant import TENANT_FIELDS, Tenant
 from notify.errors import NotFound
-from notify.operations.directory.tenants import Tenants
+from notify.operations.tenants.tenants import Tenants
 
 
 @click.group()

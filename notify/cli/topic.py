@@ -31,12 +31,12 @@ from notify.cli.table_files import (
 from notify.cli.table_options import TableOptions
 from notify.cli.tables import show_rows
 from notify.core.broadcasts import read_topic
-from notify.operations.directory.topic_files import (
+from notify.operations.people.topic_files import (
     read_subscriptions,
     subscription_columns,
     write_subscriptions,
 )
-from notify.operations.directory.topics import MAX_PAGE, SubscriptionPage, Topics
+from notify.operations.people.topics import MAX_PAGE, SubscriptionPage, Topics
 
 _topic_argument = click.argument("name", metavar="TOPIC")
 # The audit log prints arguments that are named "id", and a person's id may be personal data.

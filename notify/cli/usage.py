@@ -10,7 +10,7 @@ import click
 from notify.cli.context import Context, echo, json_option, pass_context, print_json, warn
 from notify.cli.tables import show_rows
 from notify.errors import InvalidInput, UsageError
-from notify.operations.usage import (
+from notify.lookup.usage import (
     DIMENSIONS,
     Dimension,
     csv_rows,

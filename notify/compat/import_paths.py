@@ -18,8 +18,7 @@ MOVED_MODULES: Final = {
     "notify.outcomes": "notify.core.outcomes",
     "notify.sandbox": "notify.testing.sandbox",
     "notify.ledger.consent": "notify.directory",
-    "notify.operations.people": "notify.operations.directory",
-    "notify.operations.people.directory": "notify.operations.directory.people",
+    "notify.operations.people.directory": "notify.operations.people.people",
     "notify.testing.drill": "notify.drills",
     "notify.testing.local": "notify.local.servers",
     "notify.testing.local.servers": "notify.local.servers.private",
@@ -52,7 +51,7 @@ MOVED_MODULES: Final = {
     "notify.archiver.admission": "notify.archiver.ownership",
     "notify.limits.conditions": "notify.limits.provider_health",
     "notify.limits.results": "notify.limits.streak_lines",
-    "notify.operations.resending": "notify.operations.endpoint_resending",
+    "notify.operations.resending": "notify.operations.tenants.endpoint_resending",
 }
 """A package's row also covers its modules."""
 

@@ -12,8 +12,8 @@ from notify.core.endpoints import new_secret
 from notify.drills.account import RecordAccount
 from notify.drills.people_account import PeopleEvidence, excused_repeats
 from notify.drills.people_changes import AUTHOR
-from notify.operations.directory.endpoints import Endpoints
-from notify.operations.directory.tenants import Tenants
+from notify.operations.tenants.endpoints import Endpoints
+from notify.operations.tenants.tenants import Tenants
 from notify.stores import Stores
 from notify.testing.sandbox import Received
 

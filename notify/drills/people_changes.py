@@ -11,7 +11,7 @@ from notify.directory.people import Choices, PersonUpdate
 from notify.drills.people_account import PeopleEvidence
 from notify.drills.people_traffic import CATEGORY, PlannedRun, RunCase, edited_files
 from notify.errors import LedgerUnavailable, Unavailable
-from notify.operations.directory.people import People
+from notify.operations.people.people import People
 from notify.redis_client.durability import wait_until_durable
 from notify.stores import Stores
 

@@ -22,9 +22,9 @@ from notify.drills.people_account import LEASE, PeopleEvidence
 from notify.drills.people_traffic import RunCase
 from notify.drills.result_comparison import ObservedResult, take_result_account
 from notify.drills.status_account import ObservedFamily, ObservedStatus, take_status_account
-from notify.operations.lookup.status import look_up
-from notify.operations.lookup.status_report import status_facts
-from notify.operations.lookup.story import Story
+from notify.lookup.status import look_up
+from notify.lookup.status_report import status_facts
+from notify.lookup.story import Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 

@@ -12,8 +12,8 @@ from notify.config.shipped import shipped_config
 from notify.core.person import person_key
 from notify.core.record import State
 from notify.local.demo_sequence import TRIAL, TrialStory, write_sequence_config
-from notify.operations.directory.people import People
-from notify.operations.directory.topics import Topics
+from notify.operations.people.people import People
+from notify.operations.people.topics import Topics
 from notify.stores import Stores
 from notify.testing.sandbox import Received, Sandbox
 from notify.testing.sandbox.push import example_device

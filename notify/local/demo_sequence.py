@@ -11,10 +11,10 @@ from notify.config.shipped import shipped_config
 from notify.core.record import State
 from notify.core.sequences import AcknowledgedBy
 from notify.intake.sequences.request import SequenceRequest
-from notify.operations.directory.people import People
+from notify.lookup.sequence_status import find_plan, sequence_status
+from notify.operations.people.people import People
 from notify.operations.sequences.ending import acknowledge
 from notify.operations.sequences.starting import start_sequence
-from notify.operations.sequences.status import find_plan, sequence_status
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 

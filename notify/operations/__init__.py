@@ -1,15 +1,12 @@
-"""Inspects, changes and repairs a running system, and exports its metrics to Prometheus.
+"""The changes that operators and applications make to a site, for the commands, API and console.
 
-- ``lookup``: the status and history of notifications and dead letters
-- ``directory``: people, tenants, topics, endpoints, inboxes, consent and erasure
-- ``sequences``: their status and their endings
-- ``queues``: depth and age of each queue, and why a worker has paused
-- ``cancelling``, ``retry``: stopping what has not left yet, and ending the wait for a retry
-- ``backup``, ``recovery``: taking backups, and reconciling the stores after a loss or a restore
-- ``clock``: the wait for a synchronized clock at boot
-- ``doctor``: checks of the configuration, the servers and this machine
-- ``exporter``, ``heartbeat``: the process that measures what belongs to no worker
+- ``people``, ``tenants``, ``suppressions``: editing the directory, on the basis of ``editor``
+- ``consent``, ``restore``: the directory's history, and restoring the directory from it
+- ``privacy``: finding, exporting and erasing one person's data
+- ``cancelling``, ``batches``, ``sequences``: stopping, pausing and ending what has not left yet
+- ``retry``, ``sending_again``: ending the wait for a retry, and sending kept content again
+- ``api_keys``, ``ledger_move``, ``site_export``, ``runbooks``: administering a site
+- ``install``, ``rotation_check``, ``clock``: the steps that a host's scripts and units run
 
-Touches RabbitMQ, Redis and the archive through their packages. The doctor also reads file
-modes and runs ``systemctl show``.
+Touches RabbitMQ, Redis and the archive through their packages.
 """

@@ -16,7 +16,6 @@ from notify.broker.queues import reach
 from notify.config import Settings, load_settings
 from notify.core.times import utc
 from notify.errors import NotifyError
-from notify.operations.directory.endpoints import all_endpoints
 from notify.operations.downgrade import (
     delete_content,
     describe_losses,
@@ -24,6 +23,7 @@ from notify.operations.downgrade import (
     generalise_opt_outs,
 )
 from notify.operations.rotation_check import rotation_problems
+from notify.operations.tenants.endpoints import all_endpoints
 from notify.stores import Stores
 
 

@@ -18,7 +18,7 @@ from notify.broker.topology import RETURN_EXCHANGE
 from notify.config import Settings
 from notify.core.message import ATTEMPT, RATE_LIMITED, Message, header_count
 from notify.errors import UsageError
-from notify.operations.queues import delay_queues
+from notify.lookup.queues import delay_queues
 
 # So many messages may be unconfirmed at a time.
 _WINDOW: Final = 100

@@ -24,9 +24,9 @@ from notify.core.times import utc
 from notify.delivery.forecast import forecasts
 from notify.errors import ConfigError, InvalidNotification, UsageError
 from notify.intake import prepare
+from notify.lookup.content import SentContent
+from notify.lookup.resends import MAX_RESENDS, resend_ids
 from notify.operations.cancelling.digest_item import carries_cancelled_item
-from notify.operations.lookup.content import SentContent
-from notify.operations.lookup.resends import MAX_RESENDS, resend_ids
 from notify.recipients.addressees import for_recipient_only
 from notify.schedules.storage.recipient_index import recipient_key
 from notify.schedules.store import Schedules

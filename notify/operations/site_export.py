@@ -14,7 +14,7 @@ from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
 from notify.core.person import TO_FIELDS
 from notify.errors import ConfigError, InvalidNotification
 from notify.intake.runs import require_workflow
-from notify.operations.directory.preferences import categories_with_defaults
+from notify.operations.people.preferences import categories_with_defaults
 from notify.templates import Template, Templates
 from notify.templates.variables import VariableType
 

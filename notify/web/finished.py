@@ -18,7 +18,7 @@ from notify.intake.finished_limits import RECIPIENTS_PER_TOKEN, check_burst
 from notify.intake.permissions import full_id
 from notify.intake.request import SendRequest
 from notify.ledger.admissions import Allowance, IdUse
-from notify.operations.lookup.status import look_up
+from notify.lookup.status import look_up
 from notify.recipients import canonical
 from notify.web.api.accepting import submit_request
 from notify.web.api.publishing import publish

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 from notify.core.record import NotificationRecord
 from notify.errors import Unavailable
 from notify.intake.accepting import Submission
-from notify.operations.lookup.states import look_up_states
+from notify.lookup.states import look_up_states
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 

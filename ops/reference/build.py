@@ -52,9 +52,9 @@ from notify.core import (
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
 from notify.intake import finished_limits
-from notify.operations import endpoint_resending
 from notify.operations.cancelling import by_selector
-from notify.operations.directory.editor import DirectoryEditor
+from notify.operations.editor import DirectoryEditor
+from notify.operations.tenants import endpoint_resending
 from notify.providers.explanations import explain
 from notify.providers.http import answers
 from notify.providers.http import client as http

@@ -11,7 +11,7 @@ from tests.support.source_code import MODULES, PACKAGE, tree
 TRANSLATORS = {
     "config.cron",
     "config.toml_files",
-    "operations.backup.redis_snapshot",
+    "recovery.backup.redis_snapshot",
     "redis_client.connection",
     "redis_client.rewriting",
     "tables.workbooks",

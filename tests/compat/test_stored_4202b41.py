@@ -11,7 +11,7 @@ from notify import Schedules
 from notify.archive import SCHEMA, DeadLetterStore
 from notify.archive.copying import copy_archive
 from notify.errors import InvalidInput, StoreUnavailable
-from notify.operations.heartbeat import heartbeat
+from notify.exporter.heartbeat import heartbeat
 from tests.support.archive.schema import describe
 from tests.support.release_data import DATABASES, load, notification_in
 from tests.support.waiting import eventually

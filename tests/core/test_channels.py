@@ -15,7 +15,7 @@ from notify.core.channels import (
     PREFERENCE_CHANNELS,
 )
 from notify.core.notification import PRIORITIES, Notification
-from notify.operations.directory.people_files import COLUMNS
+from notify.operations.people.people_files import COLUMNS
 from notify.recipients import channel_of
 from tests.support.source_code import ROOT
 

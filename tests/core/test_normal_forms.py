@@ -8,7 +8,7 @@ import pytest
 from notify.config.users import hash_password
 from notify.core.keywords import find_keyword
 from notify.core.normal_forms import normalized
-from notify.operations.directory.subject import parse_person
+from notify.operations.privacy.subject import parse_person
 
 NORMALIZE = unicodedata.normalize
 

@@ -14,7 +14,7 @@ from notify.core.status import SENT_STATES
 from notify.drills.result_comparison import ObservedResult, take_result_account
 from notify.drills.status_account import ObservedStatus, take_status_account
 from notify.drills.status_evidence import count_reached, family_ids, observe_family
-from notify.operations.lookup.status import look_up
+from notify.lookup.status import look_up
 
 UNSENT = {State.SKIPPED, State.CANCELLED, State.FAILED}
 LEAVES = (Kind.PLAIN, Kind.MESSAGE, Kind.DELIVERY)

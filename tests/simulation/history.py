@@ -17,7 +17,7 @@ from notify.core.kinds import Kind
 from notify.core.labels import APPLICATION_LABEL
 from notify.core.person import person_key
 from notify.errors import NotFound
-from notify.operations.endpoint_resending import resend
+from notify.operations.tenants.endpoint_resending import resend
 from notify.schedules.failed.replaying import replays_on
 from notify.testing.sandbox import Answer
 from tests.simulation.model import LETTERS, Model, ModelPerson, Target, Version, application_of

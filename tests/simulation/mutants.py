@@ -297,12 +297,12 @@ SEQUENCE_MUTANTS = {
         "notify.schedules.ending", "if not covering(entry, in_force):", "if False:"
     ),
     "a-lost-send-at-is-not-reported": Mutant(
-        "notify.operations.recovery.lost_send_ats",
+        "notify.recovery.lost_send_ats",
         "if missing := _without_entry(others, schedules, stores):",
         "if missing := {}:",
     ),
     "a-copy-brings-back-what-was-sent": Mutant(
-        "notify.operations.recovery.schedules",
+        "notify.recovery.schedules",
         "if record and is_own and record.state is not State.CANCELLED:",
         "if False:",
     ),

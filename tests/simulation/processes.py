@@ -20,7 +20,7 @@ from notify.delivery.health import Consuming
 from notify.errors import PublishError, Unavailable
 from notify.ledger.worker_notes import RENEW_EVERY
 from notify.loop import Flag
-from notify.operations.recovery.steps import restore_redis
+from notify.recovery.steps import restore_redis
 from notify.worker.assembly import PipelineFactory
 from notify.worker.queue import WorkQueue
 from tests.simulation.scheduler import Process

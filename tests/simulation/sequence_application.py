@@ -13,12 +13,12 @@ from notify.intake.request import SendRequest
 from notify.intake.sequences.request import SequenceRequest, normalize
 from notify.intake.sequences.starting import SequenceStart
 from notify.intake.sequences.steps import StepBuilder
+from notify.lookup.sequence_status import find_plan, sequence_status
+from notify.lookup.states import look_up_states
 from notify.operations.cancelling.by_id import cancel_one
 from notify.operations.cancelling.by_selector import CancelRequest, cancel, lift
 from notify.operations.cancelling.targets import hashes_of_recipient
-from notify.operations.lookup.states import look_up_states
 from notify.operations.sequences.ending import acknowledge, cancel_sequence
-from notify.operations.sequences.status import find_plan, sequence_status
 from notify.schedules.files import copy_path, write_copy
 from tests.simulation.sequence_model import LIFETIME
 from tests.support.workflows.sequences_site import write_sequence, write_sms_workflow

@@ -7,9 +7,9 @@ from contextlib import closing
 from notify.archive.erasing import _SCRYPT_COST
 from notify.directory.restore.snapshots import snapshot_mark
 from notify.errors import NotifyError
-from notify.operations.recovery.evidence import gather
-from notify.operations.recovery.repairs import RepairAction
-from notify.operations.recovery.steps import recover
+from notify.recovery.evidence import gather
+from notify.recovery.repairs import RepairAction
+from notify.recovery.steps import recover
 from notify.schedules.files import copy_path
 from tests.simulation.beats import Arrivals, BeatSite, BeatWorld
 from tests.simulation.processes import Archiver, Worker
@@ -135,8 +135,8 @@ class SequenceSite(BeatSite):
 
     def _calls(self):
         return super()._calls() | {
-            "notify.operations.recovery.evidence._existing_queues": lambda _: (["queue"], {}),
-            "notify.operations.recovery.possibly_lost._empty_queues": lambda _: set(),
+            "notify.recovery.evidence._existing_queues": lambda _: (["queue"], {}),
+            "notify.recovery.possibly_lost._empty_queues": lambda _: set(),
             "notify.redis_client.durability.appends": lambda _: True,
         }
 

@@ -11,7 +11,7 @@ from notify import Client, Notification, People, Schedules
 from notify.broker.topology import DEAD, direct_to_queue
 from notify.core.channels import has_phone_numbers
 from notify.core.message import encode
-from notify.operations.heartbeat import heartbeat
+from notify.exporter.heartbeat import heartbeat
 from notify.testing.sandbox import Answer
 from notify.web.api.problems import ProblemError
 from notify.web.api.tracking import cancel_labelled, cancel_notification

@@ -108,7 +108,7 @@ _INDIRECT = {
     "ledger/ledger.py": [],
     "ledger/moving.py": [],
     "ledger/partitions.py": [],
-    "operations/recovery/lost_send_ats.py": [],
+    "recovery/lost_send_ats.py": [],
     # Its prefix is that of an id.
     "web/api/sending.py": [],
 }

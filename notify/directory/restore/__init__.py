@@ -32,5 +32,5 @@ the hash that ``watch`` describes. The others are kept with the store that they 
 | ``recovery.evidence``        |              |                    | empty Redis                   |
 
 "A start" is ``stores.loss_check``, which a worker or the beat calls before it has seen Redis.
-``recovery`` is ``operations.recovery``, which repairs what the signs have found.
+``recovery`` is ``recovery``, which repairs what the signs have found.
 """

@@ -47,7 +47,7 @@ from notify.drills.settling import POLL_SECONDS, DrillProgress, changed_records,
 from notify.drills.site import DrillSite
 from notify.errors import Unavailable
 from notify.local.processes import Supervisor, wait_until_consumed
-from notify.operations.recovery.repairs import RepairAction
+from notify.recovery.repairs import RepairAction
 from notify.stores import Stores
 
 _TIMEOUT: Final = 120.0

@@ -18,10 +18,10 @@ from notify.drills.plan import Loss
 from notify.drills.site import DrillSite
 from notify.errors import NotifyError, UsageError
 from notify.local.processes import notify
-from notify.operations.backup.postgresql import POSTGRESQL_DUMP, run_on_postgresql
-from notify.operations.backup.redis_snapshot import REDIS_SNAPSHOT
-from notify.operations.backup.sqlite import SQLITE_COPY
-from notify.operations.backup.taking import FILES, LATEST, LATEST_KEYS, SCHEDULES
+from notify.recovery.backup.postgresql import POSTGRESQL_DUMP, run_on_postgresql
+from notify.recovery.backup.redis_snapshot import REDIS_SNAPSHOT
+from notify.recovery.backup.sqlite import SQLITE_COPY
+from notify.recovery.backup.taking import FILES, LATEST, LATEST_KEYS, SCHEDULES
 
 _PARTLY: Final = 5
 _START_OF_MARK: Final = b"*2\r\n$6\r\nSELECT"

@@ -16,7 +16,7 @@ from notify.core.segments import character_name, count
 from notify.errors import InvalidInput, NotFound
 from notify.local.viewer.emails import open_email
 from notify.local.viewer.feed import ArrivalFeed, ViewedMessage, parse_json
-from notify.operations.directory.inbox import Inbox
+from notify.operations.people.inbox import Inbox
 from notify.recipients import mask
 from notify.testing.sandbox import SandboxClient
 from notify.web.api import browser_scripts, inbox, inbox_events

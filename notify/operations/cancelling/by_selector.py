@@ -37,6 +37,7 @@ from notify.ledger.cancellations import (
     TEMPLATE,
 )
 from notify.ledger.digests import Membership
+from notify.lookup.queues import read_queues
 from notify.operations.cancelling.counting import (
     SCHEDULED,
     UNPUBLISHED,
@@ -47,7 +48,6 @@ from notify.operations.cancelling.digest_item import leaves_its_digest, stop_ite
 from notify.operations.cancelling.full_redis import unless_full
 from notify.operations.cancelling.targets import RECIPIENT_HASH
 from notify.operations.old_workers import SMTP_RECIPIENTS, old_worker_notes
-from notify.operations.queues import read_queues
 from notify.schedules.applications import pause_all
 from notify.schedules.ending import (
     accepted_as,

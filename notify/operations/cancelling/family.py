@@ -13,11 +13,11 @@ from notify.core.labels import BROADCAST_LABEL, RUN_LABEL, InternalLabels
 from notify.core.record import State
 from notify.core.status import CLOSED_STATES, PENDING_STATES, SENT_STATES, dead_state
 from notify.errors import NotFound, StoreUnavailable
-from notify.operations.broadcasts import fans_out
+from notify.lookup.broadcasts import fans_out
+from notify.lookup.status import look_up
 from notify.operations.cancelling.by_id import cancel_id, cancel_one, is_stopped
 from notify.operations.cancelling.digest_item import digest_of, stop_item
 from notify.operations.cancelling.recipients import unsent_recipients
-from notify.operations.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 

@@ -16,8 +16,8 @@ from notify.core.family import message_id, message_ids
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.kinds import Kind
 from notify.errors import NotFound
+from notify.lookup.status import look_up
 from notify.operations.cancelling.family import cancel_broadcast
-from notify.operations.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.stores.deleting_items import note_deletion

@@ -1,7 +1,6 @@
 """Sequences, for the API, the commands and the console. ``intake.sequences`` plans and stores them.
 
 - ``starting``: an operator's start
-- ``status``: the states of a sequence and its steps; ``timeline`` shows them to people
 - ``ending``: acknowledging and cancelling
 - ``checks``: the files that cannot work on a site
 """

@@ -17,10 +17,10 @@ from notify.core.sequences import (
     SequenceState,
 )
 from notify.errors import SequenceCancelled
+from notify.lookup.sequence_status import sequence_status
 from notify.operations.cancelling.by_id import cancel_id
 from notify.operations.cancelling.digest_item import leaves_its_digest
 from notify.operations.cancelling.full_redis import unless_full
-from notify.operations.sequences.status import sequence_status
 from notify.schedules.ending import end_cancelled
 from notify.schedules.store import Schedules
 from notify.stores import Stores

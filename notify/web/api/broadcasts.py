@@ -14,7 +14,7 @@ from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
 from notify.intake.permissions import id_from_text
 from notify.ledger.admissions import IdUse
-from notify.operations.broadcasts import broadcast_status, missed_runs
+from notify.lookup.broadcasts import broadcast_status, missed_runs
 from notify.operations.cancelling.family import cancel_broadcast
 from notify.operations.cancelling.withdraw import withdraw_broadcast
 from notify.schedules.once import read_timing

@@ -10,7 +10,7 @@ from pydantic import AfterValidator, Field
 
 from notify.config.categories import ChoiceSource
 from notify.config.languages import read_language
-from notify.operations.directory.preferences import categories_with_defaults
+from notify.operations.people.preferences import categories_with_defaults
 from notify.web.api.access import AnyReaderKey, KeyedRoute, PeopleKey
 from notify.web.api.inputs import TenantId
 from notify.web.api.models import _Answer, _Request

@@ -9,7 +9,7 @@ from starlette.routing import Match
 from starlette.types import Scope
 
 from notify.config.api_keys import ApiKey
-from notify.operations.lookup.content import sent_content, shown_content
+from notify.lookup.content import sent_content, shown_content
 from notify.web.api.access import KeyedRoute, authenticate, key_with
 from notify.web.api.problems import ProblemError, documented
 from notify.web.api.tracking import LOOKUP_PROBLEMS, NotificationId, own_story

@@ -18,7 +18,7 @@ from notify.config.links import LINKS_PATH
 from notify.core.inbox import INBOX_CHANNEL, InboxPage
 from notify.core.person import person_key
 from notify.intake.permissions import id_from_text
-from notify.operations.directory.inbox import PersonInbox
+from notify.operations.people.inbox import PersonInbox
 from notify.web.api.access import BODY_PROBLEMS, GuardedRoute, KeyedRoute, PeopleKey, Responder
 from notify.web.api.inbox_models import (
     InboxChange,

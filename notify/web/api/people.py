@@ -9,9 +9,9 @@ from notify.core.clock import site_now
 from notify.core.person import Person
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.person_changes import read_choices
-from notify.operations.directory.late_changes import is_changed_since, would_undo_newer
-from notify.operations.directory.people import People
-from notify.operations.directory.person_facts import person_facts
+from notify.lookup.person_facts import person_facts
+from notify.operations.people.late_changes import is_changed_since, would_undo_newer
+from notify.operations.people.people import People
 from notify.web.api.access import BODY_PROBLEMS, PeopleKey, require_scope
 from notify.web.api.inputs import TenantId, TimeOrDate
 from notify.web.api.people_models import (

@@ -7,7 +7,7 @@ from pydantic import BeforeValidator, ConfigDict, Field
 
 from notify.core.record import Result, State
 from notify.core.sequences import MAX_SEQUENCE_LABELS, MAX_STEPS, SequenceState
-from notify.operations.sequences.status import SequenceStatus
+from notify.lookup.sequence_status import SequenceStatus
 from notify.web.api.inputs import TenantId, empty_as_map, integer_as_text
 from notify.web.api.models import LabelsField, Priority, Variables, _Answer, _at_most, _Request
 

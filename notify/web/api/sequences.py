@@ -12,13 +12,13 @@ from notify.intake.permissions import id_from_text
 from notify.intake.sequences.request import SequenceRequest, normalize
 from notify.intake.sequences.starting import SequenceStart
 from notify.intake.sequences.steps import StepBuilder
-from notify.operations.sequences import ending
-from notify.operations.sequences.status import (
+from notify.lookup.sequence_status import (
     archived_plan,
     find_plan,
     sequence_status,
     status_at_start,
 )
+from notify.operations.sequences import ending
 from notify.web.api.accepting import note_refusals
 from notify.web.api.access import KeyedRoute, ReadKey, SendKey
 from notify.web.api.key_checks import report_rate

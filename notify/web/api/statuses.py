@@ -5,9 +5,9 @@ from typing import Any
 
 from notify.core.record import State
 from notify.core.second_tries import SECOND
-from notify.operations.lookup.second_tries import has_second_try
-from notify.operations.lookup.status_report import outcome_facts
-from notify.operations.lookup.story import Story
+from notify.lookup.second_tries import has_second_try
+from notify.lookup.status_report import outcome_facts
+from notify.lookup.story import Story
 from notify.providers.explanations import explain
 from notify.web.api.models import NotificationStatus
 

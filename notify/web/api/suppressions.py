@@ -18,7 +18,7 @@ from notify.directory.stop_replies import EARLIER_STOPS_OF
 from notify.directory.suppressions import Suppression, check_scope
 from notify.errors import LedgerUnavailable
 from notify.intake.permissions import checked_recipient, require_listed
-from notify.operations.directory.suppression_removal import describe_causes, lift_causes
+from notify.operations.suppressions.removal import describe_causes, lift_causes
 from notify.recipients import mask
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SuppressKey, key_with
 from notify.web.api.models import (

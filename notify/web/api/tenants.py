@@ -11,7 +11,7 @@ from pydantic import Field
 from notify.config.api_keys import ApiKey
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.permissions import authorize_sender
-from notify.operations.directory.tenants import Tenants
+from notify.operations.tenants.tenants import Tenants
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, TenantsKey
 from notify.web.api.inputs import TenantId
 from notify.web.api.models import _Answer, _PageRequest

@@ -12,7 +12,7 @@ from pydantic import Field
 from notify.config.api_keys import ApiKey
 from notify.core.broadcasts import MAX_LISTED
 from notify.errors import InvalidNotification
-from notify.operations.directory.topics import MAX_PAGE, Topics
+from notify.operations.people.topics import MAX_PAGE, Topics
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, TopicsKey
 from notify.web.api.broadcast_models import SubscriberChanges
 from notify.web.api.inputs import TopicName

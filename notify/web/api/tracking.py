@@ -14,16 +14,16 @@ from notify.core.second_tries import awaits_second_try
 from notify.errors import InvalidInput, LedgerUnavailable, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
 from notify.ledger.cancellations import LABEL
+from notify.lookup import listing
+from notify.lookup.find import record_facts
+from notify.lookup.identities import identities_of
+from notify.lookup.readings import check_label_names
+from notify.lookup.status import look_up
+from notify.lookup.story import Story
+from notify.lookup.unclaimed import has_unseen, held_for
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
 from notify.operations.cancelling.family import cancel_family
 from notify.operations.cancelling.withdraw import Withdrawal, withdraw_items
-from notify.operations.lookup import listing
-from notify.operations.lookup.find import record_facts
-from notify.operations.lookup.identities import identities_of
-from notify.operations.lookup.readings import check_label_names
-from notify.operations.lookup.status import look_up
-from notify.operations.lookup.story import Story
-from notify.operations.lookup.unclaimed import has_unseen, held_for
 from notify.recipients.pasted import pasted_label
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (

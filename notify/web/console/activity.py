@@ -13,9 +13,9 @@ from notify.core.labels import TENANT_LABEL
 from notify.core.notification import MAX_LABELS
 from notify.core.record import Result, State
 from notify.errors import InvalidInput, StoreUnavailable
-from notify.operations.lookup.folding import list_folded
-from notify.operations.lookup.listing import UNLISTED_STATES, list_notifications
-from notify.operations.lookup.readings import check_label_names
+from notify.lookup.folding import list_folded
+from notify.lookup.listing import UNLISTED_STATES, list_notifications
+from notify.lookup.readings import check_label_names
 from notify.recipients.pasted import pasted_label, unwrapped
 from notify.web.console.access import Viewer
 from notify.web.console.names import row_values

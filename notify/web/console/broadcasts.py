@@ -17,13 +17,13 @@ from notify.core.person import person_key
 from notify.core.placeholders import AUDIENCE_RECIPIENT
 from notify.core.record import NotificationRecord, Result, State
 from notify.core.status import PENDING_STATES
-from notify.operations.lookup.advice import undelivered_remedy
-from notify.operations.lookup.broadcast_counts import count_not_started, current_results
-from notify.operations.lookup.cancelled_rows import with_cancellations
-from notify.operations.lookup.descendants import recorded_progress
-from notify.operations.lookup.run_outcome import was_stopped
-from notify.operations.lookup.status import look_up
-from notify.operations.lookup.story import Story
+from notify.lookup.advice import undelivered_remedy
+from notify.lookup.broadcast_counts import count_not_started, current_results
+from notify.lookup.cancelled_rows import with_cancellations
+from notify.lookup.descendants import recorded_progress
+from notify.lookup.run_outcome import was_stopped
+from notify.lookup.status import look_up
+from notify.lookup.story import Story
 from notify.stores import Stores
 from notify.stores.cancellations import not_cancelled
 from notify.web.console.access import Viewer

@@ -8,9 +8,9 @@ from notify.core.kept_content import KeptContent
 from notify.core.kinds import Kind
 from notify.core.notification import ID_PATTERN
 from notify.errors import NotFound, UsageError
-from notify.operations.lookup.content import SentContent, sent_content, shown_content, without_links
-from notify.operations.lookup.resends import MAX_RESENDS
-from notify.operations.lookup.status import look_up
+from notify.lookup.content import SentContent, sent_content, shown_content, without_links
+from notify.lookup.resends import MAX_RESENDS
+from notify.lookup.status import look_up
 from notify.operations.sending_again import plan_resend, send_again
 from notify.schedules.schedule import Schedule
 from notify.web.console.access import Support

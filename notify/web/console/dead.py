@@ -17,15 +17,15 @@ from notify.core.channels import CHANNELS
 from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import Reason
 from notify.errors import InvalidInput, InvalidNotification, NotFound, QueryTimeout, UsageError
-from notify.operations.lookup.dead_letters import (
+from notify.lookup.dead_letters import (
     CSV_COLUMNS,
     csv_row,
     format_history,
     letter_history,
 )
-from notify.operations.lookup.letter_recipients import letter_recipient
-from notify.operations.lookup.secrecy import is_secret_letter
-from notify.operations.lookup.timeline import letter_timeline
+from notify.lookup.letter_recipients import letter_recipient
+from notify.lookup.secrecy import is_secret_letter
+from notify.lookup.timeline import letter_timeline
 from notify.recipients.pasted import pasted_label, unwrapped
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import PAGE_SIZE, csv_file, record_reveal, redirect, render, url

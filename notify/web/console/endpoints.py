@@ -11,8 +11,8 @@ from fastapi import APIRouter, Form, Request, Response
 from notify.core.clock import site_now
 from notify.core.times import utc
 from notify.errors import InvalidInput
-from notify.operations.directory.endpoints import Endpoint, Endpoints
-from notify.operations.endpoint_resending import MAX_RESENT, Resent, resend, send_test
+from notify.operations.tenants.endpoint_resending import MAX_RESENT, Resent, resend, send_test
+from notify.operations.tenants.endpoints import Endpoint, Endpoints
 from notify.web.console.access import Operator, Support
 from notify.web.console.pages import record_action, redirect, render, url
 from notify.web.console.times import local, read_bound

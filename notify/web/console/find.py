@@ -17,11 +17,11 @@ from notify.archive import RecordFilter, RecordPage
 from notify.core.person import Person
 from notify.core.runs import PERSON
 from notify.errors import InvalidInput, LedgerUnavailable, NotFound
-from notify.operations.lookup import find as finding
-from notify.operations.lookup.find import Found, how_long_kept, person_meant
-from notify.operations.lookup.folding import list_folded
-from notify.operations.lookup.naming import person_of
-from notify.operations.lookup.readings import readings
+from notify.lookup import find as finding
+from notify.lookup.find import Found, how_long_kept, person_meant
+from notify.lookup.folding import list_folded
+from notify.lookup.naming import person_of
+from notify.lookup.readings import readings
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ActivityQuery, filter_choices
 from notify.web.console.names import row_values

@@ -13,9 +13,9 @@ from notify.core.person import Person
 from notify.core.record import NotificationRecord
 from notify.core.tenant import Tenant
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
-from notify.operations.lookup.naming import person_of
-from notify.operations.lookup.story import Story
-from notify.operations.lookup.waits import waits_of
+from notify.lookup.naming import person_of
+from notify.lookup.story import Story
+from notify.lookup.waits import waits_of
 from notify.recipients import mask
 from notify.stores import Stores
 from notify.web.console.wording import person_name

@@ -26,26 +26,26 @@ from notify.core.notification import ID_PATTERN
 from notify.core.record import State
 from notify.core.runs import HistoryKind
 from notify.errors import BrokerUnavailable, InvalidNotification, NotFound, PublishError, UsageError
-from notify.operations.broadcasts import BroadcastStatus, describe_fan_out, fans_out
-from notify.operations.cancelling.family import cancel_family
-from notify.operations.lookup.advice import advise
-from notify.operations.lookup.content import sent_contents
-from notify.operations.lookup.find import how_long_kept
-from notify.operations.lookup.replies import replies_to
-from notify.operations.lookup.run_outcome import (
+from notify.lookup.advice import advise
+from notify.lookup.broadcasts import BroadcastStatus, describe_fan_out, fans_out
+from notify.lookup.content import sent_contents
+from notify.lookup.find import how_long_kept
+from notify.lookup.replies import replies_to
+from notify.lookup.run_outcome import (
     concerning_failures,
     fan_out_remarks,
     unwanted_remarks,
 )
-from notify.operations.lookup.secrecy import is_secret_letter
-from notify.operations.lookup.short_ids import look_up_prefixed
-from notify.operations.lookup.standstills import Standstills
-from notify.operations.lookup.status import look_up
-from notify.operations.lookup.story import RunEvent, Story
-from notify.operations.lookup.timeline import Event, timeline
-from notify.operations.lookup.tree import family_tree
+from notify.lookup.secrecy import is_secret_letter
+from notify.lookup.sequence_timeline import plans_named
+from notify.lookup.short_ids import look_up_prefixed
+from notify.lookup.standstills import Standstills
+from notify.lookup.status import look_up
+from notify.lookup.story import RunEvent, Story
+from notify.lookup.timeline import Event, timeline
+from notify.lookup.tree import family_tree
+from notify.operations.cancelling.family import cancel_family
 from notify.operations.sending_again import plan_resend
-from notify.operations.sequences.timeline import plans_named
 from notify.recipients import read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.broadcasts import reach_values

@@ -15,9 +15,9 @@ from notify.archive.records.sums import Periods
 from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
 from notify.core.record import State
 from notify.core.runs import PERSON
-from notify.operations.doctor import check_servers, look_twice
-from notify.operations.doctor.checks import Check, Finding, Severity, causes_first
-from notify.operations.queues import read_queues
+from notify.doctor import check_servers, look_twice
+from notify.doctor.checks import Check, Finding, Severity, causes_first
+from notify.lookup.queues import read_queues
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ANY_FAILURE, FAILURES, application_names
 from notify.web.console.background import CachedReader

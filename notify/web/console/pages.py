@@ -27,9 +27,9 @@ from notify.core.labels import (
 )
 from notify.core.runs import ROUTER
 from notify.core.times import micros
-from notify.operations.lookup.causes import cause_text, explain_for
-from notify.operations.lookup.folding import omissions
-from notify.operations.lookup.naming import addressee, masked_in_prose, person_of, shown_labels
+from notify.lookup.causes import cause_text, explain_for
+from notify.lookup.folding import omissions
+from notify.lookup.naming import addressee, masked_in_prose, person_of, shown_labels
 from notify.telemetry.audit import log_action
 from notify.telemetry.logs import legible
 from notify.web.console import times, wording

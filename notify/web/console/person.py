@@ -18,17 +18,17 @@ from notify.core.runs import PERSON
 from notify.directory.people import Choices, PersonUpdate
 from notify.errors import NotFound
 from notify.intake.person_changes import read_choices
-from notify.operations.lookup.advice import advise, needs_attention
-from notify.operations.lookup.agenda import read_agenda
-from notify.operations.lookup.cancelled_rows import CurrentRecords
-from notify.operations.lookup.find import addressed_records, how_long_kept, plain_messages
-from notify.operations.lookup.identities import identities_of
-from notify.operations.lookup.replies import replies_from
-from notify.operations.lookup.run_outcome import concerning_failures, needs_action
-from notify.operations.lookup.standstills import Standstills
-from notify.operations.lookup.status import look_up_many
-from notify.operations.lookup.unclaimed import channels_of, has_unseen, held_for
-from notify.operations.sequences.timeline import plans_among, timeline_of
+from notify.lookup.advice import advise, needs_attention
+from notify.lookup.agenda import read_agenda
+from notify.lookup.cancelled_rows import CurrentRecords
+from notify.lookup.find import addressed_records, how_long_kept, plain_messages
+from notify.lookup.identities import identities_of
+from notify.lookup.replies import replies_from
+from notify.lookup.run_outcome import concerning_failures, needs_action
+from notify.lookup.sequence_timeline import plans_among, timeline_of
+from notify.lookup.standstills import Standstills
+from notify.lookup.status import look_up_many
+from notify.lookup.unclaimed import channels_of, has_unseen, held_for
 from notify.web.console.access import Support, Viewer
 from notify.web.console.names import row_values
 from notify.web.console.pages import PAGE_SIZE, record_action, record_reveal, redirect, render

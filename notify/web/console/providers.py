@@ -12,7 +12,7 @@ from notify.core.inbox import INBOX_CHANNEL
 from notify.core.runs import PERSON
 from notify.errors import StoreUnavailable
 from notify.limits import Mode, ProviderAccount
-from notify.operations.providers import find_provider, provider_health
+from notify.lookup.providers import find_provider, provider_health
 from notify.web.console.access import Operator, Viewer
 from notify.web.console.delivery_rates import read_rates
 from notify.web.console.pages import record_action, redirect, render

@@ -9,8 +9,8 @@ from notify.core.kinds import Kind
 from notify.core.runs import PERSON
 from notify.errors import NotFound
 from notify.ledger.cancellations import ID, SCHEDULE
+from notify.lookup.secrecy import is_secret
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
-from notify.operations.lookup.secrecy import is_secret
 from notify.schedules.notices import begun_notices, with_suppressions
 from notify.schedules.planning import preview_from
 from notify.schedules.storage.recipient_index import recipient_key

@@ -5,9 +5,9 @@ from typing import Literal
 from fastapi import APIRouter, Request, Response
 
 from notify.core.sequences import AcknowledgedBy
+from notify.lookup.sequence_status import find_plan
+from notify.lookup.sequence_timeline import timeline_of
 from notify.operations.sequences import ending
-from notify.operations.sequences.status import find_plan
-from notify.operations.sequences.timeline import timeline_of
 from notify.web.console.access import Support, Viewer
 from notify.web.console.names import read_names
 from notify.web.console.pages import record_action, redirect, render, url

@@ -14,7 +14,7 @@ from notify.core.channels import CHANNELS, RECIPIENT_CHECKS, ChannelName
 from notify.core.times import micros
 from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification, NotFound, StoreUnavailable
-from notify.operations.directory.suppression_removal import describe_causes, lift_causes
+from notify.operations.suppressions.removal import describe_causes, lift_causes
 from notify.recipients import channel_of, mask, read_recipient
 from notify.web.console.access import Support, Viewer
 from notify.web.console.pages import (

@@ -14,9 +14,9 @@ from notify.core.labels import ENDPOINT_LABEL
 from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.errors import ConfigError, StoreUnavailable
-from notify.operations.deliveries import Delivery, DeliveryAttempt, list_deliveries
-from notify.operations.directory.endpoints import Endpoints
-from notify.operations.directory.tenants import Tenants
+from notify.lookup.deliveries import Delivery, DeliveryAttempt, list_deliveries
+from notify.operations.tenants.endpoints import Endpoints
+from notify.operations.tenants.tenants import Tenants
 from notify.stores import Stores
 from notify.stores.cancellations import not_cancelled
 from notify.web.console.access import Viewer

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, tzinfo
 from typing import Final
 
 from notify.errors import InvalidInput
-from notify.operations.lookup.dead_letters import past_instant
+from notify.lookup.dead_letters import past_instant
 
 ZONE: Final = ContextVar[tzinfo]("console_zone", default=UTC)
 """The zone of the current request. A reload can change it."""

@@ -12,7 +12,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.status import PENDING_STATES
 from notify.errors import ConfigError, InvalidNotification
-from notify.operations.lookup.story import Story
+from notify.lookup.story import Story
 from notify.templates import Templates
 
 _READ: Final = "not needed", "the person had already read it in the inbox"

@@ -8,7 +8,7 @@ from fastapi import APIRouter, Query, Request, Response
 
 from notify.core.channels import has_phone_numbers
 from notify.core.months import USAGE_MONTHS, Month
-from notify.operations.usage import (
+from notify.lookup.usage import (
     DIMENSIONS,
     Dimension,
     csv_rows,

@@ -14,8 +14,8 @@ from notify.core.record import State
 from notify.core.results import NOT_CONFIRMED
 from notify.core.runs import PERSON
 from notify.core.suppression_causes import CauseKind, SuppressionCause, SuppressionScope
-from notify.operations.lookup.naming import addressee, kind_or_channel
-from notify.operations.lookup.story import RunEvent
+from notify.lookup.naming import addressee, kind_or_channel
+from notify.lookup.story import RunEvent
 from notify.providers.explanations import explain
 from notify.recipients import mask
 from notify.web.console.times import duration

@@ -8,7 +8,7 @@ from notify.core.channels import PREFERENCE_CHANNELS
 from notify.core.person import ALL_CHANNELS, Person
 from notify.core.tenant import Tenant
 from notify.directory.people import Choices
-from notify.operations.directory.preferences import can_be_reached
+from notify.operations.people.preferences import can_be_reached
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

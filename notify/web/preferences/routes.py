@@ -20,7 +20,7 @@ from notify.config.links import LINKS_PATH, TEST_PERSON, Link
 from notify.core.person import ALL_CHANNELS
 from notify.directory.people import Choices
 from notify.errors import LedgerUnavailable
-from notify.operations.directory.preferences import offered_channels
+from notify.operations.people.preferences import offered_channels
 from notify.telemetry.logs import recurring
 from notify.web.preferences.form import changes, sections
 from notify.web.preferences.rendering import HEADERS, render_page

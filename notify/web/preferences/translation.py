@@ -11,7 +11,7 @@ from typing import Final
 from notify.config.languages import fallbacks, matches, read_language
 from notify.config.preference_page import PageTexts
 from notify.core.channels import PREFERENCE_CHANNELS, channel_title
-from notify.operations.directory.preferences import translated
+from notify.operations.people.preferences import translated
 from notify.templates.formats import text_direction
 
 _DEFAULT: Final = "en"

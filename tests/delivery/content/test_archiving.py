@@ -18,14 +18,14 @@ from notify.archiver.content import ContentArchive
 from notify.core.person import person_key
 from notify.core.times import micros
 from notify.errors import ManagementUnavailable
-from notify.operations.backup.postgresql import POSTGRESQL_DUMP, _fitting, dump_postgresql
-from notify.operations.backup.sqlite import SQLITE_COPY, copy_sqlite
-from notify.operations.directory.consent import erase_history
-from notify.operations.directory.privacy import PersonalData
-from notify.operations.directory.subject import parse_person
+from notify.lookup.content import content_of_record
+from notify.operations.consent import erase_history
 from notify.operations.downgrade import delete_content
-from notify.operations.lookup.content import content_of_record
-from notify.operations.recovery.archive import reconcile_archive
+from notify.operations.privacy.personal_data import PersonalData
+from notify.operations.privacy.subject import parse_person
+from notify.recovery.archive import reconcile_archive
+from notify.recovery.backup.postgresql import POSTGRESQL_DUMP, _fitting, dump_postgresql
+from notify.recovery.backup.sqlite import SQLITE_COPY, copy_sqlite
 from notify.stores import Stores
 from notify.telemetry.metrics import ArchiverMetrics
 from tests.support.archive.content_copies import copies_of, dropped, finished, sent, stored_form

@@ -15,7 +15,7 @@ from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.delivery.content import ContentKeeper
 from notify.errors import MessageError, QueueFull
-from notify.operations.lookup.content import shown_content
+from notify.lookup.content import shown_content
 from notify.stores.provision import wanted
 from notify.telemetry.metrics import WorkerMetrics
 from tests.support.archive.content_copies import (

@@ -19,9 +19,9 @@ from notify.archive.actions import list_actions
 from notify.core.family import run_id
 from notify.core.kept_content import encode_kept
 from notify.core.person import person_key
+from notify.lookup.content import content_of_record
 from notify.operations.api_keys import create_key
 from notify.operations.downgrade import delete_content
-from notify.operations.lookup.content import content_of_record
 from notify.stores import Stores
 from notify.testing.sandbox import Answer
 from tests.support.archive.content_copies import copies_of, finished, sent

@@ -10,7 +10,7 @@ import redis
 
 from notify import Notification
 from notify.archive import RecordStore
-from notify.operations.heartbeat import heartbeat
+from notify.exporter.heartbeat import heartbeat
 from notify.testing.sandbox import Answer, Sandbox
 from tests.support.archive.records import sent
 from tests.support.deployment import Deployment

@@ -12,7 +12,7 @@ from notify.core.message import Envelope, decode
 from notify.core.outcomes import Accepted, FaultScope, Reason, TemporaryFailure
 from notify.delivery.results import PauseQueue
 from notify.limits import ProviderAccount
-from notify.operations.lookup.status import look_up
+from notify.lookup.status import look_up
 from notify.stores import Stores
 from notify.worker.assembly import PipelineFactory
 from notify.worker.process import adoptable

@@ -7,7 +7,7 @@ from notify.core.clock import site_now
 from notify.core.message import Envelope
 from notify.core.suppression_causes import OPTED_OUT, new_cause
 from notify.directory.stop_replies import covers_own_message
-from notify.operations.doctor import providers as doctor
+from notify.doctor import providers as doctor
 from tests.delivery.isolation.site import CLOSED_PORT, NEWS, provider
 from tests.support.deployment import sms
 

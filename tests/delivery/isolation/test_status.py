@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from notify.core.outcomes import Reason, TemporaryFailure
-from notify.operations.lookup.advice import advise, needs_attention
+from notify.lookup.advice import advise, needs_attention
 from tests.delivery.isolation.site import CLOSED_PORT, NEWS, provider
 from tests.support.deployment import sms
 

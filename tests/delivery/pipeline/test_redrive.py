@@ -26,8 +26,8 @@ from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.core.placeholders import address_of, callback_host
 from notify.errors import QueueFull, StoreUnavailable, Unroutable
+from notify.exporter.heartbeat import heartbeat
 from notify.intake.broadcasts import addressed_to
-from notify.operations.heartbeat import heartbeat
 
 NOW = datetime(2026, 11, 30, tzinfo=UTC)
 ENVELOPE = Envelope(

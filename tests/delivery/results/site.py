@@ -34,7 +34,7 @@ from notify.delivery.results import PauseQueue
 from notify.ledger import stream
 from notify.ledger.second_tries import SecondTry
 from notify.limits import Limits
-from notify.operations.lookup.status import look_up
+from notify.lookup.status import look_up
 from notify.providers.email.smtp import MailProvider
 from notify.providers.receipts.reading import read_receipt
 from notify.stores import Stores

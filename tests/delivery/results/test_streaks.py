@@ -10,7 +10,7 @@ from notify.limits import ProviderAccount
 from notify.limits.evidence import FailureKind
 from notify.limits.provider_health import conditions_of
 from notify.limits.streak_lines import MOST_FAILURES, Failure, Results, Success, keys_of
-from notify.operations.lookup.advice import advise
+from notify.lookup.advice import advise
 from notify.recipients.routes import Route, calling_code
 from tests.delivery.results.vendors import CLOSED_PORT, Accept, Http, Smtp
 

@@ -26,6 +26,7 @@ UNNEEDED = {
     *("dkim", "dns", "nacl"),
     *(f"notify.{room}" for room in ("archive", "archiver", "batches", "client", "operations")),
     *(f"notify.{room}" for room in ("schedules", "templates", "testing", "local", "drills")),
+    *(f"notify.{room}" for room in ("lookup", "recovery", "doctor", "exporter")),
 }
 HTTP = {"notify.providers.http_provider", "notify.providers.http.client", "pycurl"}
 MAIL = {"notify.providers.email.message", "notify.providers.email.smtp"}
@@ -84,7 +85,7 @@ def test_an_exporter_loads_no_archive(telling: Deployment) -> None:
     telling.until_logged(exporter, '"event":"ready"')
     assert exporter.stop() == 0
     found = loaded(exporter)
-    assert {"prometheus_client", "notify.operations.heartbeat"} <= found
+    assert {"prometheus_client", "notify.exporter.heartbeat"} <= found
     assert found & {"alembic", "celery", "jinja2", "phonenumbers", "rich", "sqlalchemy"} == set()
 
 

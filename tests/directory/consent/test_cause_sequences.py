@@ -18,8 +18,8 @@ from hypothesis.stateful import (
 from notify.archive.changes import current_states
 from notify.core.changes import suppression_subject
 from notify.core.times import micros
-from notify.operations.directory.suppression_import import ImportedSuppression, import_suppressions
-from notify.operations.directory.suppression_removal import (
+from notify.operations.suppressions.importing import ImportedSuppression, import_suppressions
+from notify.operations.suppressions.removal import (
     CauseFilter,
     lift_causes,
     remove_matching,

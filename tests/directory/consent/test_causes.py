@@ -7,7 +7,7 @@ import pytest
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.core.times import micros
 from notify.directory.suppressions import stops_endpoints
-from notify.operations.directory.suppression_removal import CauseFilter, remove_matching
+from notify.operations.suppressions.removal import CauseFilter, remove_matching
 from notify.recipients import hash_recipient
 from tests.directory.consent.events import (
     ADA,

@@ -12,9 +12,9 @@ from notify.directory.people import PersonUpdate
 from notify.directory.restore.sync import PAGE
 from notify.directory.restore.watch import RestoreWatch
 from notify.errors import LedgerUnavailable
-from notify.operations.directory.consent import erase_history, history
-from notify.operations.directory.restore import needs_restore, restore
-from notify.operations.directory.suppression_import import ImportedSuppression, import_suppressions
+from notify.operations.consent import erase_history, history
+from notify.operations.restore import needs_restore, restore
+from notify.operations.suppressions.importing import ImportedSuppression, import_suppressions
 from notify.recipients import hash_recipient
 from tests.directory.consent.site import Site
 

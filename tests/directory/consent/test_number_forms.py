@@ -9,9 +9,9 @@ import pytest
 from notify.core.changes import ERASED
 from notify.core.replies import Reply
 from notify.directory.people import PersonUpdate
-from notify.operations.directory.privacy import PersonalData
-from notify.operations.directory.subject import parse_person
-from notify.operations.directory.suppression_removal import lift_causes
+from notify.operations.privacy.personal_data import PersonalData
+from notify.operations.privacy.subject import parse_person
+from notify.operations.suppressions.removal import lift_causes
 from notify.recipients import hash_recipient, other_forms
 from tests.support.archive.databases import postgresql_in_release
 from tests.support.archive.dead_letters import record_sent, sms

@@ -21,7 +21,7 @@ from notify.config.load import load_before_adding_callback
 from notify.core.callbacks import reply_callback_for
 from notify.core.receipts import encode_receipt
 from notify.core.replies import ReplyText, encode_reply
-from notify.operations.doctor import rabbitmq
+from notify.doctor import rabbitmq
 from notify.recipients import hash_recipient
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox, SandboxClient

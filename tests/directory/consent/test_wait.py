@@ -6,10 +6,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify.core.message import Envelope
+from notify.doctor import restore as doctor
+from notify.doctor.checks import Severity
 from notify.ledger import Claimed, ClaimTerms, Unpublished
 from notify.ledger.claims import OnHold
-from notify.operations.doctor import restore as doctor
-from notify.operations.doctor.checks import Severity
 from tests.directory.consent.site import Site
 from tests.support.deployment import sms
 from tests.support.release_data import load

@@ -10,7 +10,7 @@ from notify.core.kinds import CALLBACK_PREFIX
 from notify.core.labels import PERSON_LABEL, RUN_LABEL
 from notify.core.person import person_key
 from notify.core.record import State
-from notify.operations.lookup import agenda, find
+from notify.lookup import agenda, find
 from notify.schedules.schedule import Schedule
 from notify.schedules.storage import entry_store
 from notify.schedules.storage.recipient_index import recipient_keys

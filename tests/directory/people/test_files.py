@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from notify import People, load_settings
 from notify.batches.recipient_file import csv_rows
 from notify.core.person import person_key
-from notify.operations.spreadsheets import original_text, reversible_cell
+from notify.lookup.spreadsheets import original_text, reversible_cell
 from notify.stores import Stores
 from notify.tables import spreadsheet_damage
 from tests.directory.people.values import EMAIL, NUMBER, PHONE, TABLET

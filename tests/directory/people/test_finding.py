@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify import Notification
-from notify.operations.directory.consent import erase_history
-from notify.operations.directory.restore import restore
+from notify.operations.consent import erase_history
+from notify.operations.restore import restore
 from notify.recipients import hash_recipient
 from notify.redis_client.sweeps import Sweeper
 from notify.schedules.store import Schedules

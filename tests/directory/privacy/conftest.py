@@ -10,7 +10,7 @@ import pytest
 from notify.archive import DeadLetterStore
 from notify.config import Settings
 from notify.ledger import Ledger
-from notify.operations.directory.privacy import PersonalData
+from notify.operations.privacy.personal_data import PersonalData
 from tests.support import provision
 from tests.support.configs import load
 

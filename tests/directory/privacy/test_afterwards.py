@@ -14,7 +14,7 @@ from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.core.person import person_key
-from notify.operations.directory.consent import erase_history, history
+from notify.operations.consent import erase_history, history
 from notify.recipients import hash_recipient
 from notify.schedules.store import Schedules
 from tests.support.archive.databases import postgresql_in_release

@@ -19,8 +19,8 @@ from notify.config import Settings
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.ledger import Ledger
-from notify.operations.directory.privacy import ErasureResult, PersonalData
-from notify.operations.directory.subject import parse_person
+from notify.operations.privacy.personal_data import ErasureResult, PersonalData
+from notify.operations.privacy.subject import parse_person
 from notify.schedules.schedule import read_schedule
 from notify.schedules.storage.entry import QUARANTINED
 from notify.schedules.store import Schedules

@@ -6,7 +6,6 @@ from uuid import uuid4
 
 import pytest
 
-from notify.archiver import erasure_check
 from notify.archiver.content import ContentArchive
 from notify.archiver.erasures import LateLetters
 from notify.archiver.inbox import InboxArchive
@@ -16,8 +15,9 @@ from notify.core.outcomes import Reason
 from notify.core.person import person_key
 from notify.core.replies import ReplyText
 from notify.errors import StoreUnavailable
-from notify.operations.directory.consent import erase_history
+from notify.operations.consent import erase_history
 from notify.recipients import hash_recipient
+from notify.stores import erasure_check
 from notify.telemetry.metrics import ArchiverMetrics
 from tests.support.archive.content_copies import copies_of, sent
 from tests.support.archive.databases import on_sqlite

@@ -10,9 +10,9 @@ from notify.core.inbox import InboxItem, NewItem
 from notify.core.person import person_key
 from notify.errors import LedgerUnavailable, NotFound
 from notify.ledger.runs import FixedStep, RunState
-from notify.operations.directory.consent import erase_history, history
-from notify.operations.directory.restore import restore
-from notify.operations.directory.subject import parse_person
+from notify.operations.consent import erase_history, history
+from notify.operations.privacy.subject import parse_person
+from notify.operations.restore import restore
 from notify.recipients import hash_recipient
 from tests.support.archive.databases import postgresql_in_release
 from tests.support.archive.dead_letters import dead

@@ -3,7 +3,7 @@
 import pytest
 
 from notify.errors import InvalidInput
-from notify.operations.directory.subject import parse_person
+from notify.operations.privacy.subject import parse_person
 from notify.recipients import hash_recipient
 
 NUMBER = "+4915112345678"

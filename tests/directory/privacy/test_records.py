@@ -12,8 +12,8 @@ from notify.config import Settings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.ledger import Ledger
 from notify.ledger.stream import RecordStream
-from notify.operations.directory.privacy import PersonalData
-from notify.operations.directory.subject import parse_person
+from notify.operations.privacy.personal_data import PersonalData
+from notify.operations.privacy.subject import parse_person
 from notify.stores import Stores
 from tests.directory.privacy.values import NUMBER
 from tests.support.archive.dead_letters import dead, record_sent, sms

@@ -5,8 +5,8 @@ The site has the data that release 0.7.0 stored, which is something of every kin
 
 import pytest
 
-from notify.operations.directory.privacy import PersonalData
-from notify.operations.directory.subject import parse_person
+from notify.operations.privacy.personal_data import PersonalData
+from notify.operations.privacy.subject import parse_person
 from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
 from tests.support.directory.store_contents import contents

@@ -11,9 +11,9 @@ from notify import InvalidNotification, Schedules, Tenant, Tenants
 from notify.broker.topology import direct_to_queue
 from notify.core.message import Envelope, encode
 from notify.core.person import person_key
-from notify.operations.directory.restore import restore
-from notify.operations.doctor import restore as doctor
+from notify.doctor import restore as doctor
 from notify.operations.downgrade import generalise_opt_outs
+from notify.operations.restore import restore
 from notify.templates import check_templates
 from notify.testing.sandbox import Answer
 from notify.workflows.router import Router

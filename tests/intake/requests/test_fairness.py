@@ -7,9 +7,9 @@ from unittest.mock import patch
 import pytest
 
 from notify import load_settings
+from notify.doctor import queue_notes
 from notify.intake.fairness import ALLOWANCE, Fairness
 from notify.operations.api_keys import create_key
-from notify.operations.doctor import queue_notes
 from notify.stores import Stores, provision
 from notify.testing.sandbox import Answer
 from tests.support.deployment import sms

@@ -9,7 +9,7 @@ from notify.client import Client
 from notify.config import Settings
 from notify.core.message import Envelope, check_id, decode_published, encode_parts
 from notify.errors import InvalidNotification, MessageError
-from notify.operations.heartbeat import heartbeat
+from notify.exporter.heartbeat import heartbeat
 from notify.schedules.schedule import batch_name, occurrence_id
 from tests.support.deployment import sms
 

@@ -10,7 +10,7 @@ from notify.archive import RecordFilter, RecordStore
 from notify.config import RedisSettings, load_settings
 from notify.core.record import State
 from notify.errors import InvalidInput
-from notify.operations.lookup.listing import list_notifications
+from notify.lookup.listing import list_notifications
 from notify.schedules.store import Schedules
 from tests.support.archive.records import ADA, sent
 from tests.support.deployment import new_archive

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
+from notify.doctor.redis_server import check_schedules, gather_schedules
 from notify.ledger import Cancellation
-from notify.operations.doctor.redis_server import check_schedules, gather_schedules
 from notify.schedules import files
 from notify.schedules.storage.entry import QUARANTINED, Occurrence
 from tests.support.intake.schedule_rig import HOUR, rig

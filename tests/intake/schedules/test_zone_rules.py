@@ -11,8 +11,8 @@ import tzdata
 from notify.config import zone_rules
 from notify.config.zonenames import zone
 from notify.core.notification import Notification
+from notify.doctor import host
 from notify.errors import IdReused
-from notify.operations.doctor import host
 from tests.support.intake.schedule_rig import HOUR, PHONE, id_of, rig
 from tests.support.intake.zone_rules import ZONE, install_rules
 

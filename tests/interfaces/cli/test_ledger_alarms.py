@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from notify.ledger import LedgerHealth
-from notify.operations.queues import ledger_alarms
+from notify.lookup.queues import ledger_alarms
 
 SINCE = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from notify.operations.directory.suppression_import import ImportedSuppression, import_suppressions
+from notify.operations.suppressions.importing import ImportedSuppression, import_suppressions
 from notify.recipients import hash_recipient
 from tests.support.intake.bills import PHONE, configure
 from tests.support.intake.table_files import xlsx

@@ -14,8 +14,8 @@ from playwright.sync_api import expect
 
 from notify import Schedules
 from notify.core.person import person_key
-from notify.operations.lookup.status import look_up
-from notify.operations.lookup.status_report import explained_facts, format_status
+from notify.lookup.status import look_up
+from notify.lookup.status_report import explained_facts, format_status
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device
 from tests.support.deployment import ROOT

@@ -13,9 +13,9 @@ from notify.archive.records.results import update_results
 from notify.core.labels import BROADCAST_LABEL, RUN_LABEL
 from notify.core.person import person_key
 from notify.core.record import State
-from notify.operations.directory.consent import erase_history
-from notify.operations.lookup import agenda
-from notify.operations.lookup.identities import identities_of
+from notify.lookup import agenda
+from notify.lookup.identities import identities_of
+from notify.operations.consent import erase_history
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 from tests.interfaces.console.operating import archive, press, says

@@ -16,10 +16,10 @@ from notify.archive import RecordFilter
 from notify.archive.records.broadcast_results import count_results
 from notify.core.family import run_id
 from notify.core.person import person_key
+from notify.lookup.find import search as find
+from notify.lookup.folding import list_folded
+from notify.lookup.status import look_up
 from notify.operations.api_keys import create_key
-from notify.operations.lookup.find import search as find
-from notify.operations.lookup.folding import list_folded
-from notify.operations.lookup.status import look_up
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Schedules
 from notify.testing.sandbox import Answer

@@ -14,7 +14,7 @@ from notify.archive.records.usage_gaps import note_gaps
 from notify.archiver.usage import UsageCounter
 from notify.core.labels import TENANT_LABEL
 from notify.core.months import Month
-from notify.operations.usage import usage_notes
+from notify.lookup.usage import usage_notes
 from notify.stores import Stores
 from tests.interfaces.console.operating import says
 from tests.support.archive.records import sent

@@ -8,7 +8,7 @@ import pytest
 
 from notify import Client, Notification, QueueDown, QueueFull
 from notify.broker.management import Management
-from notify.operations.queues import down_queues
+from notify.lookup.queues import down_queues
 from tests.interfaces.finished_email.site import Site, address, mail
 from tests.support.rabbitmq.node import stopped_queue
 from tests.support.waiting import eventually

@@ -12,8 +12,8 @@ from notify.archive import DeadLetterFilter, database
 from notify.broker import Publisher
 from notify.config import Settings, load_settings
 from notify.errors import StoreUnavailable
+from notify.lookup.queues import read_queues
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
-from notify.operations.queues import read_queues
 from notify.stores import Stores
 from notify.web.api.app import build_api
 from notify.web.console.app import build_console

@@ -16,8 +16,8 @@ import pytest
 from notify.core.message import Envelope
 from notify.core.outcomes import Accepted, Reason
 from notify.ledger import ClaimTerms, HistoryEntry, NextStep
-from notify.operations.lookup.advice import advise
-from notify.operations.lookup.status import look_up
+from notify.lookup.advice import advise
+from notify.lookup.status import look_up
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.testing.sandbox import Sandbox

@@ -18,7 +18,7 @@ import requests
 from fastapi import FastAPI
 
 from notify.config import PROCESSES, load_settings
-from notify.operations.doctor import api as doctor
+from notify.doctor import api as doctor
 from notify.telemetry.logs import set_up_logging
 from notify.telemetry.metrics import WebMetrics
 from notify.web.monitoring import RequestMonitor

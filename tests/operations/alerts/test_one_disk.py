@@ -91,7 +91,7 @@ def observe_outage(site, *raised):
 
 
 def test_a_full_disk_pages_once_and_a_restart_of_rabbitmq_ends_it(site, tmp_path, monkeypatch):
-    monkeypatch.setattr("notify.operations.doctor.SECOND_LOOK_AFTER", 0)
+    monkeypatch.setattr("notify.doctor.SECOND_LOOK_AFTER", 0)
     deployment = site.deployment
 
     @once_steady

@@ -101,7 +101,7 @@ def sites(tmp_path_factory):
 
 @pytest.mark.parametrize("name", sorted(TROUBLES, key=lambda name: TROUBLES[name].on_postgresql))
 def test_a_trouble_is_reported_by_its_cause_until_it_ends(name, sites, tmp_path, monkeypatch):
-    monkeypatch.setattr("notify.operations.doctor.SECOND_LOOK_AFTER", 0)
+    monkeypatch.setattr("notify.doctor.SECOND_LOOK_AFTER", 0)
     trouble, followed = TROUBLES[name], []
 
     def alerts_in(*phases):

@@ -9,7 +9,7 @@ from functools import partial
 import redis
 import requests
 
-from notify.operations.backup.redis_snapshot import REDIS_SNAPSHOT, copy_redis
+from notify.recovery.backup.redis_snapshot import REDIS_SNAPSHOT, copy_redis
 from notify.stores import Stores
 from notify.testing.sandbox import Answer
 from tests.operations.alerts.troubled_site import PROCESSES, RECIPIENT, TroubledSite, full

@@ -7,7 +7,7 @@ import pytest
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
-from notify.operations.doctor.api import check_addresses, check_keys
+from notify.doctor.api import check_addresses, check_keys
 
 
 @pytest.mark.parametrize(

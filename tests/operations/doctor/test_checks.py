@@ -11,9 +11,8 @@ import pytest
 from notify.broker import topology
 from notify.config import ProfileProvider
 from notify.config.secrets import secret_files
-from notify.limits import ProviderState
-from notify.operations.doctor import archive, host, providers, rabbitmq, redis_server
-from notify.operations.doctor.checks import (
+from notify.doctor import archive, host, providers, rabbitmq, redis_server
+from notify.doctor.checks import (
     ALL_CHECKS,
     Finding,
     Severity,
@@ -22,6 +21,7 @@ from notify.operations.doctor.checks import (
     warning,
     worst,
 )
+from notify.limits import ProviderState
 
 NODE = {
     "name": "rabbit@one",

@@ -13,8 +13,8 @@ import requests
 
 from notify.broker.management import Management
 from notify.config import WORKERS
-from notify.operations.doctor.checks import ALL_CHECKS
-from notify.operations.queues import paused_queues
+from notify.doctor.checks import ALL_CHECKS
+from notify.lookup.queues import paused_queues
 from notify.redis_client.connection import open_redis
 from tests.operations.doctor.examining import Found, examined
 from tests.support.cli.running import Ran, offline, shell, shell_of
@@ -29,7 +29,7 @@ def meanwhile(monkeypatch: pytest.MonkeyPatch) -> list[Callable[[], object]]:
     """What happens between the doctor's two looks, in place of its pause."""
     actions: list[Callable[[], object]] = []
     clock = SimpleNamespace(sleep=lambda _: actions and actions.pop()())
-    monkeypatch.setattr("notify.operations.doctor.time", clock)
+    monkeypatch.setattr("notify.doctor.time", clock)
     return actions
 
 

@@ -6,8 +6,8 @@ import pytest
 import redis
 
 from notify.config import Settings
-from notify.operations.doctor import exporter
-from notify.operations.exporter import note_poll
+from notify.doctor import exporter
+from notify.exporter.process import note_poll
 from notify.stores import Stores
 from notify.stores.exporter_polls import ExporterPolls
 from notify.telemetry.metrics import ExporterMetrics

@@ -27,7 +27,7 @@ def test_an_unfit_libcurl_is_named(offline, tmp_path, monkeypatch, version, http
     number = int.from_bytes(bytes(map(int, version.split("."))), "big")
     info = (11, version, number, "Linux", pycurl.VERSION_HTTP2 * http2)
     monkeypatch.setattr(pycurl, "version_info", lambda: info)
-    monkeypatch.setattr("notify.operations.doctor.time", SimpleNamespace(sleep=lambda _: None))
+    monkeypatch.setattr("notify.doctor.time", SimpleNamespace(sleep=lambda _: None))
     if push:
         shipped = (ROOT / "config/channels/optional/push.toml").read_text()
         (tmp_path / "channels/push.toml").write_text(shipped)

@@ -22,8 +22,8 @@ from notify.config import load_settings
 from notify.directory.restore.snapshots import snapshot_mark
 from notify.local.processes import notify
 from notify.local.servers import PrivateServers
-from notify.operations.backup import postgresql
-from notify.operations.backup.postgresql import POSTGRESQL_DUMP, dump_postgresql
+from notify.recovery.backup import postgresql
+from notify.recovery.backup.postgresql import POSTGRESQL_DUMP, dump_postgresql
 from notify.stores import Stores
 from notify.stores.backups import BackupTime
 from tests.support.archive.dead_letters import dead
@@ -304,7 +304,7 @@ def test_an_archive_that_lost_its_content_displaces_no_backup(store, monkeypatch
     with store.writing() as connection:
         connection.exec_driver_sql("INSERT INTO meta VALUES ('identity', 7) ON CONFLICT DO NOTHING")
     back_up()
-    monkeypatch.setattr("notify.operations.backup.taking.state_directory", lambda _: Path("state"))
+    monkeypatch.setattr("notify.recovery.backup.taking.state_directory", lambda _: Path("state"))
     assert (check_archive(), check_archive("backups")) == (0, 2)
     if loss == "after a backup by 0.5":
         Path("backups/.archive.json").unlink()

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from notify.core.outcomes import Reason
-from notify.operations.doctor.checks import ALL_CHECKS, Check
+from notify.doctor.checks import ALL_CHECKS, Check
 from notify.providers.explanations import EXPLANATIONS, explain
 from tests.operations.manual.metrics import metrics
 from tests.support.manual import ALL, INDEX, RUNBOOKS, links

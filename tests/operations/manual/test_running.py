@@ -55,7 +55,7 @@ def shell(
     letters = [die(deployment, text(n), reason) for n, reason in enumerate(reasons)]
     deployment.store.add(letters)
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("notify.operations.doctor.SECOND_LOOK_AFTER", 0)
+    monkeypatch.setattr("notify.doctor.SECOND_LOOK_AFTER", 0)
     (tmp_path / "corrected.txt").write_text("Hello again")
     run = shell_of(deployment, monkeypatch, capsys)
     every = ("schedule", "add", "standup", "sms", "+491701234567", "--body", "x", "--every", "1h")

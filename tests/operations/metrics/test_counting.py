@@ -33,9 +33,9 @@ from notify.errors import (
     Unconfirmed,
     Unroutable,
 )
+from notify.exporter.heartbeat import heartbeat
+from notify.exporter.process import Sampler
 from notify.ledger import LedgerHealth
-from notify.operations.exporter import Sampler
-from notify.operations.heartbeat import heartbeat
 from notify.schedules.beat.dispatch import CountedClient
 from notify.telemetry.metrics import (
     PUBLISH_OUTCOMES,

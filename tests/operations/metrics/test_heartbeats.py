@@ -13,7 +13,7 @@ from notify.config import PROCESSES
 from notify.core.channels import NULL_RECIPIENTS
 from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
-from notify.operations.heartbeat import heartbeat
+from notify.exporter.heartbeat import heartbeat
 from tests.support.deployment import Deployment, sms
 from tests.support.monitoring.scrapes import samples, until_shown, value
 from tests.support.ports import first_of, port_of

@@ -12,8 +12,8 @@ import pytest
 from notify.config import load_settings
 from notify.config.platform import require_shared_archive
 from notify.config.secrets import secret_files
-from notify.operations.doctor import api, host
-from notify.operations.doctor.checks import Severity, worst
+from notify.doctor import api, host
+from notify.doctor.checks import Severity, worst
 from tests.support.waiting import eventually
 
 # Holds up the first import after the entry point's own, which is as early as a test can act.

@@ -10,9 +10,9 @@ from notify.core.endpoints import StoredEndpoint
 from notify.core.inbox import InboxItem, NewItem
 from notify.core.person import person_key
 from notify.core.tenant import Tenant
-from notify.operations.directory.inbox import PersonInbox
-from notify.operations.recovery.archive import advance_change_counter
+from notify.operations.people.inbox import PersonInbox
 from notify.recipients import hash_recipient
+from notify.recovery.archive import advance_change_counter
 from tests.operations.recovery.backed_up_site import site
 from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import dead

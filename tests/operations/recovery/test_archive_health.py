@@ -11,8 +11,8 @@ import pytest
 from notify.archive.meta import read_meta
 from notify.archiver.health import ArchiveHealth
 from notify.archiver.standing import ArchiverStanding
+from notify.doctor import archive as doctor
 from notify.errors import StoreUnavailable
-from notify.operations.doctor import archive as doctor
 from notify.stores import Stores
 from notify.stores.process_notes import ProcessNotes
 from tests.operations.recovery.backed_up_site import site

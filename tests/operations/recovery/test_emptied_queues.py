@@ -7,8 +7,8 @@ import pytest
 
 from notify.broker.management import Management
 from notify.core.kinds import Kind
-from notify.operations.doctor import lost_messages
-from notify.operations.exporter import Sampler
+from notify.doctor import lost_messages
+from notify.exporter.process import Sampler
 from notify.telemetry.metrics import ExporterMetrics
 from notify.testing.sandbox import Answer
 from tests.operations.recovery.losing_site import running_site, site

@@ -8,8 +8,8 @@ import pytest
 from notify.core.record import State
 from notify.core.times import EPOCH
 from notify.ledger.records import LedgerEntry, NextStep
-from notify.operations.recovery.endings import _ended
-from notify.operations.recovery.stranded import Stranded
+from notify.recovery.endings import _ended
+from notify.recovery.stranded import Stranded
 from tests.support.archive.records import sent
 
 pytestmark = pytest.mark.unit

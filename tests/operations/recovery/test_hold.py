@@ -17,7 +17,7 @@ from notify.config import load_settings
 from notify.core.archive_meta import COUNTER
 from notify.local.servers.ports import choose
 from notify.local.servers.programs import find_redis
-from notify.operations.backup.redis_snapshot import REDIS_SNAPSHOT, copy_redis
+from notify.recovery.backup.redis_snapshot import REDIS_SNAPSHOT, copy_redis
 from notify.stores import Stores
 from tests.operations.recovery.losing_site import until_counted
 from tests.support.archive.databases import on_sqlite

@@ -12,11 +12,11 @@ from notify.archiver.mover import move_waiting
 from notify.archiver.restores import advance_counters
 from notify.core.archive_meta import CHECKPOINT, COUNTER, EARLIER_ARCHIVE, IDENTITY, LAST_RECORD
 from notify.directory.restore.snapshots import snapshot_mark
+from notify.doctor import restore as doctor
 from notify.errors import LedgerUnavailable
-from notify.operations.doctor import restore as doctor
-from notify.operations.recovery import steps
-from notify.operations.recovery.evidence import gather
 from notify.recipients import hash_recipient
+from notify.recovery import steps
+from notify.recovery.evidence import gather
 from notify.stores import Stores, provision
 from notify.stores.loss_check import compare_with_archive
 from notify.testing.sandbox import Answer

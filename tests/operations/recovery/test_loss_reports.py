@@ -13,8 +13,8 @@ import pytest
 
 from notify.broker.management import Management
 from notify.core.message import Envelope
+from notify.exporter.process import Sampler
 from notify.ledger import ClaimTerms
-from notify.operations.exporter import Sampler
 from notify.stores import Stores
 from notify.stores.archive_probe import ArchiveProbe, ArchiveProgress
 from notify.stores.loss_check import notice_loss

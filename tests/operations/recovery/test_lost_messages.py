@@ -14,8 +14,8 @@ from notify.core.family import run_id
 from notify.core.kinds import Kind
 from notify.core.message import Envelope
 from notify.core.person import person_key
+from notify.doctor import queue_notes as doctor
 from notify.ledger.claims import ClaimTerms
-from notify.operations.doctor import queue_notes as doctor
 from notify.testing.sandbox import Answer
 from tests.operations.recovery.losing_site import running_site, site
 from tests.support.deployment import sms

@@ -16,9 +16,9 @@ from notify.core.logged_send_at import SEND_ATS
 from notify.directory.restore.snapshots import snapshot_mark
 from notify.errors import IdReused, InvalidInput
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
-from notify.operations.recovery.evidence import gather, keep
-from notify.operations.recovery.lost_send_ats import end_lost_send_ats
 from notify.recipients import hash_recipient
+from notify.recovery.evidence import gather, keep
+from notify.recovery.lost_send_ats import end_lost_send_ats
 from notify.schedules.files import copy_path
 from notify.schedules.storage.send_at_log import MAX_LOG
 from tests.operations.recovery.backed_up_site import schedules, site

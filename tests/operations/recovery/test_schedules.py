@@ -9,7 +9,7 @@ from notify.archiver.mover import move_waiting
 from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.operations.cancelling.by_selector import CancelRequest, cancel
-from notify.operations.recovery.schedules import due_schedules
+from notify.recovery.schedules import due_schedules
 from notify.schedules.files import copy_path, count_lost
 from notify.schedules.schedule import batch_name
 from tests.operations.recovery.backed_up_site import schedules, site

@@ -18,9 +18,9 @@ from notify.archiver.restores import advance_counters
 from notify.archiver.standing import ArchiverStanding
 from notify.config import load_settings
 from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CHANGE
+from notify.doctor import check_servers
+from notify.doctor.checks import Severity, causes_first
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.operations.doctor import check_servers
-from notify.operations.doctor.checks import Severity, causes_first
 from notify.operations.downgrade import generalise_opt_outs
 from notify.schedules.store import Schedules
 from notify.stores.archivers import LIVE_FOR

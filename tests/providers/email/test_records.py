@@ -13,7 +13,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.settlement import apply_receipt, settle, whom_to_suppress
 from notify.core.status import Ending, StatusEvidence, may_have_arrived
-from notify.operations.lookup.story import copy_status
+from notify.lookup.story import copy_status
 from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import copy_records
 from tests.support.archive.dead_letters import NOW

@@ -11,7 +11,7 @@ from notify import Client, InvalidNotification
 from notify.batches.replay_rules import ReplayEdits
 from notify.core.person import person_key
 from notify.directory.people import PersonUpdate
-from notify.operations.heartbeat import heartbeat
+from notify.exporter.heartbeat import heartbeat
 from notify.providers.push.web_push import public_key
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox, example_device

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from notify.config import Settings
+from notify.doctor import redis_server
+from notify.doctor.checks import Severity
 from notify.ledger import Ledger
-from notify.operations.doctor import redis_server
-from notify.operations.doctor.checks import Severity
 from notify.redis_client.connection import SharedRedis
 from notify.redis_client.durability import wait_for_fsync
 from notify.stores import Stores

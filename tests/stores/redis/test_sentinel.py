@@ -10,10 +10,10 @@ import pytest
 from notify.config import RedisSettings, Settings
 from notify.core.message import Envelope
 from notify.directory.suppressions import SuppressionList
+from notify.doctor import redis_server
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, ClaimTerms, Ledger
 from notify.limits import Limits
-from notify.operations.doctor import redis_server
 from notify.redis_client.connection import SharedRedis, open_redis
 from notify.schedules.store import Schedules
 from tests.stores.redis.interrupting import check_interrupted, run

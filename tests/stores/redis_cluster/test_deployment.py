@@ -5,8 +5,8 @@ import pytest
 from notify import Schedules
 from notify.core.message import Envelope
 from notify.errors import ShardUnavailable
-from notify.operations.directory.privacy_schedules import erase_schedules
-from notify.operations.directory.subject import parse_person
+from notify.operations.privacy.schedules import erase_schedules
+from notify.operations.privacy.subject import parse_person
 from notify.stores import Stores
 from tests.stores.redis_cluster.shards import id_in, shard_down
 from tests.support.deployment import sms

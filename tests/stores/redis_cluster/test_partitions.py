@@ -16,15 +16,15 @@ from notify.config import RedisSettings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
 from notify.directory.cancellations import cancellation_subject
+from notify.doctor import shards
+from notify.doctor.checks import Severity
 from notify.drills.shards import PrivateCluster
 from notify.errors import LedgerUnavailable, ShardUnavailable
+from notify.exporter.process import Sampler
 from notify.ledger import Busy, Claimed, ClaimTerms, Duplicate, Unpublished
 from notify.ledger.admissions import IdUse
 from notify.ledger.claims import OnHold
 from notify.ledger.partitions import TAGS
-from notify.operations.doctor import shards
-from notify.operations.doctor.checks import Severity
-from notify.operations.exporter import Sampler
 from notify.redis_client.cluster import Cluster
 from notify.telemetry.metrics import ArchiverMetrics, ExporterMetrics
 from tests.stores.redis_cluster.shards import for_id, id_in, shard_down

@@ -10,7 +10,7 @@ from notify.archiver.restores import advance_counters
 from notify.ledger import Duplicate, moving, partitions
 from notify.ledger.moving import CLUSTER, HOME
 from notify.operations.ledger_move import prepare_move
-from notify.operations.recovery.steps import restore_redis
+from notify.recovery.steps import restore_redis
 from notify.redis_client.connection import Command
 from notify.stores.loss_check import compare_with_archive
 from tests.stores.redis_cluster.shards import for_id, id_in, shard_down

@@ -6,7 +6,7 @@ import pytest
 
 from notify import People
 from notify.core.record import NotificationRecord, State
-from notify.operations.directory.subject import parse_person
+from notify.operations.privacy.subject import parse_person
 from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
 

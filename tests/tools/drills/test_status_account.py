@@ -19,7 +19,7 @@ from notify.drills.status_account import (
     take_status_account,
 )
 from notify.drills.status_evidence import observe_members
-from notify.operations.lookup.story import Story
+from notify.lookup.story import Story
 
 PARENT, RUN, EMAIL = "b", "b:p1", "b:p1:email"
 REDIS_KILL = Fault(kind=FaultKind.REDIS_KILL, at=100, struck=100, until=101)

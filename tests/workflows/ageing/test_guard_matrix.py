@@ -14,7 +14,7 @@ from notify.archiver.callbacks import CallbackRelay
 from notify.core.guard_retention import GUARDS, Guard, Retentions
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.delivery.heartbeats import deliver_heartbeat
-from notify.operations.heartbeat import heartbeat
+from notify.exporter.heartbeat import heartbeat
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.testing.sandbox import Answer
 

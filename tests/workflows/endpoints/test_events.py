@@ -12,8 +12,8 @@ from notify.core.endpoints import MAX_EVENT_BYTES
 from notify.core.placeholders import address_of
 from notify.intake import SendRequest, build
 from notify.intake.events import as_event
-from notify.operations import endpoint_resending
-from notify.operations.deliveries import list_deliveries
+from notify.lookup.deliveries import list_deliveries
+from notify.operations.tenants import endpoint_resending
 from notify.testing.sandbox import Answer
 from tests.support.waiting import eventually
 from tests.support.web.api_client import problem

@@ -9,8 +9,8 @@ from notify import ConfigError, Endpoints, InvalidNotification, Tenants, errors,
 from notify.archive.actions import list_actions
 from notify.config.load import WEBHOOK_SANDBOX
 from notify.core.endpoints import MAX_ENDPOINTS, ROTATION, new_secret
-from notify.operations.doctor import endpoints as doctor
-from notify.operations.doctor.checks import Severity
+from notify.doctor import endpoints as doctor
+from notify.doctor.checks import Severity
 from tests.support.waiting import eventually
 from tests.support.web.api_client import problem
 from tests.support.workflows.endpoints_site import verifies

@@ -17,7 +17,7 @@ from notify.core.placeholders import address_of
 from notify.directory.suppressions import SuppressionList
 from notify.errors import InvalidNotification, ManagementUnavailable
 from notify.operations.api_keys import create_key
-from notify.operations.endpoint_resending import example_delivery
+from notify.operations.tenants.endpoint_resending import example_delivery
 from notify.stores import retry_copies
 from notify.testing.sandbox import Answer
 from notify.web.api.problems import problem_of

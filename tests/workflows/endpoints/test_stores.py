@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.operations.endpoint_resending import example_delivery
+from notify.operations.tenants.endpoint_resending import example_delivery
 from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import Customer, endpoints_site, verifies
 

@@ -17,7 +17,7 @@ from notify.core.inbox import encode_item
 from notify.core.message import Message
 from notify.core.person import person_key
 from notify.errors import InvalidInput
-from notify.operations.exporter import Sampler
+from notify.exporter.process import Sampler
 from notify.telemetry.metrics import ExporterMetrics
 from tests.support.archive.inbox_items import fill, ids, new_item
 from tests.support.waiting import eventually

@@ -13,7 +13,7 @@ from notify import InvalidNotification, Tenants
 from notify.core.family import run_id
 from notify.core.person import person_key
 from notify.directory.restore.watch import RestoreWatch
-from notify.operations.doctor import old_workers
+from notify.doctor import old_workers
 from notify.operations.old_workers import OldWorkerGuard
 from notify.schedules.schedule import notification
 from notify.workflows.preview import preview_run

@@ -13,7 +13,7 @@ from notify.core.status import Ending, StatusEvidence, may_have_arrived
 from notify.delivery.results import Requeue
 from notify.ledger.claims import Claimed, ClaimTerms
 from notify.ledger.runs import Runs
-from notify.operations.lookup.status import look_up
+from notify.lookup.status import look_up
 from notify.redis_client.connection import Command
 from tests.support.workflows.families_site import families_site
 from tests.support.workflows.stepping import stepped_notify

@@ -11,7 +11,7 @@ from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.delivery.fallbacks import needless_fallback
 from notify.errors import LedgerUnavailable
 from notify.ledger.runs import Runs
-from notify.operations.lookup.status import look_up
+from notify.lookup.status import look_up
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.testing.sandbox import Answer
 from tests.support.workflows.families_site import families_site

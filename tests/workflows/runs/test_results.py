@@ -13,8 +13,8 @@ from notify.core.person import person_key
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.ledger import HistoryEntry
 from notify.ledger.runs import FixedStep
-from notify.operations.broadcasts import broadcast_status
-from notify.operations.lookup import broadcast_counts
+from notify.lookup import broadcast_counts
+from notify.lookup.broadcasts import broadcast_status
 from notify.testing.sandbox import Answer
 from notify.workflows import fan_out
 from tests.support.web.api_client import Application, problem

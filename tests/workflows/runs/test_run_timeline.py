@@ -6,8 +6,8 @@ import pytest
 
 from notify.core.family import message_ids
 from notify.core.record import State
-from notify.operations.lookup.run_timeline import run_timeline
-from notify.operations.lookup.story import Story
+from notify.lookup.run_timeline import run_timeline
+from notify.lookup.story import Story
 
 LATE = "not delivered within 5m"
 

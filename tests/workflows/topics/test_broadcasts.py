@@ -12,7 +12,7 @@ from notify import InvalidNotification, Schedules, Topics
 from notify.core.person import person_key
 from notify.intake import SendRequest, build
 from notify.intake.broadcasts import addressed_to
-from notify.operations.directory.restore import restore
+from notify.operations.restore import restore
 from notify.templates import Templates
 from tests.support.directory.tenants_site import EMAIL_ONLY, SMS_ONLY, cli, emails
 from tests.support.waiting import eventually

@@ -1,0 +1,51 @@
+"""Makes one story of a message's first and second try. Pure."""
+
+from dataclasses import replace
+
+from notify.core.record import State
+from notify.core.second_tries import SECOND
+from notify.lookup.story import Story
+
+
+def without_stopped_try(story: Story) -> Story:
+    """Returns the story of the first try, if the second is cancelled and waits for its next claim.
+
+    A worker then ends it in the same way.
+    """
+    first = story.first_try
+    if not (first and story.ledger and story.cancellation) or story.may_have_arrived:
+        return story
+    ledger = replace(
+        story.ledger, state=State.SENT, generation=first.generation, step=None, unpublished=False
+    )
+    return replace(
+        story,
+        state=first.state,
+        may_have_arrived=first.state is State.DELIVERED,
+        generation=first.generation,
+        record=first,
+        ledger=ledger,
+        cancellation=None,
+    )
+
+
+def has_second_try(story: Story) -> bool:
+    """Whether a worker has claimed a second try of the message, whatever came of it."""
+    first = story.records[0] if story.records else None
+    if first is None or first.sent_at is None:
+        return False
+    has_attempts = any(each.get("generation") == SECOND for each in first.attempts)
+    return has_attempts or (first.second_try_until is not None and story.generation >= SECOND)
+
+
+def remark_on_tries(story: Story) -> str:
+    """Returns what a headline adds about a second try, beginning with a semicolon, or ""."""
+    if first := story.first_try:
+        if first.state is State.DELIVERED:
+            return "; its first try arrived after all"
+        return f"; this is its second try, after {first.provider} did not deliver it"
+    if story.state is not State.UNDELIVERED or story.generation > SECOND:
+        return ""
+    if has_second_try(story):
+        return "; its second try was not sent"
+    return "; a second try through another provider may follow" if story.awaits_second_try else ""

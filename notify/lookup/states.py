@@ -1,0 +1,176 @@
+"""Derives notifications' own states and cancellations, without reading their families."""
+
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import fields, replace
+from datetime import datetime
+from functools import partial
+from typing import Any
+
+from notify.archive import ArchivedLetter
+from notify.core.conditions import without_conditions
+from notify.core.record import NotificationRecord, State
+from notify.core.runs import PERSON
+from notify.core.status import PENDING_STATES, StatusEvidence, derive_state
+from notify.ledger import Cancellation, Ledger, LedgerEntry
+from notify.ledger.admissions import Admission
+from notify.ledger.cancellations import APPLICATION, AcceptedAs, selectors, tag
+from notify.ledger.digests import Membership
+from notify.ledger.throttled import WaitNote
+from notify.lookup.story import Details
+from notify.recipients import mask
+from notify.schedules.ending import accepted_as, schedule_selectors
+from notify.schedules.storage.entry import Entry
+from notify.schedules.store import Schedules
+
+
+def look_up_states(
+    ids: Collection[str],
+    archived: Callable[[Collection[str]], Iterable[NotificationRecord]],
+    ledger: Ledger,
+    schedules: Schedules,
+) -> dict[str, State | None]:
+    """Returns only the states that ``look_up`` gives, or None for ids that Redis does not know.
+
+    ``archived`` reads the latest records of those that a worker has claimed.
+    """
+    entries = {each.name: each for each in schedules.read([*ids])}
+    scheduled = schedules.statuses([*entries.values()])
+    notes, claimed = ledger.admissions(ids), ledger.records(ids)
+    records = {each.id: each for each in archived([*claimed])} if claimed else {}
+
+    def state_of(id: str) -> State | None:
+        live, note = claimed.get(id), notes.get(id)
+        record, entry = records.get(id) if live else None, entries[id] if id in scheduled else None
+        evidence = StatusEvidence(
+            scheduled=scheduled[id]["state"] if entry else None,
+            accepted=note is not None,
+            ledger=live.progress if live else None,
+            record=record,
+        )
+        details = known_details(record, live, note, entry, None)
+        accepted = partial(known_acceptance, id, details, live, entry, note, None)
+        key = next((each.recipient_key for each in (record, note) if each), "")
+        evidence, *_ = with_cancellation(
+            id,
+            evidence,
+            ledger,
+            record=live,
+            entry=entry,
+            accepted=accepted,
+            details=details,
+            key=key,
+        )
+        return derive_state(evidence)
+
+    return {id: state_of(id) for id in ids}
+
+
+def first_covering(found: Iterable[Cancellation], accepted: AcceptedAs) -> Cancellation | None:
+    return next((each for each in found if each.covers_accepted(accepted)), None)
+
+
+def with_cancellation(
+    id: str,
+    evidence: StatusEvidence,
+    ledger: Ledger,
+    *,
+    record: LedgerEntry | None,
+    entry: Entry | None,
+    accepted: Callable[[], AcceptedAs | None],
+    details: Details,
+    key: str,
+) -> tuple[StatusEvidence, Cancellation | None, Membership | None]:
+    """Adds to the evidence whether a cancellation will stop the notification."""
+    is_run = record and (record.state == State.ROUTED or record.queue.startswith(f"{PERSON}."))
+    membership = ledger.digests.membership(id) if is_run else None
+    state, cancellation = derive_state(evidence), None
+    if membership and state in (State.ROUTED, *PENDING_STATES):
+        cancellation = _item_cancellation(id, membership, ledger)
+        evidence = replace(evidence, in_digest=True)
+    elif state in (None, *PENDING_STATES) or (record and record.is_lost):
+        cancellation = _pending_cancellation(id, ledger, record, entry, accepted(), details, key)
+    return replace(evidence, cancelled=cancellation is not None), cancellation, membership
+
+
+def known_details(
+    record: NotificationRecord | None,
+    ledger: LedgerEntry | None,
+    note: Admission | WaitNote | None,
+    entry: Entry | None,
+    row: ArchivedLetter | None,
+) -> Details:
+    """Takes each detail from the first store that has it."""
+    names = [each.name for each in fields(Details)]
+    sources: list[dict[str, Any]] = []
+    if ledger and ledger.queue:
+        channel, _, priority = ledger.queue.partition(".")
+        sources.append({"channel": channel, "priority": priority, **ledger.details})
+    sources += [{name: getattr(each, name) for name in names} for each in (record, note) if each]
+    if entry and (schedule := entry.schedule):
+        stored = {name: getattr(schedule, name) for name in names}
+        sources.append(stored | {"recipient": schedule.audience})
+    if row:
+        letter = row.letter
+        stored = {name: getattr(letter, name) for name in ("channel", "priority", "labels")}
+        sources.append(stored | {"recipient": letter.recipient and mask(letter.recipient)})
+    known = {k: v for source in reversed(sources) for k, v in source.items() if v is not None}
+    if "labels" in known:  # 0.3 and earlier stored every label.
+        known["labels"] = without_conditions(known["labels"])
+    return Details(**known)
+
+
+def _item_cancellation(id: str, membership: Membership, ledger: Ledger) -> Cancellation | None:
+    """Finds a cancellation that keeps an item out of its digest. A closed digest may be sent."""
+    digest = membership.digest
+    if digest.closed_at and not membership.withdrawn:
+        return None
+    member = ledger.digests.member(digest.id, id)
+    accepted = (
+        AcceptedAs.of_item(id, member) if member else AcceptedAs.queued(id, {}, digest.opened_at)
+    )
+    own = selectors(id, digest.workflow, accepted.labels, digest.person)
+    return first_covering(ledger.cancellations(*own).values(), accepted)
+
+
+def known_acceptance(
+    id: str,
+    details: Details,
+    record: LedgerEntry | None,
+    entry: Entry | None,
+    note: Admission | None,
+    delay: WaitNote | None,
+) -> AcceptedAs | None:
+    """Returns when and how the notification was accepted, or None if no store knows."""
+    if record:
+        queued = datetime.fromisoformat(record.first_queued)
+        return AcceptedAs.queued(id, details.labels, queued, record.generation)
+    if entry:
+        return accepted_as(entry)
+    if note and note.send_at and note.send_at > note.at:
+        return AcceptedAs.of_send_at(id, note.at, note.send_at)
+    at = note.at if note else delay.first_queued if delay else None
+    return AcceptedAs.queued(id, details.labels, at) if at else None
+
+
+def _pending_cancellation(
+    id: str,
+    ledger: Ledger,
+    record: LedgerEntry | None,
+    entry: Entry | None,
+    accepted: AcceptedAs | None,
+    details: Details,
+    recipient_key: str,
+) -> Cancellation | None:
+    """Finds a cancellation by what is known of a notification without its message."""
+    own = selectors(id, details.template, details.labels or {}, recipient_key)
+    if entry and entry.schedule:
+        own += schedule_selectors(entry.schedule)
+    # Of an entry of 0.2 that the archive does not have, only the hashes of these are known.
+    only_hashes = record and record.tags and details.labels is None
+    stored = ledger.cancellations() if only_hashes else ledger.cancellations(*own)
+    if accepted is None:
+        by_id = (each for each in stored.values() if each.selector in selectors(id, None, {}))
+        return next((each for each in by_id if each.kind != APPLICATION), None)
+    tags = record.tags if record else ()
+    matching = (each for name, each in stored.items() if name in own or tag(name) in tags)
+    return first_covering(matching, accepted)

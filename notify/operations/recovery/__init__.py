@@ -1,1 +1,0 @@
-"""``notify recover``: compares the three stores after one of them was lost or restored."""

@@ -1,0 +1,1 @@
+"""Changes many suppressions at once: ``files`` and ``importing`` add them, ``removal`` lifts."""

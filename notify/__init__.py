@@ -6,10 +6,8 @@ with Client(load_settings()) as client:
     client.send(Notification(channel="sms", recipient="+491701234567", body="Hello"))
 """
 
-import sys
 from typing import TYPE_CHECKING, Final
 
-from notify.compat.import_paths import MovedModuleFinder
 from notify.core.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
@@ -103,7 +101,6 @@ _HOMES: Final = {
     "run_batch": "notify.batches",
 }
 
-sys.meta_path.insert(0, MovedModuleFinder())
 
 if not TYPE_CHECKING:
     __getattr__ = lazy_exports(__name__, dict.fromkeys(__all__, "notify.errors") | _HOMES)

@@ -169,10 +169,6 @@ class Unavailable(NotifyError):
         return self
 
 
-class OldWorkersRunning(Unavailable):
-    """A running worker of 0.7 or earlier could not send this. Its upgrade ends that."""
-
-
 class BrokerUnavailable(Unavailable):
     """RabbitMQ cannot be reached."""
 

@@ -11,15 +11,12 @@ The package ``archiver`` fills the archive, and ``batches`` keeps its tables in 
 Workers never load this package.
 """
 
-from typing import TYPE_CHECKING
-
 from notify.archive.erasing import Erasure, Mention, PrivacyStore
 from notify.archive.letters import ArchivedLetter
 from notify.archive.migrations import NEWEST as SCHEMA
 from notify.archive.records import ActivityCount, RecordFilter, RecordPage, RecordStore
 from notify.archive.search import COUNTABLE, LABEL, SPANS, DeadLetterFilter
 from notify.archive.store import DeadLetterStore, Purge, Reveal
-from notify.compat.import_paths import moved_names
 
 __all__ = [
     "COUNTABLE",
@@ -39,6 +36,3 @@ __all__ = [
     "RecordStore",
     "Reveal",
 ]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

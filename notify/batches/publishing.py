@@ -10,8 +10,6 @@ from notify.batches.batch import PRIORITY, Batch, Row, RowResult, check_name, la
 from notify.batches.engine import Options, SendRows, run
 from notify.batches.store import BatchStore
 from notify.client import Client
-from notify.compat import old_keyword
-from notify.compat.batches.knobs import options_from_knobs
 from notify.config import Settings
 from notify.core.clock import site_now
 from notify.core.labels import IN_BATCH
@@ -24,7 +22,6 @@ from notify.stores import Stores
 from notify.templates import Templates
 
 
-@old_keyword("knobs", "run_batch(options=…)", options_from_knobs)
 def run_batch(
     settings: Settings,
     name: str,

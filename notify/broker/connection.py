@@ -49,9 +49,8 @@ _DRAINED_AFTER: Final = 1.0
 # A nack on a channel that is younger than this many seconds means that the queue is full.
 _FRESH_CHANNEL: Final = 1.0
 
-REVISION_PROPERTY: Final = "notify_revision"
-REVISION: Final = 5
-"""Each connection tells RabbitMQ this. Raise it with a command that any earlier release ignores."""
+CLIENT_PROPERTIES: Final = {"notify_revision": 5}
+"""The API of 0.9.0 refuses finished email and conditions while a worker's connection lacks this."""
 
 
 class Connection:
@@ -416,7 +415,7 @@ def _parameters(
         socket_timeout=timeout,
         # This one covers TCP, TLS and the AMQP handshake together.
         stack_timeout=timeout,
-        client_properties={"connection_name": consumer or "notify", REVISION_PROPERTY: REVISION},
+        client_properties={"connection_name": consumer or "notify", **CLIENT_PROPERTIES},
     )
 
 

@@ -42,7 +42,7 @@ def check(context: Context) -> None:
         echo(f"warning: {line}")
     try:
         settings = load_settings(context.directory)
-        for line in settings.deprecations:
+        for line in (*settings.deprecations, *settings.withdrawn):
             echo(f"notify: warning: {line}", err=True)
         for line in settings.allowlist_warnings:
             echo(f"warning: {line}")

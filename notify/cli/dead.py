@@ -31,7 +31,6 @@ from notify.cli.dead_filter import filter_options, find_letters, has_filter, to_
 from notify.cli.progress import progress
 from notify.cli.replay import replay, replays
 from notify.cli.tables import print_table, show_rows
-from notify.compat.operations.wording import letter_json
 from notify.config import archive_url
 from notify.core.exact_json import json_writer
 from notify.core.times import utc
@@ -176,7 +175,7 @@ def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
     if reveal:
         _note_reveal(stores.dead_letters, context.by, "dead show", rows)
     facts = [letter_history(row, stores, reveal) for row in rows]
-    show([*map(letter_json, facts)], "\n\n".join(map(format_history, facts)), as_json=as_json)
+    show(facts, "\n\n".join(map(format_history, facts)), as_json=as_json)
 
 
 @dead.command()

@@ -15,7 +15,6 @@ from click.core import ParameterSource
 
 from notify.cli.caller import Caller, FileOpener
 from notify.cli.context import FAILED, Context, echo, exit_code
-from notify.compat.cli import OLD_COMMANDS, add_old_forms, old_command
 from notify.core.key_masking import without_api_keys
 from notify.errors import NotifyError
 from notify.telemetry.logs import legible, safe_traceback, with_priority
@@ -98,17 +97,13 @@ class LazyCommands(UserDict[str, click.Command]):
     drills, and ``notify send`` starts at once."""
 
     def __init__(self) -> None:
-        super().__init__({name: click.Command(name) for name in (*_MODULES, *OLD_COMMANDS)})
+        super().__init__({name: click.Command(name) for name in _MODULES})
         self._loaded: set[str] = set()
 
     def __getitem__(self, name: str) -> click.Command:
         if name in self.data and name not in self._loaded:
             function = name.replace("-", "_")
-            if name in OLD_COMMANDS:
-                self.data[name] = old_command(name)
-            else:
-                self.data[name] = getattr(import_module(f"notify.cli.{_MODULES[name]}"), function)
-                add_old_forms(self.data[name])
+            self.data[name] = getattr(import_module(f"notify.cli.{_MODULES[name]}"), function)
             _set_envvars(self.data[name], f"NOTIFY_{function}")
             _seal_files_before(self.data[name])
             self._loaded.add(name)

@@ -1,6 +1,6 @@
 """``notify schedule``: notifications that are sent at certain times."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
@@ -51,6 +51,7 @@ from notify.directory.restore.watch import HOLD_REMEDY
 from notify.errors import ConfigError, InvalidInput, InvalidSchedule, NotFound, UsageError
 from notify.schedules import files
 from notify.schedules.beat.rewinding import rewind_all
+from notify.schedules.definitions import additions_and_changes, read_definitions
 from notify.schedules.notices import BegunNotice, begun_notices, with_suppressions
 from notify.schedules.planning import PreviewLine, preview_from
 from notify.schedules.planning import preview as planned_next
@@ -525,6 +526,7 @@ def rewind(command: click.Context, context: Context, yes: bool) -> None:
 
 
 @schedule.command("apply")
+@click.argument("paths", nargs=-1, type=NamedFile(read=True), metavar="[FILE ...]")
 @click.option(
     "--copy",
     type=NamedFile(read=True),
@@ -544,6 +546,7 @@ def rewind(command: click.Context, context: Context, yes: bool) -> None:
 def apply_(
     command: click.Context,
     context: Context,
+    paths: tuple[str, ...],
     copy: str | None,
     with_removed: bool,
     yes: bool,
@@ -552,9 +555,12 @@ def apply_(
     """Store the schedules of the configuration's files.
 
     This adds, changes and removes schedules to match schedules/*.toml. Those that a command or a
-    program has stored are left alone. With --copy, restore instead what Redis has lost since
-    "notify schedule export".
+    program has stored are left alone. With FILE, in TOML or JSON Lines, add and change its
+    schedules instead, and remove none. With --copy, restore what Redis has lost since "notify
+    schedule export".
     """
+    if paths and copy is not None:
+        raise UsageError("--copy: cannot be combined with FILE")
     if with_removed and copy is None:
         raise UsageError("--with-removed: needs --copy")
     skipped: list[str] = []
@@ -571,7 +577,7 @@ def apply_(
             if yes:
                 skipped = files.restore(schedules, planned)
         else:
-            differences, others = files.compare(schedules)
+            differences, others = _differences(context.caller, schedules, paths)
             rows = [
                 {"action": each.action, **row}
                 for each in differences
@@ -591,6 +597,22 @@ def apply_(
     if rows and not yes:
         echo("nothing was changed; repeat with --yes", err=True)
     command.exit(PARTLY if skipped else 0)
+
+
+def _differences(
+    caller: Caller, schedules: Schedules, paths: Sequence[str]
+) -> tuple[list[files.Difference], list[str]]:
+    """Compares the stored schedules with these files, or else with those of the configuration."""
+    if not paths:
+        return files.compare(schedules)
+    # Reading a schedule already opens the file or imports the function that it names.
+    caller.refuse_if_restricted("schedule apply FILE")
+    wanted = {
+        each.name: each
+        for path in map(Path, paths)
+        for each in read_definitions(schedules, path, caller.read_text(path))
+    }
+    return [*additions_and_changes(schedules, wanted)], []
 
 
 def _restoration(

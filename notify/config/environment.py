@@ -179,7 +179,7 @@ def _of_named_tables() -> list[KeyVariable]:
 
 def _variables(model: type[BaseModel], tables: tuple[str, ...]) -> Iterator[KeyVariable]:
     for name, field in model.model_fields.items():
-        if field.exclude or (model is Settings and name in OWN_FILES):
+        if model is Settings and name in OWN_FILES:
             continue
         path, kind = (*tables, field.alias or name), _bare(field.annotation)
         if _is_model(kind):

@@ -8,12 +8,12 @@ import re
 from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
 from pydantic import SecretStr, ValidationError
 
-from notify.compat.config.keys import OldKeys
 from notify.config.allowlist import half_written
 from notify.config.api_keys import KEY_ID, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
@@ -39,6 +39,7 @@ from notify.config.environment import (
 )
 from notify.config.hints import explain_error, unusable_values
 from notify.config.inbox import InboxChannel
+from notify.config.old_providers import FIRST_PROFILES, translate_provider
 from notify.config.person import PersonSettings
 from notify.config.platform import sqlite_file
 from notify.config.profiles import MailProfile, Profile, shipped, shipped_names
@@ -54,6 +55,12 @@ from notify.config.settings import LogSettings, Settings
 from notify.config.shipped import MAIN_FILE, require_config
 from notify.config.toml_files import misnamed_files, parse_toml, read_toml
 from notify.config.types import Strict, root_causes
+from notify.config.withdrawn import (
+    IN_CHANNEL_FILES,
+    IN_MAIN_FILE,
+    drop_withdrawn,
+    withdrawn_variables,
+)
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, PHONE_CHANNELS, has_phone_numbers
 from notify.core.endpoints import ENDPOINTS_PROVIDER
 from notify.core.guard_retention import DEFAULT_RETENTION
@@ -206,7 +213,8 @@ class _Loader:
         self.secret_variables: dict[str, str] = {}
         # An invalid profile is None; its problems are listed under its own file.
         self.profiles: dict[str, Profile | MailProfile | None] = {}
-        self.old = OldKeys(lambda name: find_file(name, root, environ))
+        self.deprecations: list[str] = []
+        self.withdrawn: list[str] = []
 
     def load(self) -> Settings:
         require_config(self.root, environ=self.environ)
@@ -258,13 +266,21 @@ class _Loader:
         )
         unreferenced = {k: v for k, v in self.environ.items() if k not in self.referenced}
         ignored = tuple(half_written(values.get("allowlist"), unreferenced, self.root))
-        return with_passwords(self.old.noted_in(settings.read_from(self.root, problems, ignored)))
+        withdrawn = (*self.withdrawn, *withdrawn_variables(unreferenced))
+        settings = settings.read_from(
+            self.root, problems, ignored, deprecations=(*self.deprecations,), withdrawn=withdrawn
+        )
+        return with_passwords(settings)
 
     def read_main(self) -> dict[str, Any]:
         """The values of ``notify.toml``, which need not exist, with those of the variables."""
         main = self.root / MAIN_FILE
-        values = self._read(main) if os.path.lexists(main) else None
-        values = self.old.translate_main(main, values or {})
+        values = (self._read(main, IN_MAIN_FILE) if os.path.lexists(main) else None) or {}
+        if isinstance(broker := values.get("broker"), dict) and "rungs" in broker:
+            broker.setdefault("retry_delays", broker.pop("rungs"))
+            self.deprecations.append(
+                f"{main}: broker.rungs: is deprecated; use broker.retry_delays"
+            )
         for variable in set_variables(self.environ, self.referenced):
             try:
                 value = variable.read(self.environ[variable.name])
@@ -280,9 +296,12 @@ class _Loader:
 
     def read_profiles(self) -> Iterator[tuple[str, Profile | MailProfile | None]]:
         for path in sorted((self.root / "providers").glob("*.toml")):
-            if path.stem in shipped_names() and not self.old.keeps_profile(path):
+            if path.stem in FIRST_PROFILES and path.stem in shipped_names():
                 self._add_problem(path, "a built-in profile has this name; choose another")
                 continue
+            if path.stem in shipped_names():
+                note = "hides the shipped profile of the same name; rename or remove it"
+                self.deprecations.append(f"{path}: {note}")
             values = self._read(path)
             if values is not None and "name" in values:
                 self._add_problem(path, "name: unknown key; the name is that of the file")
@@ -379,13 +398,9 @@ class _Loader:
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""
-        values = {} if self.for_application and not path.exists() else self._read(path)
-        if values and (
-            errors := self.old.translate_channel(
-                path, values, self.profiles, with_providers=not self.for_application
-            )
-        ):
-            self.problems[path] += errors
+        is_absent = self.for_application and not path.exists()
+        values = {} if is_absent else self._read(path, IN_CHANNEL_FILES)
+        if values and not self.for_application and not self._translate_providers(path, values):
             return None
         if values and path.stem == "webhook":
             self._add_sandbox(values.get("providers"))
@@ -415,6 +430,21 @@ class _Loader:
             self._add_problem(path, f"endpoints.report_channel: channel {report} is not configured")
         channel = self._with_content(path, channel, settings.archive.keep_sent)
         return None if path in self.problems else channel
+
+    def _translate_providers(self, path: Path, values: Mapping[str, Any]) -> bool:
+        """Rewrites the providers that have keys of release 0.1; returns whether all are valid."""
+        providers, is_valid = values.get("providers"), True
+        find = partial(find_file, root=self.root, environ=self.environ)
+        for number, provider in enumerate(providers if isinstance(providers, list) else ()):
+            notes = translate_provider(provider, self.profiles, find)
+            try:
+                for note in notes if isinstance(provider, dict) else ():
+                    self.deprecations.append(f"{path}: providers.{number}.{note}")
+            except ValueError as error:
+                is_valid = False
+                for line in str(error).splitlines():
+                    self._add_problem(path, f"providers.{number}.{line}")
+        return is_valid
 
     def _with_content(
         self, path: Path, channel: ChannelSettings, keep_sent: float
@@ -476,7 +506,9 @@ class _Loader:
                 problem = f"resend needs a provider with takes_idempotency_key, not {provider.name}"
                 self._add_problem(path, f"send.unknown: {problem}")
 
-    def _read(self, path: Path) -> dict[str, Any] | None:
+    def _read(
+        self, path: Path, withdrawn: Mapping[str, str] | None = None
+    ) -> dict[str, Any] | None:
         try:
             values = parse_toml(self.drafts[path]) if path in self.drafts else read_toml(path)
         except OSError as error:
@@ -484,6 +516,7 @@ class _Loader:
         except ValueError as error:
             self._add_problem(path, str(error))
         else:
+            self.withdrawn += (f"{path}: {e}" for e in drop_withdrawn(values, withdrawn or {}))
             return {key: self.expand(value, path, key) for key, value in values.items()}
         return None
 

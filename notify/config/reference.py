@@ -56,7 +56,7 @@ def _keys(
     meanings = _meanings(model)
     overrides = model.DEFAULTS if issubclass(model, ChannelSettings) else {}
     for name, item in model.model_fields.items():
-        if item.exclude or (model is Settings and name in OWN_FILES):
+        if model is Settings and name in OWN_FILES:
             continue
         key = f"{tables}{item.alias or name}"
         default = getattr(values, name) if values else item.get_default(call_default_factory=True)

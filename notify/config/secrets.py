@@ -10,8 +10,8 @@ from urllib.parse import quote, urlsplit, urlunsplit
 
 from pydantic import SecretStr, ValidationError
 
-from notify.compat.config.keys import old_secret_names
 from notify.config.file_values import composed, files_of, reread
+from notify.config.old_providers import signing_secret_names
 from notify.config.providers import AnyProvider, ProfileProvider
 from notify.config.settings import ArchiveSettings, Settings
 from notify.config.toml_files import read_toml
@@ -70,7 +70,8 @@ def secret_files(root: Path, environ: Mapping[str, str] | None = None) -> list[P
             # Certificates are no secret.
             if key.endswith(("_file", "_files")) and not key.startswith("ca_"):
                 found.add(Path(find_file(text, root, environment)))
-            found |= {Path(find_file(x, root, environment)) for x in old_secret_names(key, text)}
+            if key == "signing_secret_files":
+                found |= {Path(find_file(x, root, environment)) for x in signing_secret_names(text)}
     return sorted(found)
 
 

@@ -10,7 +10,6 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, PrivateAttr, model_validator
 
-from notify.compat.config.attributes import OldBrokerSettings, OldSettings
 from notify.config.alertmanager import AlertReceiver, ReceiverName
 from notify.config.allowlist import AllowlistSettings
 from notify.config.api_keys import ApiKey
@@ -90,7 +89,7 @@ RetryDelays = Annotated[
 ]
 
 
-class BrokerSettings(OldBrokerSettings):
+class BrokerSettings(Strict):
     """RabbitMQ: where it is, and how long we wait for it."""
 
     urls: tuple[AmqpUrl, ...] = Field(
@@ -375,7 +374,7 @@ class ApplicationSettings(Strict):
     files and have no providers, so a worker does not start if this key is set."""
 
 
-class Settings(OldSettings):
+class Settings(Strict):
     """The whole configuration, as returned by ``load_settings``."""
 
     broker: BrokerSettings = BrokerSettings()
@@ -403,6 +402,8 @@ class Settings(OldSettings):
     _directory: Path = PrivateAttr(default=Path("config"))
     _problems: Mapping[str, Sequence[str]] = PrivateAttr(default_factory=dict)
     _half_written: Sequence[str] = PrivateAttr(default=())
+    _deprecations: Sequence[str] = PrivateAttr(default=())
+    _withdrawn: Sequence[str] = PrivateAttr(default=())
 
     @model_validator(mode="after")
     def _check_receipts(self) -> Self:
@@ -435,13 +436,27 @@ class Settings(OldSettings):
         directory: Path,
         problems: Mapping[str, Sequence[str]] | None = None,
         half_written: Sequence[str] = (),
+        *,
+        deprecations: Sequence[str] = (),
+        withdrawn: Sequence[str] = (),
     ) -> Self:
         """A copy that records its directory, and the problems of each channel or file."""
         settings = self.model_copy()
         settings._directory = directory.absolute()
         settings._problems = problems or {}
         settings._half_written = half_written
+        settings._deprecations, settings._withdrawn = deprecations, withdrawn
         return settings
+
+    @property
+    def deprecations(self) -> Sequence[str]:
+        """One line for each old key that is still read, which names its replacement."""
+        return self._deprecations
+
+    @property
+    def withdrawn(self) -> Sequence[str]:
+        """One line for each key or variable that is set, but no longer has any effect."""
+        return self._withdrawn
 
     def channel(self, name: str) -> ChannelSettings:
         """Returns a channel's settings.

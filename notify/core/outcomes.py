@@ -141,10 +141,6 @@ class Accepted:
     segments: int | None = None
 
 
-Receipt = Accepted
-"""The name of ``Accepted`` until 0.7, which Python providers may import."""
-
-
 def drop_tracebacks(error: BaseException) -> None:
     """Removes the tracebacks from a handled exception and from its causes.
 

@@ -25,7 +25,6 @@ from notify.doctor import (
     exporter,
     host,
     lost_messages,
-    old_workers,
     providers,
     queue_notes,
     rabbitmq,
@@ -134,7 +133,6 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     of_servers = [*check_servers(settings, go_live)]
     yield from of_servers
     yield from lost_messages.check(settings)
-    yield old_workers.check(settings)
     try:
         if all(each.check.name != "archive-same" for each in of_servers):
             yield archive.check_uses(archive.gather_uses(settings))

@@ -147,7 +147,11 @@ ALL_CHECKS: Final = (
         "template-is-refused",
         "sending with an invalid template fails",
     ),
-    Check("config-old", "deploy", "some keys of an earlier release no longer have their effect"),
+    Check(
+        "config-old",
+        "deploy",
+        "the configuration still works, but has keys that the reference does not explain",
+    ),
     Check("config-new", "deploy", "the new version's changes to that file are not in effect"),
     Check(
         "providers-real",
@@ -447,11 +451,6 @@ ALL_CHECKS: Final = (
         "tenant-senders",
         "not-delivered",
         "the runs of these tenants send no email, unless they name another sender",
-    ),
-    Check(
-        "workers-current",
-        "template-is-refused",
-        "runs with conditions are refused, or become dead letters",
     ),
     Check("endpoints-key", "encryption-key", "deliveries to these endpoints become dead letters"),
     Check(

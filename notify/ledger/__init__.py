@@ -7,9 +7,6 @@ on a shard of a cluster.
 Touches Redis, through ``notify.redis_client``.
 """
 
-from typing import TYPE_CHECKING
-
-from notify.compat.import_paths import moved_names
 from notify.ledger.cancellations import BATCH, REPLAY, Cancellation
 from notify.ledger.claims import (
     Busy,
@@ -47,6 +44,3 @@ __all__ = [
     "Stale",
     "Unpublished",
 ]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

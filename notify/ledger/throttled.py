@@ -18,9 +18,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import starmap
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from notify.compat.import_paths import moved_names
 from notify.core.message import Envelope
 from notify.core.times import micros
 from notify.directory.erasures import mark_key
@@ -196,7 +195,3 @@ class WaitNotes:
 
     def _overflow(self, channel: str, priority: str) -> str:
         return f"{self._prefix}:held-over:{channel}.{priority}"
-
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

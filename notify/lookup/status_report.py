@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from notify.broker.topology import ARCHIVER_QUEUES
-from notify.compat.operations.wording import attempt_json, letter_json
 from notify.core.labels import PERSON_LABEL, RUN_LABEL, UNTIL_LABEL, without_labels
 from notify.core.receipts import AppliedReceipt
 from notify.errors import Unavailable
@@ -101,7 +100,7 @@ def status_facts(
     ``others`` have the id that was asked for behind the name of an application.
     """
     ledger, cancellation = story.ledger, story.cancellation
-    attempts = [*map(attempt_json, story.attempts)]
+    attempts = [*story.attempts]
     status = summary_facts(story) | {
         **explained_facts(story),
         "may_have_arrived": story.may_have_arrived,
@@ -114,7 +113,7 @@ def status_facts(
         "copies": [*map(asdict, story.copies)],
         "callbacks": [asdict(each) for each in story.callbacks],
         "ledger": None,
-        "archive": [*map(letter_json, story.letters)],
+        "archive": [*story.letters],
         "scheduled": story.scheduled,
         "cancellation": None,
         "accepted_at": story.admission and story.admission.at,

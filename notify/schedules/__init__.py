@@ -8,7 +8,8 @@
 - ``publishing``: sends an occurrence, with the few checks that are repeated then
 - ``once``: notifications with ``send_at``; ``ending`` records one that is cancelled
 - ``lost``: the repeat of a ``send_at`` that Redis has lost
-- ``files``: the schedules in the configuration, and the exported copy
+- ``files``: the schedules in the configuration, and the exported copy; ``definitions`` reads
+  other files
 - ``applications``: those that are stored over HTTP; ``names`` keeps them apart from the others
 - ``audience``: schedules with many recipients, whose firings are batches; ``snapshots`` keeps
   their rows meanwhile

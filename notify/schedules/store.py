@@ -11,8 +11,6 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
-from notify.compat import old_keyword
-from notify.compat.schedules.definitions import ScheduledId, scheduled_id
 from notify.config import Settings
 from notify.config.zonenames import zone as named_zone
 from notify.core.clock import site_now
@@ -66,7 +64,6 @@ class Schedules(EntryStore):
     Methods raise ``InvalidInput`` naming the key, ``NotFound``, and ``LedgerUnavailable``.
     """
 
-    @old_keyword("actor", "Schedules(settings)")
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         self.versions = TemplateVersions(self._shared, prefix=settings.redis.prefix)
@@ -80,9 +77,7 @@ class Schedules(EntryStore):
             raise InvalidInput(f"there is a schedule {name!r}; remove it first", field="name")
         return schedule
 
-    def send_at(
-        self, notification: Notification, at: datetime, *, zone: str | None = None
-    ) -> ScheduledId:
+    def send_at(self, notification: Notification, at: datetime, *, zone: str | None = None) -> str:
         """Schedules one notification, and returns its id once Redis has stored it durably.
 
         Repeating the call with the same id, time and content changes nothing; another time or
@@ -102,7 +97,7 @@ class Schedules(EntryStore):
         if notification.template_files and notification.template_version:
             self.versions.keep(notification.template_version, notification.template_files)
         schedule = self.add_once(notification.id, values, once.requested_expiry(notification))
-        return scheduled_id(schedule.name, schedule.at)
+        return schedule.name
 
     def add_once(
         self, id: str, values: Mapping[str, Any], expires_at: datetime | None = None

@@ -55,8 +55,6 @@ def _accept(
         first_id = {FIRST_ID_LABEL: full_id(key, requests[0].id)}
         requests[1:] = (replace(each, labels={**each.labels, **first_id}) for each in requests[1:])
     submissions = _submit(services, key, requests, trace)
-    if (built := submissions[0].notification) and not key.test:
-        services.old_workers.check(built, services.settings)
     publishing = partial(publish, services, key.name)
     admissions = services.stores.admissions
     allowance = accept_together(submissions, key, admissions, publishing, per_token=per_token)

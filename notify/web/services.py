@@ -17,7 +17,6 @@ from notify.client import DatedClient
 from notify.config import Settings
 from notify.errors import StoreUnavailable
 from notify.intake.fairness import Fairness
-from notify.operations.old_workers import OldWorkerGuard
 from notify.schedules.failed.replaying import replays_on
 from notify.schedules.store import Schedules
 from notify.stores import Stores
@@ -53,7 +52,6 @@ class Services:
     key_uses: KeyUses
     repeats: Repeats
     inbox_streams: InboxStreams
-    old_workers: OldWorkerGuard = field(default_factory=OldWorkerGuard)
     archive_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(_ARCHIVE_SLOTS)
     )

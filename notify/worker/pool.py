@@ -136,6 +136,5 @@ class GreenletPool(BasePool):
     @property
     def info(self) -> dict[str, Any]:
         running = {name: jobs.running for name, jobs in self._queues.items()}
-        # "threads" is the former name of "running"; programs may still read it.
-        own = {"running": running, "threads": running, "helper_threads": self.loop.threads.count}
+        own = {"running": running, "helper_threads": self.loop.threads.count}
         return {**super().info, **own}

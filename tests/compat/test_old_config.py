@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from standardwebhooks import Webhook
 
-from notify import ConfigError, Notification
+from notify import Notification
 from notify.config.secrets import secret_files
 from notify.core.outcomes import DeliveryFailure
 from notify.providers import build_provider
@@ -34,11 +34,9 @@ def send(settings, notification, name):
     return provider.send(notification, deadline=20)
 
 
-def test_old_keys_keep_their_effect(settings, capsys):
-    assert settings.broker.retry_delays == settings.broker.rungs == (1, 30, 900)
+def test_old_keys_keep_their_effect(settings):
+    assert settings.broker.retry_delays == (1, 30, 900)
     assert settings.channel("sms").policy("normal").factor == 3
-    assert settings.schedules.truth == "database"
-    assert [rule.name for rule in settings.care.rules] == ["provider-outage", "unknown-sms"]
 
 
 def test_each_old_key_gets_one_line_that_names_the_replacement(settings, tmp_path):
@@ -47,11 +45,6 @@ def test_each_old_key_gets_one_line_that_names_the_replacement(settings, tmp_pat
     )
     for key, replacement in {
         "notify.toml: broker.rungs": "broker.retry_delays",
-        "notify.toml: care": "notify-replay.timer",
-        "notify.toml: care.digest": "notify dead count",
-        "notify.toml: schedules": "notify-schedules.timer",
-        "notify.toml: archive.batch_size": "has no effect",
-        "channels/email.toml: send.lease": "send.deadline",
         "channels/sms.toml: providers.0.type": "generic-http",
         "channels/sms.toml: providers.1.token_file": "secrets.token_file",
         "channels/sms.toml: providers.1.answers": "[providers.answers]",
@@ -180,23 +173,40 @@ def test_an_error_in_an_old_provider_names_its_key(tmp_path, keys, problem):
     assert found.startswith(f"channels/sms.toml: providers.0.{problem}")
 
 
-def test_a_care_rule_that_could_send_twice_is_refused_as_before(tmp_path):
-    rule = '[[care.rules]]\nname = "a"\naction = "replay"\nmatch.reason = "unknown_outcome"'
-    with pytest.raises(ConfigError, match="needs may_repeat = true"):
-        old_config.load(tmp_path, files={"notify.toml": rule})
+def test_each_withdrawn_key_gets_one_line_that_says_what_holds_instead(settings, tmp_path):
+    lines = dict(each.removeprefix(f"{tmp_path}/").rsplit(": ", 1) for each in settings.withdrawn)
+    for key, instead in {
+        "notify.toml: care": "notify-replay.timer",
+        "notify.toml: schedules": "notify-schedules.timer",
+        "notify.toml: archive.batch_size": "500",
+        "channels/email.toml: send.lease": "send.deadline",
+    }.items():
+        assert instead in lines[key]
 
 
 @pytest.mark.broker
 @pytest.mark.redis
-def test_care_causes_a_warning_at_start_and_in_doctor(deployment):
+def test_only_config_check_mentions_a_withdrawn_key_or_variable(deployment):
     with (deployment.directory / "config/notify.toml").open("a") as file:
-        file.write("[care]\nenabled = true\n")
-    warning = "care: the archiver no longer replays dead letters; enable notify-replay.timer"
-    assert warning in deployment.archiver().text()
+        file.write('[care]\nenabled = "${NOT_SET}"\n')
+    deployment.environ["NOTIFY_ARCHIVE_BATCH_SIZE"] = "many"
     checked = deployment.cli("config", "check")
-    assert (checked.returncode, checked.stderr.count(warning)) == (0, 1)
+    assert checked.returncode == 0, checked.stderr
+    care, variable = checked.stderr.splitlines()
+    assert "notify.toml: care: is ignored; notify-replay.timer" in care
+    assert "NOTIFY_ARCHIVE_BATCH_SIZE: is ignored" in variable
+    assert variable.endswith("Remove it once no return to 0.9.0 is planned")
+    assert deployment.cli("queues").stderr == ""
+    assert deployment.cli("config", "reference", "care").returncode == 2
+
+
+@pytest.mark.broker
+@pytest.mark.redis
+def test_an_old_key_that_is_still_read_causes_a_warning_in_doctor(deployment):
+    with (deployment.directory / "config/channels/sms.toml").open("a") as file:
+        file.write('\n[[providers]]\nname = "old"\ntype = "http-sms"\n')
+        file.write(f'url = "{deployment.sandbox.http_url}/sms"\n')
     findings = json.loads(deployment.cli("doctor", "--json").stdout)["findings"]
     (finding,) = (each for each in findings if each["check"] == "config-old")
     assert finding["severity"] == "warning"
-    assert warning in finding["what"]
-    assert deployment.cli("config", "reference", "care").returncode == 2
+    assert "generic-http" in finding["what"]

@@ -43,7 +43,7 @@ def test_waiting_messages_keep_their_content_and_digest(database):
             assert [letter.id, letter.reason, letter.generation, letter.content_hash] == stored
         elif message["queue"] != "notify.receipts":
             notification = notification_in(message)
-            assert [notification.to_dict(), notification.digest] == stored[:2]
+            assert [notification.to_dict(), notification.content_hash] == stored[:2]
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_waiting_messages_keep_their_content_and_digest(database):
     ],
 )
 def test_digests_keep_their_values(values, digest):
-    assert Notification(**values).digest == digest
+    assert Notification(**values).content_hash == digest
 
 
 def test_what_waited_in_queues_and_streams_is_delivered_and_archived_once(site):

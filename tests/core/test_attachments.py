@@ -122,7 +122,7 @@ def test_a_notification_with_attachments_reads_back_as_the_same_value() -> None:
     assert form["attachments"] == [GOOD, IMAGE]
     again = Notification.from_dict(form)
     assert again == notification
-    assert again.digest == notification.digest
+    assert again.content_hash == notification.content_hash
     assert again.evolve(id="other").attachments == notification.attachments
 
 
@@ -137,14 +137,14 @@ def test_the_digest_covers_each_file_and_where_to_unsubscribe() -> None:
     plain, other = Attachment(**GOOD), Attachment(**GOOD | {"sha256": "1b" * 32})
     shown = Attachment(**IMAGE)
     digests = [
-        mail().digest,
-        mail(plain).digest,
-        mail(other).digest,
-        mail(plain, shown).digest,
-        mail(shown, plain).digest,
-        mail(unsubscribe="https://example.com/a").digest,
-        mail(unsubscribe="https://example.com/b").digest,
-        mail(plain, unsubscribe="https://example.com/b").digest,
+        mail().content_hash,
+        mail(plain).content_hash,
+        mail(other).content_hash,
+        mail(plain, shown).content_hash,
+        mail(shown, plain).content_hash,
+        mail(unsubscribe="https://example.com/a").content_hash,
+        mail(unsubscribe="https://example.com/b").content_hash,
+        mail(plain, unsubscribe="https://example.com/b").content_hash,
     ]
     assert len(set(digests)) == len(digests)
 
@@ -200,7 +200,7 @@ def test_only_emails_are_unsubscribed_from(channel: str) -> None:
 
 
 def test_the_digest_of_each_channel_is_that_of_earlier_releases() -> None:
-    assert {name: make(name).digest for name in VALID} == {
+    assert {name: make(name).content_hash for name in VALID} == {
         "sms": "7465d25b2204f3cb6b950677f953b95f",
         "email": "3b39b2b2adfa0ec3ed0bb68df6d9717f",
         "webhook": "ac7f9c24e7f93ba0b180b929c02f683d",

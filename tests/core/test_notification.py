@@ -173,7 +173,7 @@ def test_a_recipient_is_read_as_from_the_command_line(
     """So that its digest is the same, and who opted out is found."""
     made, plain = make(channel, recipient=written), make(channel, recipient=recipient or written)
     assert made.recipient == (recipient or written)
-    assert made.digest == plain.digest
+    assert made.content_hash == plain.content_hash
     assert Notification.from_dict(made.to_dict()) == made
 
 
@@ -241,7 +241,7 @@ def test_the_json_form_reads_back_as_the_same_value(notification: Notification) 
     text = json.dumps(notification.to_dict())
     again = Notification.from_dict(json.loads(text))
     assert again == notification
-    assert again.digest == notification.digest
+    assert again.content_hash == notification.content_hash
     assert again.to_dict() == notification.to_dict()
 
 
@@ -281,17 +281,21 @@ def test_the_size_is_exact_for_texts_of_any_length(character: str, length: int) 
 
 def test_a_redirected_copy_is_like_an_evolved_one() -> None:
     hook, url = make("webhook", data={"n": 1}, tenant="acme"), "https://example.com/other"
-    before, redirected, evolved = hook.digest, hook.redirected(url), hook.evolve(recipient=url)
+    before, redirected, evolved = (
+        hook.content_hash,
+        hook.redirected(url),
+        hook.evolve(recipient=url),
+    )
     assert (redirected, redirected.to_dict()) == (evolved, evolved.to_dict())
-    assert redirected.digest == evolved.digest != before
+    assert redirected.content_hash == evolved.content_hash != before
 
 
 def test_the_digest_of_a_copy_is_its_own() -> None:
     notification = make()
-    assert notification.digest == notification.digest
+    assert notification.content_hash == notification.content_hash
     changed = notification.evolve(body=BODY + ".")
-    assert changed.digest != notification.digest
-    assert changed.evolve(body=BODY).digest == notification.digest
+    assert changed.content_hash != notification.content_hash
+    assert changed.evolve(body=BODY).content_hash == notification.content_hash
     assert pickle.loads(pickle.dumps(notification)) == notification
     # It is not a field of the value.
     assert notification == make(id=notification.id, created_at=notification.created_at)
@@ -373,15 +377,15 @@ def test_json_that_is_no_notification(values: Any, field: str) -> None:
 def test_the_digest_covers_what_the_recipient_gets_and_nothing_else(
     channel: str, changes: dict[str, Any], same: bool
 ) -> None:
-    assert (make(channel).digest == make(channel, **changes).digest) is same
-    assert len(make(channel).digest) == 32
+    assert (make(channel).content_hash == make(channel, **changes).content_hash) is same
+    assert len(make(channel).content_hash) == 32
 
 
 def test_the_digest_covers_the_channel_and_not_the_order_of_names() -> None:
     one = Notification(channel="webhook", recipient=URL, data={"a": 1, "b": 2})
     other = Notification(channel="webhook", recipient=URL, data={"b": 2, "a": 1})
-    assert one.digest == other.digest
-    assert make("webhook", body=BODY, data=None).digest != make("sms", body=BODY).digest
+    assert one.content_hash == other.content_hash
+    assert make("webhook", body=BODY, data=None).content_hash != make("sms", body=BODY).content_hash
 
 
 def test_a_notification_does_not_change() -> None:

@@ -169,8 +169,8 @@ class Site:
         if moved != message and "task" in message["headers"]:
             before, after = notification_in(message), notification_in(moved)
             key = self.key(f"n:{before.id}")
-            if self.redis.type(key) == "hash" and self.redis.hget(key, "d") == before.digest:
-                self.redis.hset(key, "d", after.digest)
+            if self.redis.type(key) == "hash" and self.redis.hget(key, "d") == before.content_hash:
+                self.redis.hset(key, "d", after.content_hash)
         return moved
 
     def _redirect_schedules(self) -> None:

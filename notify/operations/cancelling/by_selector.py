@@ -47,7 +47,6 @@ from notify.operations.cancelling.counting import (
 from notify.operations.cancelling.digest_item import leaves_its_digest, stop_item
 from notify.operations.cancelling.full_redis import unless_full
 from notify.operations.cancelling.targets import RECIPIENT_HASH
-from notify.operations.old_workers import SMTP_RECIPIENTS, old_worker_notes
 from notify.schedules.applications import pause_all
 from notify.schedules.ending import (
     accepted_as,
@@ -164,8 +163,6 @@ def cancel(
 
     if request.kind == SCHEDULE or (search and request.kind not in (ID, APPLICATION)):
         _check_running_batches(stores, report)
-    if search and request.kind in (APPLICATION, RECIPIENT):
-        report.notes += old_worker_notes(stores.settings)
     if search and (request.kind != ID or not report.counts):
         _count_queued(stores, report)
     return report
@@ -225,7 +222,6 @@ def _count_covered(stores: Stores, report: CancelReport) -> None:
         count_records(stores, report)
         if by_id and stores.ledger.further_recipients(value):
             report.notes.append("That covers every recipient of this email.")
-            report.notes += old_worker_notes(stores.settings, SMTP_RECIPIENTS)
     except ShardUnavailable as error:
         doubt = "It may have been sent" if by_id else "The numbers may be higher"
         report.notes.append(f"{doubt}, because a shard could not be asked: {error}")

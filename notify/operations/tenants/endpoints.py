@@ -33,12 +33,10 @@ from notify.errors import (
     IdReused,
     InvalidNotification,
     LedgerUnavailable,
-    ManagementUnavailable,
     NotFound,
 )
 from notify.intake.permissions import checked_recipient
 from notify.operations.editor import DirectoryEditor
-from notify.operations.old_workers import ENDPOINT_HEADERS, SUCCESS_CODES, old_worker_hosts
 from notify.providers.http.addresses import AddressForbidden
 from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
@@ -113,7 +111,7 @@ class Endpoints(DirectoryEditor):
         credentials = Credentials(
             url=self._read_url(url, profile),
             secret=secret,
-            headers=self._read_headers(headers) or {},
+            headers={} if headers is None else read_endpoint_headers(headers),
         )
         new = StoredEndpoint(
             tenant=read_tenant_id(tenant),
@@ -123,7 +121,9 @@ class Endpoints(DirectoryEditor):
             created_at=site_now(),
             url_key=hash_recipient(_CHANNEL, credentials.url),
             sealed=self._settings.encryption.seal(credentials),
-            success_codes=self._read_success_codes(success_codes, profile) or (),
+            success_codes=()
+            if success_codes is None
+            else read_success_codes(success_codes, profile),
         )
         if self._dry_run:
             return replace(_describe(new, credentials, None), secret=secret)
@@ -168,8 +168,8 @@ class Endpoints(DirectoryEditor):
         patterns = None if events is None else read_patterns(events)
         if url is not None and url == mask(self._open(stored).url):  # as it was shown
             url = None
-        given = self._read_headers(headers)
-        codes = self._read_success_codes(success_codes, stored.profile)
+        given = None if headers is None else read_endpoint_headers(headers)
+        codes = None if success_codes is None else read_success_codes(success_codes, stored.profile)
         target = None if url is None else self._read_url(url, stored.profile)
 
         def change(old: StoredEndpoint, held: Credentials) -> tuple[StoredEndpoint, Credentials]:
@@ -325,27 +325,6 @@ class Endpoints(DirectoryEditor):
         urls = [*(each.address for each in stored), *(each.url for each in opened)]
         found = self._stores.suppressions.get_many([(_CHANNEL, e) for e in urls]) if urls else []
         return [*map(_describe, stored, opened, map(_disabling, found, found[len(stored) :]))]
-
-    def _read_headers(self, headers: Any) -> dict[str, str] | None:
-        checked = None if headers is None else read_endpoint_headers(headers)
-        if not checked or self._dry_run:
-            return checked
-        if (hosts := old_worker_hosts(self._settings, ENDPOINT_HEADERS)) is None:
-            raise ManagementUnavailable(
-                "headers cannot be set until RabbitMQ's management API shows that no worker of an"
-                " earlier release runs; check broker.management_url"
-            )
-        if hosts:
-            problem = "cannot be set while a worker of an earlier release runs, which omits them"
-            raise InvalidNotification("headers", problem)
-        return checked
-
-    def _read_success_codes(self, codes: Any, profile: str) -> tuple[int, ...] | None:
-        checked = None if codes is None else read_success_codes(codes, profile)
-        if checked and not self._dry_run and old_worker_hosts(self._settings, SUCCESS_CODES):
-            problem = "cannot be set while a worker of an earlier release runs, which ignores them"
-            raise InvalidNotification("success_codes", problem)
-        return checked
 
     def _read_url(self, url: Any, profile: str) -> str:
         # Imported late, because it brings in libcurl.

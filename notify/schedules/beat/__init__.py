@@ -7,10 +7,3 @@
 - ``clock`` guards against a wrong clock, and ``rewinding`` repairs what one has done
 - ``by_hand``: ``notify schedule fire``, which fires in place of the beat
 """
-
-from typing import TYPE_CHECKING
-
-from notify.compat.import_paths import moved_names
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

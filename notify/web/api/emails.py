@@ -27,7 +27,7 @@ router = APIRouter(prefix="/v1/emails", tags=["notifications"], route_class=Dire
     openapi_extra={"parameters": SEND_PARAMETERS, "security": [{"ApiKey": ["send"]}]},
     responses={
         200: {"model": AcceptedEmail, "description": "It was accepted before."},
-        **documented([*SEND_PROBLEMS, "id-reused", "old-workers", "archive-unavailable"]),
+        **documented([*SEND_PROBLEMS, "id-reused", "archive-unavailable"]),
     },
 )
 async def send_email(new: NewEmail, request: Request) -> Response:

@@ -37,7 +37,6 @@ def refusals(
         try:
             if tenant is not None:
                 authorize_tenant(each, tenant, key)
-            services.old_workers.check(each, services.settings)
         except NotifyError as error:
             yield number, error
 

@@ -145,12 +145,6 @@ PROBLEM_TYPES: Final = {
         "The notification was not queued. An operator can find the error with"
         f" 'notify config check'. {_SAFE}",
     ),
-    "old-workers": ProblemType(
-        503,
-        "A worker of an earlier release runs",
-        "The email was not queued, because that worker could not send it. 'notify doctor' names"
-        f" its host. {_SAFE}",
-    ),
     "ledger-unavailable": ProblemType(
         503,
         "Redis cannot serve the request",
@@ -180,7 +174,6 @@ _OUTAGES: Final = {
     errors.ManagementUnavailable: "broker-unavailable",
     errors.LedgerUnavailable: "ledger-unavailable",
     errors.StoreUnavailable: "archive-unavailable",
-    errors.OldWorkersRunning: "old-workers",
     errors.ConfigError: "misconfigured",
 }
 

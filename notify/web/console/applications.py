@@ -16,7 +16,6 @@ from notify.ledger.cancellations import APPLICATION
 from notify.operations.cancelling.by_selector import application_request, cancel
 from notify.operations.cancelling.counting import SCHEDULED, CancelReport
 from notify.operations.cancelling.targets import check_target
-from notify.operations.old_workers import old_worker_notes
 from notify.web.console.access import Operator, User, Viewer
 from notify.web.console.activity import FAILURES
 from notify.web.console.pages import record_action, redirect, render
@@ -59,7 +58,7 @@ def ask_to_cancel(request: Request, services: ServicesDep, user: Operator, name:
         "application_cancel.html",
         name=name,
         scheduled=report.counts[SCHEDULED],
-        notes=[*report.notes, *old_worker_notes(services.settings)],
+        notes=report.notes,
     )
 
 

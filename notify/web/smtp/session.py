@@ -35,7 +35,6 @@ SHUTTING_DOWN: Final = "421 4.3.2 Notify is shutting down; try again"
 _LOG_IN: Final = "530 5.7.0 Log in with an API key as the password"
 # The texts of outages name servers and files, so they are only logged.
 _OUTAGES: Final = {
-    errors.OldWorkersRunning: "451 4.3.5 A worker of an earlier release runs",
     errors.ConfigError: "451 4.3.5 The email channel is misconfigured; see notify config check",
     errors.Unroutable: "451 4.3.5 The queue does not exist; see notify queues declare",
     errors.QueueDown: "451 4.3.0 The queue is down",

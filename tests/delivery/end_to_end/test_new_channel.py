@@ -40,7 +40,7 @@ ROW = """
     ),
 """
 PROVIDER = """
-from notify.core.outcomes import Receipt
+from notify.core.outcomes import Accepted
 
 class Loft:
     def __init__(self, name, values, secrets):
@@ -49,7 +49,7 @@ class Loft:
     def send(self, notification, *, deadline):
         with open(self.path, "a") as file:
             file.write(f"{notification.recipient} {notification.body}\\n")
-        return Receipt(provider=self.name, provider_id="flight-1")
+        return Accepted(provider=self.name, provider_id="flight-1")
 """
 CONFIGURATION = """
 [[providers]]

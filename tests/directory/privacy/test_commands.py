@@ -57,7 +57,11 @@ def test_records_of_the_ledger_lose_what_was_said(deployment: Deployment) -> Non
     envelope, sent = claim(ledger, "b")
     acceptance = Accepted(provider="texts", provider_id="SM1")
     ledger.record_sent(
-        "b", sent, content_hash=envelope.notification.digest, acceptance=acceptance, retention=600
+        "b",
+        sent,
+        content_hash=envelope.notification.content_hash,
+        acceptance=acceptance,
+        retention=600,
     )
     assert ledger.erase("a")
     assert ledger.erase("b")

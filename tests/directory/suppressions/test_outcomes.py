@@ -80,7 +80,7 @@ def test_an_endpoint_that_is_gone_is_disabled_and_reported(
     # Whoever disabled it may have died before it could report that; the report is the same.
     again = suppressions.report(found)
     assert again is not None
-    assert (again.id, again.digest) == (report.id, report.digest)
+    assert (again.id, again.content_hash) == (report.id, report.content_hash)
     suppressions.mark_reported("webhook", HOOK)
     found = suppressions.get("webhook", HOOK)
     assert found is not None
@@ -136,7 +136,7 @@ def test_a_report_is_one_a_day_and_tells_no_secret(
         suppressions.remove("webhook", HOOK)
     first, again, next_day = reports
     assert first is not None and again is not None and next_day is not None
-    assert (first.id, first.digest) == (again.id, again.digest)
+    assert (first.id, first.content_hash) == (again.id, again.content_hash)
     assert first.id != next_day.id
     assert first.id.startswith("endpoint-disabled:")
     assert "token-271828" not in f"{first.subject}{first.body}{first.id}"

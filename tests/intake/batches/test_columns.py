@@ -187,7 +187,7 @@ def test_null_is_the_same_as_leaving_a_key_out(read, key):
     column = ["channels=channels"] if key == "channels" else []
     row = read(json.dumps(values | {key: None}), column=column)
     assert row.problem == ""
-    assert (row.notification.id, row.notification.digest) == ("b:1", plain.digest)
+    assert (row.notification.id, row.notification.content_hash) == ("b:1", plain.content_hash)
 
 
 def test_headings_may_have_capitals_spaces_and_hyphens(read):

@@ -95,7 +95,7 @@ def identity(root, content, **options):
         rows = [*file.rows("b")]
     assert [row for row in rows if row.problem] == []
     built = [row.notification for row in rows]
-    return file.fingerprint, [(each.id, each.digest, each.request_hash) for each in built]
+    return file.fingerprint, [(each.id, each.content_hash, each.request_hash) for each in built]
 
 
 @pytest.mark.promise

@@ -58,7 +58,7 @@ def test_the_same_text_has_the_same_digest_however_it_was_written() -> None:
     written = sms("It\u2019s cafe\u0301", recipient="+4901701234567", id="n-1")
     prepared = prepare_sms(written, settings)
     assert (prepared.recipient, prepared.body) == (PHONE, "It's caf\u00e9")
-    assert prepared.digest == prepare_sms(sms("It's caf\u00e9"), settings).digest
+    assert prepared.content_hash == prepare_sms(sms("It's caf\u00e9"), settings).content_hash
     assert (prepared.id, prepared.created_at) == ("n-1", written.created_at)
     assert prepare_sms(prepared, settings) is prepared
 

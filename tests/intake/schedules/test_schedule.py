@@ -366,7 +366,9 @@ def test_the_notification_of_a_firing(config: Settings) -> None:
         "schedule": "standup",
         "planned": "2027-03-02T08:00:00+00:00",
     }
-    assert notification(made, PLANNED, Templates(config.templates)).digest == sent.digest
+    assert (
+        notification(made, PLANNED, Templates(config.templates)).content_hash == sent.content_hash
+    )
     letter = DeadLetter(reason="refused", dead_at=PLANNED, id=sent.id, labels=dict(sent.labels))
     (found,) = to_rows([letter], PLANNED)
     assert (found["schedule"], found["batch"]) == ("standup", None)

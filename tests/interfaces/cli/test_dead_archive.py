@@ -148,15 +148,6 @@ def test_a_story_for_people(store: DeadLetterStore, offline: Shell) -> None:
 
 
 @postgresql_in_release
-def test_json_keeps_its_released_sentences(store: DeadLetterStore, offline: Shell) -> None:
-    (facts,) = json.loads(offline("dead", "show", "mail", "--json").out)
-    assert facts["means"] == "the provider says that this recipient does not exist or takes nothing"
-    assert facts["todo"] == "correct the recipient where it is kept and send it anew"
-    assert facts["attempts"][1]["means"] == "the provider had too much to do, or we sent too fast"
-    assert facts["advice"]["command"] == "notify dead replay mail"
-
-
-@postgresql_in_release
 def test_a_story_with_replays(store: DeadLetterStore, offline: Shell) -> None:
     history = offline("dead", "show", "1").out
     assert "sent again by ann" in history

@@ -1,14 +1,14 @@
 """``POST /v1/emails``: its ids, repeats, cancellations, rates and consent."""
 
 from base64 import encodebytes
-from unittest.mock import patch
+from contextlib import closing
 from uuid import uuid4
 
 import pytest
 
-from notify import Client, Notification
-from notify.errors import InvalidNotification, OldWorkersRunning
-from notify.operations.old_workers import OldWorkerGuard, worker_revisions
+from notify import Client
+from notify.broker.management import Management
+from notify.errors import InvalidNotification
 from tests.interfaces.finished_email.site import DEFERRED, address, as_bytes, mail, with_image
 from tests.support.waiting import eventually
 from tests.support.web.api_client import problem
@@ -222,31 +222,11 @@ def test_the_python_client_sends_to_all_or_to_nobody(site):
     assert not site.deployment.store.get(id)
 
 
-@pytest.mark.parametrize(
-    ("consumer", "publisher", "is_refused"),
-    [(None, 3, True), (4, 4, False), (4, 3, False)],
-    ids=["an old worker", "a new worker", "an old application beside a new worker"],
-)
-def test_only_an_old_worker_holds_finished_email_back(site, consumer, publisher, is_refused):
-    clients = (
-        {"product": "py-amqp"} | ({"notify_revision": consumer} if consumer else {}),
-        {"connection_name": "notify", "notify_revision": publisher},
-    )
-    listed = [{"peer_host": "a", "client_properties": each} for each in clients]
-    email, refused = Notification(channel="email", recipient=address(), mime="\r\n"), False
-    with (
-        patch("notify.broker.management.Management.ask", return_value=listed),
-        patch("notify.operations.old_workers._WAIT_FOR_ANSWER", 60),
-    ):
-        try:
-            OldWorkerGuard().check(email, site.deployment.settings)
-        except OldWorkersRunning:
-            refused = True
-    assert refused == is_refused
+def test_every_connection_of_a_worker_has_the_revision_that_0_9_requires(site):
+    def consumers_and_publishers():
+        with closing(Management(site.deployment.settings.broker)) as api:
+            clients = [each["client_properties"] for each in api.ask("/vhosts/{vhost}/connections")]
+        return clients if len({each["product"] for each in clients}) == 2 else None
 
-
-def test_a_worker_shows_its_release_on_the_connection_that_consumes(site):
-    with patch("notify.broker.connection.REVISION", 3), Client(site.deployment.settings) as old:
-        old.send_email(mail(), [address()])
-        found = eventually(lambda: worker_revisions(site.deployment.settings), "the connections")
-    assert list(found.values()) == [5]
+    clients = eventually(consumers_and_publishers, "the connections")
+    assert {each.get("notify_revision") for each in clients} == {5}

@@ -132,7 +132,7 @@ def test_details_are_known_from_acceptance_until_the_archive_has_them(shop, stor
     stores.ledger.record_sent(
         "shop:on-time",
         claimed,
-        content_hash=envelope.notification.digest,
+        content_hash=envelope.notification.content_hash,
         acceptance=Accepted(provider="texts", provider_id="SM1"),
         retention=600,
         envelope=envelope,

@@ -153,7 +153,7 @@ def test_a_heartbeat_is_the_same_whoever_publishes_it(channel: str, priority: st
     other = heartbeat(channel, priority, NOW + timedelta(seconds=59), 60.0)
     later = heartbeat(channel, priority, NOW + timedelta(seconds=60), 60.0)
     assert one.notification.id == other.notification.id != later.notification.id
-    assert one.notification.digest == other.notification.digest
+    assert one.notification.content_hash == other.notification.content_hash
     assert one.notification.expired(NOW + timedelta(seconds=60))
     assert RECIPIENT_CHECKS[channel](NULL_RECIPIENTS[channel]) is None
     assert decode(*encode_parts(one)) == one

@@ -118,13 +118,13 @@ def test_each_field_is_for_email_only_counts_in_the_digest_and_survives_the_wire
     email, client = mail(**values), FakeClient()
     client.send(email)
     assert client.sent == [email]
-    assert client.sent[0].digest == email.digest != mail().digest
+    assert client.sent[0].content_hash == email.content_hash != mail().content_hash
 
 
 def test_unset_fields_leave_the_wire_and_the_digest_as_older_workers_know_them():
     empty = mail(recipient_name="", sender="", reply_to=None, cc=[], bcc="", headers={})
     assert empty.to_dict().keys().isdisjoint(EMAIL_FIELDS)
-    assert empty.digest == mail().digest
+    assert empty.content_hash == mail().content_hash
 
 
 @pytest.mark.parametrize("field", ["cc", "bcc"])

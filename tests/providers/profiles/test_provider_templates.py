@@ -152,9 +152,9 @@ def test_bad_input_names_its_field(values, problem):
 def test_the_template_counts_in_the_digest_and_is_encoded_only_if_it_is_set():
     plain = sms(None, body="x")
     others = [sms(body="x"), sms(body="x", variables=["1"]), sms(body="x", provider_language="de")]
-    assert len({each.digest for each in [plain, *others]}) == 4
+    assert len({each.content_hash for each in [plain, *others]}) == 4
     assert not any(name.startswith("provider_") for name in plain.to_dict())
-    assert sms(variables=["1", "2"]).digest == sms(variables={"2": 2, "1": 1}).digest
+    assert sms(variables=["1", "2"]).content_hash == sms(variables={"2": 2, "1": 1}).content_hash
     large = sms(variables=["x" * 20_000])
     assert large.size_at_most >= large.size
 

@@ -119,7 +119,7 @@ def test_the_new_fields_are_stored_and_count_in_the_digest():
     whole = push(IOS, **CONTENT)
     assert Notification.from_dict(json.loads(json.dumps(whole.to_dict()))) == whole
     variants = whole, whole.evolve(link="/8"), whole.evolve(collapse_key=None), push(IOS)
-    assert len({each.digest for each in variants}) == 4
+    assert len({each.content_hash for each in variants}) == 4
     assert push(IOS).to_dict().keys().isdisjoint({"link", "collapse_key"})
 
 

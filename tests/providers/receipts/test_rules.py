@@ -180,7 +180,7 @@ def test_the_sequence_of_callbacks_rises_with_every_change() -> None:
 
 
 def test_the_name_of_a_callback_is_no_content() -> None:
-    assert sms(callback="shop").digest == sms().digest
+    assert sms(callback="shop").content_hash == sms().content_hash
     assert "callback" not in sms().to_dict()
     assert Notification.from_dict(sms(callback="shop").to_dict()).callback == "shop"
     with pytest.raises(InvalidNotification, match="callback: must be a name"):

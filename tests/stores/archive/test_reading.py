@@ -96,7 +96,7 @@ def test_the_reason_comes_from_the_death_in_a_work_queue(
     assert (letter.reason, letter.id, letter.raw) == (reason, "n-1", None)
     assert detail in letter.detail
     assert letter.notification == sms().to_dict()
-    assert (letter.content_hash, letter.recipient) == (sms().digest, "+4915112345678")
+    assert (letter.content_hash, letter.recipient) == (sms().content_hash, "+4915112345678")
     assert letter.first_queued == NOW
 
 

@@ -67,7 +67,7 @@ def test_a_duplicate_and_a_conflict_are_recognised(driver, redis_url):
     assert claim(driver, sms("Other", id=ID).for_request("f" * 16))[0] == Conflict()
     assert isinstance(claim(driver, sms(id="another"))[0], Claimed)
 
-    same, other = admission(ID, driver.notification.digest), admission(ID, "0" * 32)
+    same, other = admission(ID, driver.notification.content_hash), admission(ID, "0" * 32)
     requests = [same, replace(other, request_hash=REQUEST), other]
     shared = SharedRedis(redis_url, 30)
     uses = Admissions(shared, prefix=driver.prefix).reserve([(each, True) for each in requests])

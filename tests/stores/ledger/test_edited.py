@@ -58,7 +58,7 @@ def test_a_conflict_is_not_replayed(driver: LedgerDriver) -> None:
         envelope=driver.envelope(2, body="Strange"),
         retention=RETENTION,
         archived=1,
-        content_hash=driver.notification.evolve(body="Strange").digest,
+        content_hash=driver.notification.evolve(body="Strange").content_hash,
     )
     assert driver.ledger.replay([replaying])[0].answer == "conflict"
     assert driver.dump() == before
@@ -112,14 +112,14 @@ def test_what_is_known_of_many(
     each = found.pop(ID)
     assert found == {}
     assert (each.state, each.generation, each.attempt) == known
-    assert each.hashes == (driver.notification.digest,)
+    assert each.hashes == (driver.notification.content_hash,)
     assert (each.lease_until > now) == (state == "sending")
 
 
 def test_what_is_known_has_the_old_digests(driver: LedgerDriver) -> None:
     driver.arrange("dead", 1, 1)
     driver.replay(2, **NEW)
-    digests = (driver.notification.evolve(**NEW).digest, driver.notification.digest)
+    digests = (driver.notification.evolve(**NEW).content_hash, driver.notification.content_hash)
     assert driver.ledger.summaries([ID])[0][ID].hashes == digests
     claim = driver.claim(2, 1, **NEW)
     assert isinstance(claim, Claimed)
@@ -129,7 +129,7 @@ def test_what_is_known_has_the_old_digests(driver: LedgerDriver) -> None:
         state="sent",
         generation=2,
         attempt=1,
-        hashes=(driver.notification.digest, old.digest),
+        hashes=(driver.notification.content_hash, old.content_hash),
     )
     assert driver.ledger.summaries([ID])[0][ID] == expected
 

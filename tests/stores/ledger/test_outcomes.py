@@ -172,7 +172,7 @@ def test_a_delivered_record_is_small_and_reads_back(
 ) -> None:
     claim = driver.claimed(2**31 - 1, 2**31 - 1)
     acceptance = Accepted(provider="p" * 32, provider_id=provider_id)
-    digest = driver.notification.digest
+    digest = driver.notification.content_hash
     before = driver.ledger.now().replace(microsecond=0)
     assert driver.ledger.record_sent(
         ID, claim, content_hash=digest, acceptance=acceptance, retention=RETENTION
@@ -236,5 +236,5 @@ def test_the_letters_in_redis_stay_as_older_workers_know_them(driver: LedgerDriv
     driver.ledger.release(ID, driver.claimed(2, 4))
     assert [driver.dump()[letter] for letter in "olx"] == ["me", "0", "1"]
     assert driver.replay(3, body="Edited") == "ok"
-    assert driver.dump()["e"] == f"{driver.notification.digest},"
+    assert driver.dump()["e"] == f"{driver.notification.content_hash},"
     assert driver.raw.hgetall(f"{driver.prefix}:marker").keys() == {"n", "born"}

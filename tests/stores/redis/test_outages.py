@@ -50,7 +50,13 @@ def refusal(
     check_budget(time.monotonic() - started, seconds)
     text = str(raised.value)
     assert text.startswith("Redis: ")
-    for value in (ID, driver.notification.recipient, driver.notification.digest, "me", "wr0ng"):
+    for value in (
+        ID,
+        driver.notification.recipient,
+        driver.notification.content_hash,
+        "me",
+        "wr0ng",
+    ):
         assert value not in text.split()
     return text
 

@@ -67,7 +67,7 @@ def record_sent(ledger: Ledger, notification: Notification) -> None:
     ledger.record_sent(
         notification.id,
         claim,
-        content_hash=notification.digest,
+        content_hash=notification.content_hash,
         acceptance=acceptance,
         retention=600,
         envelope=envelope,

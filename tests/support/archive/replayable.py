@@ -79,7 +79,7 @@ def deliver(deployment: Deployment, notification: Notification, generation: int)
     deployment.ledger.record_sent(
         notification.id,
         claim,
-        content_hash=notification.digest,
+        content_hash=notification.content_hash,
         acceptance=Accepted(provider="texts"),
         retention=RETENTION,
     )

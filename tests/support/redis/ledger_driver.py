@@ -76,7 +76,7 @@ class LedgerDriver:
             return self.ledger.record_sent(
                 self.notification.id,
                 claim,
-                content_hash=self.notification.digest,
+                content_hash=self.notification.content_hash,
                 acceptance=acceptance,
                 retention=RETENTION,
                 envelope=envelope,
@@ -105,7 +105,7 @@ class LedgerDriver:
             envelope=self.envelope(generation, **changes),
             retention=RETENTION,
             archived=archived,
-            content_hash=self.notification.digest,
+            content_hash=self.notification.content_hash,
         )
         return self.ledger.replay([replaying])[0].answer
 

@@ -15,12 +15,11 @@ from notify.core.endpoints import MISSED_WINDOW, TEST_EVENT
 from notify.core.message import Envelope
 from notify.core.placeholders import address_of
 from notify.directory.suppressions import SuppressionList
-from notify.errors import InvalidNotification, ManagementUnavailable
+from notify.errors import InvalidNotification
 from notify.operations.api_keys import create_key
 from notify.operations.tenants.endpoint_resending import example_delivery
 from notify.stores import retry_copies
 from notify.testing.sandbox import Answer
-from notify.web.api.problems import problem_of
 from tests.support.waiting import eventually
 from tests.support.workflows.endpoints_site import endpoints_site, verifies
 from tests.support.workflows.light_calls import listed
@@ -234,15 +233,13 @@ def test_an_erasure_and_a_deletion_reach_the_copies_of_retries(site, customer, d
     assert copies.waiting(address) == []
 
 
-def test_headers_are_refused_if_old_workers_cannot_be_ruled_out(site, customer):
+def test_headers_can_be_set_without_the_management_api(site, customer):
     customer.add(headers=LOGIN)
     wrong = re.sub("//.*@", "//nobody:wrong@", site.settings.broker.management_url)
     environ = site.deployment.environ | {"NOTIFY_MANAGEMENT_URL": wrong}
     with Endpoints(load_settings(environ=environ)) as endpoints:
-        with pytest.raises(ManagementUnavailable, match="management_url") as refused:
-            endpoints.update(customer.id, "main", headers={"A": "b"})
-        assert problem_of(refused.value).status == 503
         assert endpoints.rotate(customer.id, "main").header_names == (*LOGIN,)
+        assert endpoints.update(customer.id, "main", headers={"A": "b"}).header_names == ("A",)
         assert endpoints.update(customer.id, "main", headers={}).header_names == ()
 
 
@@ -349,9 +346,3 @@ def test_a_rollback_finds_the_endpoints_with_success_codes(site, customer):
 def test_only_302_and_303_can_be_declared(customer, codes):
     with pytest.raises(InvalidNotification, match="success_codes: must be a list of the statuses"):
         customer.add(success_codes=codes)
-
-
-def test_success_codes_are_refused_while_a_worker_would_ignore_them(customer, monkeypatch):
-    monkeypatch.setattr("notify.operations.old_workers.worker_revisions", lambda _: {"host": 4})
-    with pytest.raises(InvalidNotification, match="earlier release"):
-        customer.add(success_codes=[302])

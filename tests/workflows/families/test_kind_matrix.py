@@ -267,7 +267,6 @@ def test_cancel_by_application(families):
     waiting, failed = families("waiting", "failed")
     report = waiting.command("cancel", "--application", "shop", "--yes")
     assert report["counts"]["waiting"] >= 1
-    assert "earlier release" not in str(report["notes"])
     assert waiting.status(waiting.leaf)["state"] == "cancelled"
     retry(waiting)
     assert_stopped(waiting, failed)

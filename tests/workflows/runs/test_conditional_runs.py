@@ -9,12 +9,10 @@ import pytest
 import requests
 from notify_client import Client, InvalidRequest
 
-from notify import InvalidNotification, Tenants
+from notify import Tenants
 from notify.core.family import run_id
 from notify.core.person import person_key
 from notify.directory.restore.watch import RestoreWatch
-from notify.doctor import old_workers
-from notify.operations.old_workers import OldWorkerGuard
 from notify.schedules.schedule import notification
 from notify.workflows.preview import preview_run
 from notify.workflows.router import Router
@@ -298,7 +296,7 @@ def test_timelines_and_previews_name_the_conditions(site, notify):
         assert results == {"digest.1": False, "digest.2": True, "steps.1": False, "steps.2": True}
 
 
-def test_a_broadcast_for_later_keeps_the_fields_that_old_workers_refuse(site, notify):
+def test_a_broadcast_for_later_keeps_its_channels_and_conditions(site, notify):
     workflow, at = site.workflow(steps(sms=NO)), datetime.now(UTC) + timedelta(days=1)
     with Client(site.shop.url, site.shop.key) as client:
         accepted = client.broadcast(workflow, CODE, topics=["a"], channels=["sms"], send_at=at)
@@ -312,25 +310,3 @@ def test_a_broadcast_for_later_keeps_the_fields_that_old_workers_refuse(site, no
     for id in (accepted.id, printed):
         fired = notification(notify.schedules.get(id).schedule, at, notify.schedules.templates)
         assert (fired.channels, fired.conditional) == (("sms",), True)
-
-
-@pytest.mark.parametrize(
-    ("revision", "severity"),
-    [(2, "WARNING"), (3, "NOTE"), (4, "NOTE"), (5, "FINE"), (None, "NOTE")],
-)
-def test_only_a_known_old_worker_causes_a_refusal_and_a_warning(site, revision, severity):
-    clients = {"product": "py-amqp"}, {"connection_name": "notify", "notify_revision": revision}
-    listed = revision and [{"peer_host": "a", "client_properties": each} for each in clients]
-    guard, refused = OldWorkerGuard(), []
-    with (
-        patch("notify.broker.management.Management.ask", return_value=listed),
-        patch("notify.operations.old_workers._WAIT_FOR_ANSWER", 60),
-    ):
-        for text, channels in ((EMAIL, None), (EMAIL, ["email"]), (steps(sms=NO), None)):
-            fields = {"channel": "person", "recipient": "u1", "channels": channels}
-            try:
-                guard.check(site.client.render(site.workflow(text), CODE, **fields), site.settings)
-            except InvalidNotification as error:
-                refused.append(error.field)
-        assert old_workers.check(site.settings).severity.name == severity
-    assert refused == (["channels", "template"] if revision == 2 else [])

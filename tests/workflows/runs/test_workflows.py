@@ -209,6 +209,6 @@ def test_only_a_run_has_to_and_its_digest_covers_the_workflow_and_to():
         Notification(channel="sms", recipient="+491701234567", body="x", to={"language": "de"})
     run = Notification(channel="person", recipient="u42", template="shipped", data={})
     others = run.evolve(template="login"), run.evolve(to={"language": "de"})
-    assert len({each.digest for each in (run, *others)}) == 3
-    assert run.evolve(template_version="2").digest == run.digest
+    assert len({each.content_hash for each in (run, *others)}) == 3
+    assert run.evolve(template_version="2").content_hash == run.content_hash
     assert "to" not in run.to_dict()

@@ -103,7 +103,7 @@ def test_a_large_broadcast_is_bulk_and_stays_exempt_from_quiet_hours(walk, size,
     walk.subscribe("t", map(str, range(size)))
     parent = broadcast(["t"], priority="urgent")
     following = walk.step(parent).notification
-    assert (following.priority, following.digest) == (priority, parent.digest)
+    assert (following.priority, following.content_hash) == (priority, parent.content_hash)
     assert {(e.priority, e.is_urgent, e.created_at) for e in walk.runs} == {
         (priority, True, parent.created_at)
     }

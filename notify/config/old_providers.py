@@ -1,6 +1,6 @@
-"""The provider types ``http-sms`` and ``webhook``, and the old keys of the other types.
+"""Reads the providers of release 0.1: the types ``http-sms`` and ``webhook``, and old keys.
 
-Each such provider gets a profile of its own, which makes the requests that it used to make.
+Each such provider gets a profile of its own, which makes the requests that its table describes.
 """
 
 import re
@@ -29,6 +29,11 @@ _HeaderValue = Annotated[str, Field(pattern=r"^[^\r\n\x00]*$")]
 _Keys = TypeVar("_Keys", bound=Strict)
 
 _SMS_PLACEHOLDERS: Final = frozenset({"id", "recipient", "body", "priority", "validity"})
+FIRST_PROFILES: Final = frozenset(
+    {"dingtalk", "feishu", "generic-http", "gotify", "ntfy", "plain", "push", "slack"}
+    | {"standard-webhooks", "twilio", "wecom", "wecom-app"}
+)
+"""The profiles that 0.1 shipped. A site's own profile may have the name of any later one."""
 # The prefix of the secrets that carry a provider's ``headers`` and ``token_file``.
 _OLD_SECRET: Final = "old_"
 

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from notify.compat.config.providers import OldAnswerRule, OldAnswers
+from notify.config.old_providers import OldAnswerRule, OldAnswers
 from notify.config.profiles import CodeRule, ResponseSpec
 from notify.core.outcomes import Reason
 from notify.core.untrusted_json import read_json

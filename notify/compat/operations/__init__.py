@@ -1,1 +1,0 @@
-"""Operations that only earlier releases had."""

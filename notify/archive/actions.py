@@ -1,7 +1,6 @@
 """The audit log: who did what, in the console and on the command line."""
 
 import re
-from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -17,7 +16,6 @@ from sqlalchemy import (
     select,
     true,
     union_all,
-    update,
 )
 
 from notify.archive.columns import clean
@@ -30,9 +28,8 @@ from notify.core.times import instant, micros
 REPLAY_ACTION: Final = "dead replay"
 """The subject of this action is the name of the replay."""
 _MAX_TEXT: Final = 500
-_PAGE: Final = 500
 # Release 0.4 wrote a person's name, without quotes, among the options of this command.
-_WITH_NAME: Final = "person set"
+WITH_NAME: Final = "person set"
 _NAME: Final = re.compile(r"(?s)--name .*?(?=(?: --[a-z]+(?: [^-\s]\S*)?)*$)")
 
 
@@ -103,28 +100,12 @@ def list_actions(
 
 
 def _entry(row: Any) -> ActionEntry:
-    return ActionEntry(**row._asdict() | {"at": instant(row.at), "detail": _masked_detail(row)})
+    return ActionEntry(**row._asdict() | {"at": instant(row.at), "detail": masked_detail(row)})
 
 
-def _masked_detail(row: Any) -> str:
-    return str(_NAME.sub("--name ***", row.detail) if row.action == _WITH_NAME else row.detail)
-
-
-def mask_stored_names(archive: Database, stop: Callable[[], bool]) -> None:
-    """Removes people's names from the entries of 0.4 and earlier, in short transactions."""
-    actions = ACTIONS.c
-    named = select(ACTIONS).where(
-        actions.action == _WITH_NAME,
-        actions.detail.contains("--name "),
-        ~(actions.detail + " --").contains("--name *** --"),
-    )
-    for rows in archive.pages(named, actions.seq, _PAGE):
-        with archive.writing() as connection:
-            for row in rows:
-                own = update(ACTIONS).where(actions.seq == row.seq)
-                connection.execute(own.values(detail=_masked_detail(row)))
-        if stop():
-            return
+def masked_detail(row: Any) -> str:
+    """Returns an entry's detail without the person's name, which 0.4 and earlier stored."""
+    return str(_NAME.sub("--name ***", row.detail) if row.action == WITH_NAME else row.detail)
 
 
 def _sources() -> list[Any]:

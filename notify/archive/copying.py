@@ -13,8 +13,8 @@ from sqlalchemy import Connection, Table, delete, func, inspect, select, text
 from notify.archive.columns import clean
 from notify.archive.database import Database, disable_timeouts, insert_rows, translated
 from notify.archive.migrations import additions, check_version, version
+from notify.archive.old_tables import kept_tables
 from notify.archive.schema import META, METADATA
-from notify.compat.archive.tables import kept_tables
 from notify.errors import InvalidInput, StoreUnavailable
 
 OnProgress: TypeAlias = Callable[[str, int], None]

@@ -48,6 +48,7 @@ from notify.archive.erasing_copies import (
     records_with_copy,
 )
 from notify.archive.letters import ERASED, ArchivedLetter, from_row
+from notify.archive.old_tables import kept_tables
 from notify.archive.records.rows import label_key, record_from_row
 from notify.archive.records.writing import delete_records, delete_records_of_letters, lock_records
 from notify.archive.schema import (
@@ -61,7 +62,6 @@ from notify.archive.schema import (
     NOTIFICATIONS,
     REPLAY_LETTERS,
 )
-from notify.compat.archive.tables import kept_tables
 from notify.core.broadcasts import listed_keys
 from notify.core.changes import ErasureNote
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID

@@ -6,8 +6,8 @@ from typing import Final
 from sqlalchemy import Connection, inspect, literal, select, text
 
 from notify.archive import migrations
+from notify.archive.old_tables import kept_tables
 from notify.archive.schema import ACTIVITY, BATCHES, DEAD_LETTERS, METADATA, NOTIFICATIONS
-from notify.compat.archive.tables import kept_tables
 
 # Not the people and suppressions: the archiver copies those from Redis into an empty archive.
 _HISTORY: Final = (NOTIFICATIONS, DEAD_LETTERS, BATCHES, ACTIVITY)

@@ -17,7 +17,6 @@ from notify.archive.callbacks import (
     waiting_callbacks,
 )
 from notify.archive.database import Database
-from notify.archive.records.result_callbacks import delete_orphans
 from notify.broker import Outgoing, Publisher
 from notify.broker.topology import encode_for_queue
 from notify.config.callbacks import CallbackSettings
@@ -53,7 +52,6 @@ class CallbackRelay:
         self._metrics = metrics
         self._before_moving = before_moving
         self._add_labels = add_labels
-        self._swept = 0
 
     def publish(self, callbacks: Mapping[str, CallbackSettings]) -> bool:
         """Publishes one batch of each outbox, and returns whether more may wait.
@@ -99,8 +97,7 @@ class CallbackRelay:
         return len(rows) == _BATCH_SIZE
 
     def watch(self, callbacks: Mapping[str, CallbackSettings]) -> None:
-        """Deletes orphans, measures how long callbacks have waited, and logs unconfigured names."""
-        self._swept = delete_orphans(self._database, self._swept)
+        """Measures how long callbacks have waited, and logs unconfigured names."""
         now, oldest = site_now(), dict[str, datetime]()
         for outbox in OUTBOXES:
             for name, at in oldest_waiting_callbacks(self._database, outbox).items():

@@ -16,7 +16,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from notify.archive.acknowledgements import purge_acknowledgements
-from notify.archive.actions import mask_stored_names
 from notify.archive.database import Database
 from notify.archive.fact_purge import purge_facts
 from notify.archive.history import purge_audit_log, purge_batches
@@ -91,7 +90,6 @@ def purge(
         log.info("purged", extra=event(inbox_items=items))
     if facts := purge_facts(store, now, stop) + purge_stopped_send_ats(store, stop):
         log.info("purged", extra=event(facts=facts))
-    mask_stored_names(store, stop)
     for name, keep, purge_before in (
         ("audit_entries", settings.keep_audit, purge_audit_log),
         ("batches", settings.keep_batches, purge_batches),

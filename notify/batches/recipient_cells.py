@@ -8,9 +8,8 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from notify.compat.core import is_earlier_person_id, without_padding
 from notify.core.channels import EMAIL_ADDRESS, PERSON_ID, PHONE_NUMBER, recipient_kind
-from notify.core.recipient_syntax import person_id_text
+from notify.core.recipient_syntax import is_earlier_person_id, person_id_text, without_padding
 from notify.errors import InvalidNotification
 from notify.tables import TableRow, cell_text
 from notify.tables.damage import LOST_DIGITS

@@ -10,7 +10,7 @@ from typing import Any, BinaryIO, Final
 from notify.batches.batch import Batch, Row
 from notify.batches.columns import RowBuilder, file_columns
 from notify.batches.kept_templates import keep_template, use_version
-from notify.compat.batches.fingerprints import earlier_fingerprints
+from notify.batches.old_fingerprints import earlier_fingerprints
 from notify.config import Settings
 from notify.errors import ConfigError, InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.stores.template_versions import TemplateVersions

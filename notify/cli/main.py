@@ -68,7 +68,7 @@ _SECTIONS: Final = {
     "Setting up": {
         "init": ("init", "Write the default configuration to ./config."),
         "config": ("config", "Check the configuration, or look up its keys."),
-        "prepare": ("prepare", "Declare the queues, and migrate the archive."),
+        "prepare": ("prepare", "Declare the queues, and convert the stored data."),
         "ledger": ("ledger", "Move the ledger to a Redis Cluster, or back."),
         "api-key": ("api_key", "Create, list and revoke the keys of the HTTP API."),
         "console-user": ("console_user", "Manage who may log in to the console."),

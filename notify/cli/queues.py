@@ -118,12 +118,9 @@ def declare(context: Context) -> None:
 
 def declare_topology(settings: Settings) -> None:
     """Declares, and prints the result."""
-    from notify.compat.schedules.draining import drain_warning
-
     if waits_for_servers():
         set_up_logging(settings.log.level, settings.log.format)
-    loss = when_available(lambda: provision.declare_all(settings), declares=True)
-    for warning in filter(None, (loss, drain_warning(settings))):
-        echo(f"notify: warning: {warning}", err=True)
+    if loss := when_available(lambda: provision.declare_all(settings), declares=True):
+        echo(f"notify: warning: {loss}", err=True)
     plan = provision.wanted(settings)
     echo(f"declared {len(plan.exchanges)} exchanges and {len(plan.queues)} queues")

@@ -19,6 +19,7 @@ from notify.recovery.evidence import LossEvidence, gather
 from notify.recovery.possibly_lost import ending_command
 from notify.recovery.repairs import Repair, RepairAction
 from notify.stores import provision
+from notify.upgrade.steps import convert_stored_data
 
 _SUMMARIES: Final = {
     RepairAction.RESTORE_FACT: "Changes to restore from the archive to Redis",
@@ -126,6 +127,8 @@ def _repairs(evidence: LossEvidence, apply: bool) -> Iterator[Repair]:
             update(total)
 
         yield from steps.recover(evidence, apply=apply, examined=examined)
+        if apply:  # The backup may be that of an earlier release.
+            convert_stored_data(evidence.stores)
 
 
 def _print_text(evidence: LossEvidence, repairs: Iterator[Repair], applied: bool) -> None:

@@ -1,7 +1,6 @@
 """``notify schedule``: notifications that are sent at certain times."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from itertools import islice
@@ -42,7 +41,6 @@ from notify.cli.send_options import (
 )
 from notify.cli.table_options import notation_options, table_options
 from notify.cli.tables import show_fields, show_rows
-from notify.compat.schedules.takeover import take_over_unless_led
 from notify.config.folders import private_file
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
@@ -189,13 +187,6 @@ def schedule() -> None:
     """Manage notifications that are sent at set times."""
 
 
-@contextmanager
-def _open(context: Context) -> Iterator[Schedules]:
-    with Schedules(context.settings) as schedules:
-        take_over_unless_led(schedules)
-        yield schedules
-
-
 @schedule.command("list")
 @click.option("--prefix", default="", help="Select names that start with this.")
 @click.option(
@@ -217,7 +208,7 @@ def list_(
     context: Context, prefix: str, state: str | None, origin: str | None, limit: int, as_json: bool
 ) -> None:
     """List schedules, the next to fire first."""
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         wanted = entries_in_order(schedules, prefix=prefix, state=state, origin=origin)
         shown = with_suppressions(schedules, context.stores.suppressions, [*islice(wanted, limit)])
         found, counts = [*map(_facts, shown)], schedules.counts()
@@ -254,7 +245,7 @@ def _local(instant: datetime, schedule: Schedule) -> str:
 @pass_context
 def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
     """Show a schedule with its next and its last firings."""
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         (entry,) = with_suppressions(schedules, context.stores.suppressions, [schedules.get(name)])
         begun = _begun(schedules, name)
     if reveal:
@@ -359,7 +350,7 @@ def preview(
         except ValidationError as error:
             raise InvalidSchedule(*validation_problems(error)) from None
     else:
-        with _open(context) as schedules:
+        with Schedules(context.settings) as schedules:
             schedule = _readable(schedules.get(name))
     if not as_json:
         echo(schedule.describe())
@@ -408,7 +399,7 @@ def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
         --every-days 14 --time 09:00 --start 2027-03-01 --zone Europe/Berlin
     notify schedule add alive webhook https://example.com/hook --data '{"ok": true}' --every 5m
     """
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         schedule = schedules.add(name, _schedule_values(context.caller, given))
         facts = _facts(schedules.read([name])[0])
     show_fields(facts | {"remarks": "; ".join(schedule.remarks())}, as_json=as_json)
@@ -433,7 +424,7 @@ def edit(
     changes = _schedule_values(context.caller, given)
     if not changes and not clear:
         raise UsageError("give at least one option to change")
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         old, new = schedules.edit(name, changes, [key.replace("-", "_") for key in clear])
         _report_begun(name, _begun(schedules, name))
     show_rows(_changes(name, old, new), ["name", "key", "old", "new"], as_json=as_json)
@@ -458,7 +449,7 @@ def _changes(name: str, old: Schedule | None, new: Schedule | None) -> list[dict
 @pass_context
 def pause(context: Context, names: tuple[str, ...]) -> None:
     """Pause schedules. Firings missed during the pause are not caught up."""
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         for name in names:
             schedules.pause(name)
             echo(f"{name}: paused")
@@ -471,7 +462,7 @@ def pause(context: Context, names: tuple[str, ...]) -> None:
 @pass_context
 def resume(context: Context, names: tuple[str, ...]) -> None:
     """Resume paused or quarantined schedules."""
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         for name in names:
             schedules.resume(name)
             echo(f"{name}: resumed")
@@ -487,7 +478,7 @@ def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
 
     The exception is a topic's runs that wait for their people's zones, which are cancelled.
     """
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         for name in names:
             entry = schedules.get(name)
             if yes:
@@ -510,7 +501,7 @@ def rewind(command: click.Context, context: Context, yes: bool) -> None:
     that have fired are not sent again. Correct the clock of Redis's host first.
     """
     count = left = 0
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         for name, obstacle in rewind_all(schedules, dry_run=not yes):
             if obstacle:
                 left += 1
@@ -565,7 +556,7 @@ def apply_(
         raise UsageError("--with-removed: needs --copy")
     skipped: list[str] = []
     unlisted = 0
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         if copy is not None:
             planned = _restoration(context.caller, schedules, copy, with_removed)
             names = planned.entries.names
@@ -646,7 +637,7 @@ def export(command: click.Context, context: Context, file: str | None, force: bo
     notify-schedules.timer does this every 15 minutes, into the state directory. The copy has
     recipients and content, so only its owner can read it.
     """
-    with _open(context) as schedules:
+    with Schedules(context.settings) as schedules:
         if file is None:
             path = files.copy_path(context.settings)
             path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
@@ -711,7 +702,7 @@ def fire(
     if early and planned is None:
         raise UsageError("--early: needs --planned")
     context.use_site_clock()
-    with _open(context) as schedules, OccurrenceClient(context.settings) as client:
+    with Schedules(context.settings) as schedules, OccurrenceClient(context.settings) as client:
         if planned is None and not yes:
             schedules.get(name)
             echo(f"{name}: would fire now, as an extra occurrence; repeat with --yes")

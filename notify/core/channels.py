@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
-from notify.compat.core import without_padding
 from notify.core.devices import clean_device, device_problem
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
@@ -24,6 +23,7 @@ from notify.core.recipient_syntax import (
     phone_problem,
     trim,
     url_problem,
+    without_padding,
 )
 from notify.core.runs import PASSED_FIELDS
 

@@ -263,6 +263,7 @@ def unsubscribe_problem(url: str) -> str | None:
 # People's ids
 
 MAX_PERSON_ID: Final = 128
+_EARLIER_PERSON_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|+=~-]{0,127}")
 # With line separators, and the controls that reorder the text around them.
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
@@ -291,3 +292,17 @@ def person_id_text(id: Any) -> Any:
     """Converts an integer id to text. Any other value is returned as it is, to be checked."""
     is_integer = isinstance(id, int) and not isinstance(id, bool)
     return f"{id:d}" if is_integer and abs(id) < 10**MAX_PERSON_ID else id
+
+
+def is_earlier_person_id(text: str) -> bool:
+    """Whether 0.3 accepted this text as an id, which stored people and files may still have."""
+    return _EARLIER_PERSON_ID.fullmatch(text) is not None
+
+
+def without_padding(id: str) -> str:
+    """Removes the white space around an id that 0.3 accepted with it as a recipient.
+
+    No person has the padded text as their id. Any other text is returned as it is.
+    """
+    bare = trim(id)
+    return bare if bare != id and is_earlier_person_id(bare) else id

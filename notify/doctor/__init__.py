@@ -32,6 +32,7 @@ from notify.doctor import (
     restore,
     sender_rates,
     shards,
+    upgrade,
 )
 from notify.doctor.checks import (
     Finding,
@@ -142,6 +143,7 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         yield endpoints.check(settings)
     except Unavailable as error:
         yield note("endpoints-key", f"not looked at: {error}")
+    yield upgrade.check(settings)
     yield exporter.check(settings)
     yield from api.check(settings)
     yield from host.check(settings)

@@ -152,6 +152,7 @@ ALL_CHECKS: Final = (
         "deploy",
         "the configuration still works, but has keys that the reference does not explain",
     ),
+    Check("data-converted", "deploy", "their unfinished batches and some queued messages wait"),
     Check("config-new", "deploy", "the new version's changes to that file are not in effect"),
     Check(
         "providers-real",

@@ -6,7 +6,6 @@ from datetime import UTC, datetime, tzinfo
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from notify.compat.intake import former_variables
 from notify.config import ChannelSettings, EmailSettings, Settings
 from notify.config.languages import requested_language
 from notify.config.senders import SenderList
@@ -151,7 +150,10 @@ def occurrence_variables(template: "Template", planned: datetime, tz: tzinfo) ->
         "occurrence_planned": local.isoformat(),
         "occurrence_date": local.date().isoformat(),
         "occurrence_time": f"{local:%H:%M}",
-        **former_variables(local),
+        # Templates of 0.1 may declare these. Every beat must render the same content for one id,
+        # so they say that the occurrence was on time.
+        "occurrence_actual": local.isoformat(),
+        "occurrence_lag": "0",
     }
     return {name: text for name, text in offered.items() if name in template.variables}
 

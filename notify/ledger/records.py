@@ -6,7 +6,6 @@ from dataclasses import asdict, dataclass, field, fields
 from datetime import datetime, timedelta
 from typing import Any, Final, Literal, Self
 
-from notify.compat.ledger import renamed_step
 from notify.core.kinds import kind_from_labels
 from notify.core.outcomes import Reason
 from notify.core.record import State
@@ -49,7 +48,10 @@ class NextStep:
 
     @classmethod
     def from_json(cls, text: str) -> Self:
-        return from_known_fields(cls, renamed_step(json.loads(text)))
+        values = json.loads(text)
+        if "rung" in values:  # the name of the delay in 0.1
+            values.setdefault("seconds", values["rung"])
+        return from_known_fields(cls, values)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -44,9 +44,10 @@ from notify.local.servers.cluster import RABBITMQ_ADVANCED_SETTINGS
 from notify.local.servers.ports import LOOPBACK, reserve
 from notify.local.servers.private import lock_directory
 from notify.local.servers.programs import USUAL_STATISTICS_MS
-from notify.stores import provision
+from notify.stores import Stores, provision
 from notify.templates.directory import check_templates, condition_warnings
 from notify.testing.sandbox import Sandbox
+from notify.upgrade.steps import convert_stored_data
 from notify.workflows.checks import check_workflows, workflow_warnings
 
 _NAME: Final = "notify-up"
@@ -110,6 +111,8 @@ def run_up(
         settings = load_settings(config, environ)
         if loss := provision.declare_all(settings):
             announce(f"warning: {loss}")
+        with Stores(settings) as stores:
+            convert_stored_data(stores)
 
         needs_callback = "webhook" in settings.channels and _APPLICATION not in settings.callbacks
         application = SampleApplication(

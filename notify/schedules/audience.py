@@ -30,13 +30,13 @@ from notify.batches.publishing import publish_with
 from notify.batches.recipient_file import FileFormat, RecipientFile
 from notify.batches.store import BatchStore
 from notify.client import InternalClient
-from notify.compat.schedules.audiences import needs_no_fingerprint
 from notify.config import Settings
 from notify.config.folders import private_file
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.exact_json import json_writer
 from notify.core.notification import Notification
 from notify.errors import InvalidInput, InvalidNotification, NotifyError
+from notify.schedules.old_snapshots import needs_no_fingerprint
 from notify.schedules.schedule import (
     FILE_OPTIONS,
     Schedule,

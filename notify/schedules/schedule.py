@@ -19,7 +19,6 @@ from pydantic import (
 )
 from pydantic_core import PydanticSerializationError
 
-from notify.compat.schedules.definitions import with_new_keys
 from notify.config import Settings
 from notify.config.languages import read_language
 from notify.config.types import Duration, Strict, Whole, parse_duration
@@ -465,7 +464,7 @@ def read_schedule(
     now = now or datetime.now(UTC)
     if not isinstance(values, Mapping):
         raise InvalidSchedule(FieldProblem("schedule", "must be a table"))
-    given = {key: value for key, value in with_new_keys(values).items() if value is not None}
+    given = {key: value for key, value in with_flat_file(values).items() if value is not None}
     given = {"origin": origin} | given | {"name": name, "person_zone": None}
     try:
         # Check the JSON form, which is what gets stored: dates in a webhook's data become text.
@@ -667,3 +666,11 @@ def _notification_problems(
             f"a scheduled email may have {limit} bytes including its attachments"
             f" in base64 (send.max_bytes), but this one has {ready.size}",
         )
+
+
+def with_flat_file(values: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Splits ``file = {path, encoding}``, as files of 0.1 have it, into today's two keys."""
+    file = values.get("file")
+    if not isinstance(file, Mapping) or file.keys() - {"encoding"} != {"path"}:
+        return values
+    return {**values, "file": file["path"], "encoding": file.get("encoding", "")}

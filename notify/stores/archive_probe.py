@@ -39,8 +39,6 @@ class ArchiveProgress:
     problem: str = ""
     is_missing: bool = False
     """Whether the problem is that no archive has been created there."""
-    has_schedules: bool = False
-    """Whether it has the table in which release 0.1 kept its schedules."""
     identity: str = ""
     """What tells a PostgreSQL database from all others."""
 
@@ -162,13 +160,8 @@ def _read_postgresql(url: str) -> ArchiveProgress:
 
 
 def _query(execute: Callable[[str], Any], exists: str) -> ArchiveProgress:
-    has_meta, has_schedules = (
-        bool(execute(exists.format(table)).fetchall()[0][0]) for table in ("meta", "schedules")
-    )
-    if not has_meta:
-        return replace(_MISSING, has_schedules=has_schedules)
+    if not execute(exists.format("meta")).fetchall()[0][0]:
+        return _MISSING
     meta = dict(execute(_META).fetchall())
     changes = execute(_NEWEST).fetchall() if meta.get(LAST_CHANGE) else ()
-    return ArchiveProgress(
-        meta=meta, changes=[tuple(row) for row in changes], has_schedules=has_schedules
-    )
+    return ArchiveProgress(meta=meta, changes=[tuple(row) for row in changes])

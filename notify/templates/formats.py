@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Final
 from jinja2 import TemplateRuntimeError, pass_context
 from jinja2.runtime import Context
 
-from notify.compat import old_keyword
 from notify.config.languages import fallbacks
 from notify.config.zonenames import zone
 from notify.templates.links import unmark
@@ -87,13 +86,17 @@ def _in_zone(value: datetime, timezone: str | None, filter_name: str) -> datetim
     return value if tz is None else value.astimezone(tz)
 
 
-@old_keyword("zone", "date(timezone=…)", lambda name: {"timezone": name})
-def _format_date(value: Any, format: str | None = None, timezone: str | None = None) -> str:
-    """``{{ at|date("long") }}``, or with strftime's codes: ``{{ at|date("%A %H:%M") }}``."""
+def _format_date(
+    value: Any, format: str | None = None, timezone: str | None = None, *, zone: str | None = None
+) -> str:
+    """``{{ at|date("long") }}``, or with strftime's codes: ``{{ at|date("%A %H:%M") }}``.
+
+    Templates of 0.1 have ``zone`` in place of ``timezone``.
+    """
     if not isinstance(value, date):
         raise TemplateRuntimeError("date: the value must be a date or a datetime")
     if isinstance(value, datetime):
-        value = _in_zone(value, timezone, "date")
+        value = _in_zone(value, timezone if zone is None else zone, "date")
     if format is None:
         format = "medium" if OPTIONS.get().language else "%Y-%m-%d"
     if format not in _STYLES:

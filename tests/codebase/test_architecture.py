@@ -44,14 +44,14 @@ OWNERS = {
     "publicsuffixlist": {"templates"},
     "psycopg": {"archive"},
     "pycurl": {"providers"},
-    "pydantic": {"config", "templates", "schedules", "operations", "web", "cli"},
+    "pydantic": {"config", "templates", "schedules", "upgrade", "operations", "web", "cli"},
     "pydantic_core": {"config", "templates", "schedules"},
     "python_calamine": {"tables"},
     "redbeat": {"schedules"},
     "redis": {"redis_client", "schedules"},
     "requests": {"broker"},
     "rich": {"local", "drills", "cli"},
-    "sqlalchemy": {"archive", "batches"},
+    "sqlalchemy": {"archive", "batches", "upgrade"},
     "standardwebhooks": {"providers", "drills"},
     "starlette": {"web"},
     "tenacity": {"archive", "broker", "delivery", "loop"},
@@ -72,14 +72,7 @@ def own_imports(module: str) -> frozenset[str]:
 
 
 def room(module: str) -> str:
-    """The package that a module ranks with: ``notify.compat.cli`` ranks with ``cli``."""
-    match module.split(".")[1:]:
-        case ["compat"] | ["compat", "import_paths"]:
-            return ROOMS[0]
-        case ["compat", layer, *_]:
-            return layer
-        case [name, *_]:
-            return name
+    return module.split(".")[1]
 
 
 def edges() -> Iterator[tuple[str, str]]:

@@ -8,9 +8,9 @@ from itertools import product
 import pytest
 from notify_client.outbox.store import LEASE_TABLE, ROWS_TABLE
 
+from notify.archive.old_tables import _NAMES as TABLES_OF_0_1
 from notify.archive.schema import METADATA
 from notify.broker import topology
-from notify.compat.archive.tables import _NAMES as TABLES_OF_0_1
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
 from tests.support.source_code import PACKAGE, ROOT

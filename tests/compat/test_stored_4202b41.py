@@ -83,7 +83,7 @@ def as_today(command, shown):
 
 
 def test_every_command_shows_what_the_release_showed(site):
-    site.run("schedule list")
+    site.run("prepare")
     expected = without(printed(site), "schedule list --limit 100 --json")
     assert len(expected) > 60
     site.compare(dict(as_today(*each) for each in expected.items()))
@@ -171,11 +171,11 @@ def forget_running_batches(site):
     site.execute("UPDATE batches SET state = 'paused' WHERE state = 'running'")
 
 
-def test_schedules_keep_their_state_and_times_before_and_after_the_takeover(site):
+def test_schedules_keep_their_state_and_times_before_and_after_their_conversion(site):
     forget_running_batches(site)
     due = due_times(site)
     assert plans(site) == planned_by_release(site)
-    site.run("schedule list")
+    site.run("prepare")
     assert plans(site) == planned_by_release(site)
     assert due_times(site) == pytest.approx(due, abs=0.001, rel=0)
     assert not site.redis.exists(site.key("beat::names"))
@@ -190,7 +190,7 @@ def test_schedules_are_taken_over_when_no_occurrence_waits_in_a_queue(site):
     assert fired
     for (id,) in fired:
         site.redis.set(site.key(f"n:{id}"), "v1|1|1|digest|1|texts|", nx=True)
-    site.run("schedule list")
+    site.run("prepare")
     assert not site.redis.exists(site.key("beat::names"))
     assert plans(site) == planned_by_release(site)
 
@@ -198,9 +198,11 @@ def test_schedules_are_taken_over_when_no_occurrence_waits_in_a_queue(site):
 def test_schedules_that_only_the_database_has_are_restored_once(site):
     forget_running_batches(site)
     site.redis.delete(*site.redis.scan_iter(site.key("beat:*"), count=1000))
+    site.run("prepare")
     assert {each["name"] for each in site.json("schedule list")} == planned_by_release(site).keys()
     assert plans(site) == planned_by_release(site)
     site.run(f"schedule remove {' '.join(plans(site))} --yes")
+    site.run("prepare")
     assert site.json("schedule list") == []
     assert "Today!" not in str(site.execute("SELECT spec FROM schedules"))
 
@@ -217,6 +219,7 @@ def test_changes_that_redis_has_missed_are_applied_and_no_others(site):
     site.redis.zrem(site.key("beat::schedule"), site.key("beat:standup"))
     site.redis.zadd(site.key("beat::quarantine"), {"standup": 1})
     site.redis.hset(site.key("beat::reasons"), "standup", "body: is too long")
+    site.run("prepare")
     states = {each["name"]: each["state"] for each in site.json("schedule list")}
     assert states == {
         "alive": "active",
@@ -228,8 +231,7 @@ def test_changes_that_redis_has_missed_are_applied_and_no_others(site):
 
 
 @on_sqlite
-def test_nothing_is_rewritten_while_the_old_beat_leads(site):
-    site.redis.set(site.key("beat::lock"), "host-a:1:token")
+def test_schedules_can_be_read_before_they_are_converted(site):
     stored = site.redis.hgetall(site.key("beat:bills"))
     assert len(site.json("schedule list")) == 6
     with Schedules(site.deployment.settings) as schedules, pytest.raises(InvalidInput):
@@ -237,7 +239,19 @@ def test_nothing_is_rewritten_while_the_old_beat_leads(site):
             "bills", {"every": "1h", "channel": "sms", "recipient": "+491701234567", "body": "x"}
         )
     assert site.redis.hgetall(site.key("beat:bills")) == stored
-    assert site.execute("SELECT version_num FROM alembic_version") == [("7",)]
+
+
+@on_sqlite
+@pytest.mark.parametrize("command", ["prepare", "prepare --no-queues", "recover --yes"])
+def test_the_doctor_asks_for_the_conversion_until_a_command_has_made_it(site, command):
+    def severity():
+        findings = json.loads(site.deployment.cli("doctor", "--json").stdout)["findings"]
+        return {each["check"]: each["severity"] for each in findings}["data-converted"]
+
+    assert severity() == "critical"
+    site.run(command)
+    assert severity() == "fine"
+    assert plans(site).keys() == planned_by_release(site).keys()
 
 
 @on_sqlite
@@ -254,7 +268,7 @@ def test_a_schedule_whose_template_asks_for_the_actual_time_still_fires(site):
 
 
 @on_postgresql
-def test_the_beat_takes_over_and_finishes_the_batches_that_were_under_way(site):
+def test_the_beat_finishes_the_batches_that_were_under_way(site):
     shutil.copytree(site.sample / "audiences", site.deployment.directory / "audiences")
     site.execute("UPDATE batches SET rate = 0")
     running = dict(site.execute("SELECT name, total FROM batches WHERE state = 'running'"))
@@ -264,8 +278,8 @@ def test_the_beat_takes_over_and_finishes_the_batches_that_were_under_way(site):
     site.redis.delete(site.key("beat:later-1"))
     site.redis.zrem(site.key("beat::schedule"), site.key("beat:later-1"))
     site.queue_messages()
+    site.run("prepare")
     beat = site.deployment.start("beat")
-    site.deployment.until_logged(beat, "taken over")
 
     def finished():
         return not site.execute("SELECT name FROM batches WHERE state = 'running'")
@@ -295,14 +309,11 @@ def message_of(site, start):
     )
 
 
-@pytest.mark.parametrize("taken_over", [True, False], ids=["beat first", "workers first"])
+@pytest.mark.parametrize("taken_over", [True, False], ids=["prepared first", "workers first"])
 def test_what_waited_is_delivered_once(site, taken_over):
     ids = {each["properties"]["message_id"] for each in site.messages()}
     site.queue_messages()
     site.queue_messages()
-    warning = site.deployment.cli("queues", "declare").stderr
-    assert "drain these queues with the old workers first" in warning
-    assert "notify.sms.normal" in warning
     site.start_worker("urgent")
     if not taken_over:
         site.work_off()
@@ -311,8 +322,11 @@ def test_what_waited_is_delivered_once(site, taken_over):
         if not is_in_the_past(site):
             held = {id for id in ids - RESERVED_IDS if id.startswith("schedule")}
         assert site.received().keys() | {"queued-sms"} == ids - RESERVED_IDS - held
-    site.run("schedule list")
-    assert "drain" not in site.deployment.cli("queues", "declare").stderr
+    warning = site.deployment.cli("prepare").stderr
+    if taken_over:
+        assert "drain these queues with the old workers first" in warning
+        assert "notify.sms.normal" in warning
+    assert "drain" not in site.deployment.cli("prepare").stderr
     worker = site.start_worker()
     eventually(lambda: site.received().keys() == ids - RESERVED_IDS, "all have arrived", 60)
     site.deployment.until_depth("notify.delay.normal.5s", 0)
@@ -336,7 +350,7 @@ def forged(message, headers=None, **changes):
 @pytest.mark.parametrize("taken_over", [True, False], ids=["after", "before"])
 def test_headers_and_ids_prove_nothing(site, taken_over):
     if taken_over:
-        site.run("schedule list")
+        site.run("prepare")
     occurrence, row = message_of(site, "schedule:reminder"), message_of(site, "schedule-monthly")
     replay, own = message_of(site, "queued-replay"), message_of(site, "status:42")
     future = f"{datetime.now(UTC) + timedelta(days=1):%Y%m%dT%H%M%SZ}"
@@ -362,7 +376,7 @@ def test_headers_and_ids_prove_nothing(site, taken_over):
     for message in (*refused, *skipped):
         site.publish(message)
     site.work_off()
-    site.run("schedule list")
+    site.run("prepare")
     site.start_worker()
     site.deployment.until_depth("notify.dead", len(refused))
     assert site.received() == {}

@@ -115,11 +115,10 @@ class BeatSite(Site):
         return super()._calls() | {"notify.client.Publisher": lambda *_: self.world.broker}
 
     def _threads(self):
-        """These threads matter only after a restore or an upgrade."""
+        """These threads matter only after a restore."""
         return super()._threads() | {
             "notify.schedules.beat.scheduler.ArchiveProbe": _ignore,
             "notify.schedules.storage.entry_store.EntryStore.notice_loss": _ignore,
-            "notify.compat.schedules.takeover.BeatTakeover.is_due": False,
         }
 
     def _shortcuts(self):

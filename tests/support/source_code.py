@@ -35,6 +35,7 @@ ROOMS = (
     "archiver",
     "batches",
     "schedules",
+    "upgrade",
     "lookup",
     "operations",
     "recovery",

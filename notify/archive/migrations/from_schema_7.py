@@ -2,7 +2,7 @@
 
 Dead letters, labels, reveals and erasures have the same tables in both. ``schedules``,
 ``occurrences``, ``replays`` and the tables ``care_*`` have no successor, and are kept: see
-``notify.compat.archive.tables``.
+``notify.archive.old_tables``.
 """
 
 import json

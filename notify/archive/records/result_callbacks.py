@@ -4,10 +4,10 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
-from sqlalchemy import Connection, delete, func, select
+from sqlalchemy import Connection, select
 
 from notify.archive.callbacks import outbox_row
-from notify.archive.database import Database, among, insert_rows
+from notify.archive.database import among, insert_rows
 from notify.archive.records.rows import record_from_row
 from notify.archive.schema import NOTIFICATIONS, RESULT_CALLBACKS
 from notify.archive.subscriptions import Subscriptions
@@ -16,7 +16,6 @@ from notify.core.clock import site_now
 from notify.core.times import instant, micros
 from notify.errors import InvalidNotification
 
-_PAGE: Final = 5000
 _OUTBOX: Final = RESULT_CALLBACKS.c
 _RECORDS: Final = NOTIFICATIONS.c
 
@@ -54,21 +53,3 @@ def insert_result_callbacks(
                 webhook = result_callback_for(run, sequence, at)
                 rows.append(outbox_row(run, str(run.result), at, webhook) | {"seq": change})
     insert_rows(connection, RESULT_CALLBACKS, rows)
-
-
-def delete_orphans(archive: Database, after: int) -> int:
-    """Deletes, in one page, the rows whose records 0.5 or earlier has pruned or erased.
-
-    Returns the ``after`` of the next page, which is 0 after the last.
-    """
-    same = _RECORDS.id == _OUTBOX.id, _RECORDS.generation == _OUTBOX.generation
-    records = select(func.count()).where(*same).scalar_subquery()
-    query = select(_OUTBOX.seq, records).where(_OUTBOX.seq > after).order_by(_OUTBOX.seq)
-    with archive.reading() as connection:
-        rows = connection.execute(query.limit(_PAGE)).all()
-    if orphans := [seq for seq, count in rows if not count]:
-        with archive.writing() as connection:
-            connection.execute(
-                delete(RESULT_CALLBACKS).where(among(connection, _OUTBOX.seq, orphans))
-            )
-    return int(rows[-1].seq) if len(rows) == _PAGE else 0

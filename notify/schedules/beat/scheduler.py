@@ -24,7 +24,6 @@ from redis.exceptions import LockError
 
 from notify.broker.queues import count_queues
 from notify.broker.topology import work_queue
-from notify.compat.schedules.takeover import BeatTakeover
 from notify.config import Settings
 from notify.config.platform import waits_for_servers
 from notify.core.clock import SITE_CLOCK
@@ -150,7 +149,6 @@ class Scheduler(SelfLockingScheduler):
         self._schedules = Schedules(settings)
         self._templates = self._schedules.templates = FollowedTemplates(settings.templates)
         self._template_reader = Sweeper(self._read_templates, _READ_TEMPLATES_EVERY)
-        self._takeover = BeatTakeover(self._schedules)
         self._dispatcher = Dispatcher(self._schedules, self._metrics)
         self._housekeeping = Housekeeping(self._schedules, self._metrics)
         self._snapshots_swept = time.monotonic()
@@ -174,11 +172,10 @@ class Scheduler(SelfLockingScheduler):
             sweep_briefly(self._template_reader.step)
             self._sweep_snapshots()
             # Otherwise the poll renews the lock, and sets the clock.
-            if not self._leads or self._takeover.is_due:
+            if not self._leads:
                 if not self._lead():
                     return _INTERVAL
                 set_clock(self._schedules.ledger)
-                self._takeover.look()
             delay = self._fire_due()
             self._metrics.tick_seconds.observe(time.monotonic() - began)
             return delay

@@ -11,7 +11,6 @@ from typing import Any, Final, Self
 
 from pydantic import ValidationError
 
-from notify.compat.schedules.entries import current_texts
 from notify.config.cron import first_instant
 from notify.config.zone_rules import offset_at, same_local_time
 from notify.core.local_time import FIRST_ZONE
@@ -21,6 +20,7 @@ from notify.schedules.begun import BegunOccurrence, after_begun, is_planned
 from notify.schedules.failed.failures import FailedOccurrences
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import Schedule, validation_problems
+from notify.schedules.storage.old_entries import current_texts
 from notify.schedules.storage.stops import TENANT_DELETED, Stops
 
 # Scores of inactive entries; RedBeat ignores all below zero.

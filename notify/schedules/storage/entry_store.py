@@ -23,7 +23,6 @@ from datetime import UTC, datetime
 from itertools import islice
 from typing import Any, Final, Self, TypeVar
 
-from notify.compat.schedules.entries import WATERMARK
 from notify.config import Settings
 from notify.core.changes import ERASED, person_subject
 from notify.core.logged_send_at import RequestIdentity
@@ -49,6 +48,7 @@ from notify.schedules.storage.entry import (
     encode_meta,
     parse_entry,
 )
+from notify.schedules.storage.old_entries import WATERMARK
 from notify.schedules.storage.recipient_index import (
     INDEX_FUNCTIONS,
     RecipientIndex,

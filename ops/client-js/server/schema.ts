@@ -5488,7 +5488,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `/problems/queue-full`: The queue is full. `/problems/broker-unavailable`: RabbitMQ is not accepting messages. `/problems/not-declared`: The queue does not exist. `/problems/misconfigured`: The channel or template is misconfigured. `/problems/old-workers`: A worker of an earlier release runs. `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
+            /** @description `/problems/queue-full`: The queue is full. `/problems/broker-unavailable`: RabbitMQ is not accepting messages. `/problems/not-declared`: The queue does not exist. `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
             503: {
                 headers: {
                     [name: string]: unknown;

@@ -1,17 +1,15 @@
 """The list of who did what."""
 
 from contextlib import closing
-from datetime import UTC, datetime
 
 from sqlalchemy import select, update
 
 from notify.archive import DeadLetterStore, PrivacyStore
 from notify.archive.actions import list_actions, note_action
 from notify.archive.schema import ACTIONS
-from notify.archiver.retention import purge
 from notify.batches.batch import Batch
 from notify.batches.store import BatchStore
-from notify.config import ArchiveSettings
+from notify.upgrade.leftovers import mask_stored_names
 
 
 def test_the_consoles_actions_and_the_commands_are_one_list(archive_url: str) -> None:
@@ -56,6 +54,6 @@ def test_the_entries_of_an_earlier_release_lose_peoples_names(archive_url: str) 
             note_action(store, "bob", action, "***", f"command line {detail}")
         masked = {f"command line {each}" for *_, each in entries}
         assert {each.detail for each in list_actions(store, limit=9)[0]} == masked
-        purge(store, ArchiveSettings(), datetime.now(UTC), lambda: False)
+        mask_stored_names(store)
         with store.reading() as connection:
             assert set(connection.scalars(select(ACTIONS.c.detail))) == masked

@@ -15,10 +15,10 @@ from notify.archive.callbacks import (
 )
 from notify.archive.records import RecordStore
 from notify.archive.records.counter import advance_counter
-from notify.archive.records.result_callbacks import delete_orphans
 from notify.archive.records.results import update_results
 from notify.archive.schema import NOTIFICATIONS, RESULT_CALLBACKS
 from notify.core.record import State
+from notify.upgrade.leftovers import delete_orphans
 from tests.support.archive.records import sent
 
 
@@ -38,7 +38,7 @@ def test_a_result_is_reported_once_and_its_event_is_kept_as_long_as_its_record(a
         records.add([sent("run:sms", labels={"notify.run": "run"}, generation=2, **times)])
         update_results(records, 3600)
         assert records.get("run")[0].result == "reached"
-        delete_orphans(records, 0)
+        delete_orphans(records)
         (row,) = waiting_callbacks(records, ["shop"], 10, RESULT_CALLBACKS)
         assert [each.state for each in waiting_callbacks(records, ["shop"], 10)] == ["routed"]
 

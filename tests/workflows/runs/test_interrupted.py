@@ -6,7 +6,6 @@ import pytest
 from sqlalchemy import select
 
 from notify import Tenants
-from notify.archive.records.interrupted import correct_interrupted
 from notify.archive.schema import ACTIVITY, NOTIFICATIONS
 from notify.core.kinds import PARENT_KINDS, Kind
 from notify.core.status import Ending, StatusEvidence, may_have_arrived
@@ -15,6 +14,7 @@ from notify.ledger.claims import Claimed, ClaimTerms
 from notify.ledger.runs import Runs
 from notify.lookup.status import look_up
 from notify.redis_client.connection import Command
+from notify.upgrade.interrupted import correct_interrupted
 from tests.support.workflows.families_site import families_site
 from tests.support.workflows.stepping import stepped_notify
 

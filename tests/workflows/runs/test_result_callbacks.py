@@ -5,9 +5,9 @@ import json
 import pytest
 from sqlalchemy import delete
 
-from notify.archive.records.result_callbacks import delete_orphans
 from notify.archive.schema import NOTIFICATIONS
 from notify.testing.sandbox import Answer
+from notify.upgrade.leftovers import delete_orphans
 from notify.web.api.callback_schema import ResultChangeBody
 from tests.support.waiting import eventually
 from tests.support.workflows.families_site import families_site
@@ -79,7 +79,7 @@ def test_an_event_is_deleted_with_its_record_even_by_an_earlier_release(site):
     assert site.stores.records.callbacks(erased.run) == []
     with site.stores.database.writing() as connection:
         connection.execute(delete(NOTIFICATIONS).where(NOTIFICATIONS.c.id == pruned.run))
-    delete_orphans(site.stores.database, 0)
+    delete_orphans(site.stores.database)
     assert [len(site.stores.records.callbacks(who.run)) for who in people] == [0, 0, 1]
 
 

@@ -1,4 +1,4 @@
-"""What release 0.1 wrote to Redis, and the keys with which its schedules are taken over."""
+"""The keys of the schedules of release 0.1, which ``upgrade`` converts and workers consult."""
 
 import hashlib
 import json
@@ -15,11 +15,6 @@ PUBLISHED: Final = ":published-by-4202b41"
 
 _CONTENT: Final = ("subject", "body", "html", "data")
 _GSM_ASCII: Final = re.compile(r"[\n\r -_a-~]*")
-
-
-def renamed_step(step: dict[str, Any]) -> dict[str, Any]:
-    """Returns a record's next step with today's names: the delay was called ``rung``."""
-    return {"seconds": step["rung"]} | step if "rung" in step else step
 
 
 def signature(schedule: Mapping[str, Any]) -> str:

@@ -5,8 +5,8 @@ publishers' exchange. Any publisher can write such headers and ids, so they prov
 tell what to look up, and a message counts as Notify's own if Redis has a trace of it. Every other
 one is read as a publisher's.
 
-Of a schedule that was changed or has ended, only the archive has a trace. Until the takeover has
-copied that to Redis, such messages wait in a delay queue, marked to be checked again.
+Of a schedule that was changed or has ended, only the archive has a trace. Until ``notify prepare``
+has copied that to Redis, such messages wait in a delay queue, marked to be checked again.
 """
 
 import json
@@ -15,17 +15,17 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from notify.compat.ledger import BOOKKEEPING, PUBLISHED, has_signature, signature
 from notify.core.heartbeats import HEARTBEAT, is_heartbeat
 from notify.core.message import ATTEMPT, GENERATION, Envelope, decode, publishers_headers
 from notify.ledger import Ledger, LedgerEntry
+from notify.ledger.old_schedule_keys import BOOKKEEPING, PUBLISHED, has_signature, signature
 
 # The ids that 0.1 gave its own notifications.
 _OCCURRENCE: Final = re.compile(r"schedule:([a-z0-9_-]+):([0-9]{8}T[0-9]{6})(?:_[0-9]{6})?Z")
 _ROW: Final = re.compile(r"(schedule-([a-z0-9_-]+)-([0-9]{8}T[0-9]{6})(?:[0-9]{6})?Z):([0-9]+)")
 _REPORT: Final = re.compile(r"endpoint-disabled:([0-9a-f]{32}):[0-9-]{10}:(\w+)")
 _OWN_PREFIXES: Final = ("schedule:", "endpoint-disabled:")
-# The mark takes the place of a provider's name, which 0.2 passes on after a rollback.
+# The mark takes the place of a provider's name.
 _UNVERIFIED: Final = "?unverified"
 # The clock of the beat's host may be this far ahead.
 _CLOCK_TOLERANCE: Final = timedelta(seconds=60)
@@ -53,7 +53,7 @@ def own_envelope(ledger: Ledger, headers: Mapping[str, Any], notification: Any) 
         )
     if not _is_own_id(id) or not _is_upgrading(ledger):
         return None
-    # The takeover writes its list before it ends, so the list must be read after this.
+    # The conversion writes its list before it ends, so the list must be read after this.
     pending = bool(ledger.query("EXISTS", [f"beat:{key}" for key in BOOKKEEPING]))
     # A copy of what the ledger knows cannot take the place of another notification.
     if known or _was_published(ledger, id, notification, pending):

@@ -1,7 +1,11 @@
 """Moves all that release 0.1 knew of its schedules into today's entries in Redis.
 
-It first lists what the old beat published, for ``compat.worker``, and deletes the old bookkeeping
-last. So it can be interrupted and repeated, and may run beside a beat or another takeover.
+``schedules.storage.old_entries`` can read its schedules in Redis at any time. But that release had
+more, mostly in the archive: the history, the batches that were running, and by default the
+authoritative copy of each schedule, from which it restored Redis.
+
+The move first lists what the old beat published, for ``worker.old_messages``, and deletes the old
+bookkeeping last. So it can be interrupted and repeated, and may run beside a beat or another move.
 """
 
 import json
@@ -19,35 +23,64 @@ from notify.archive import RecordStore
 from notify.batches import Batch
 from notify.batches.batch import RUNNING
 from notify.batches.store import BatchStore
-from notify.compat.archive.schedules import OccurrenceRow, ScheduleRow, ScheduleTables
-from notify.compat.ledger import BOOKKEEPING, PUBLISHED, signature
-from notify.compat.schedules.entries import WATERMARK, current_values
+from notify.broker.queues import count_queues
+from notify.broker.topology import work_queue
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.times import instant
+from notify.ledger.old_schedule_keys import BOOKKEEPING, PUBLISHED, signature
 from notify.redis_client.connection import translated
-from notify.schedules.schedule import Schedule, occurrence_id
+from notify.schedules.schedule import Schedule, occurrence_id, with_flat_file
 from notify.schedules.storage.entry import QUARANTINED, Entry, Occurrence, Position
 from notify.schedules.storage.entry_store import chunks
+from notify.schedules.storage.old_entries import WATERMARK
 from notify.schedules.store import Schedules
+from notify.stores import Stores
 from notify.telemetry.logs import event
+from notify.upgrade.schedule_tables import OccurrenceRow, ScheduleRow, ScheduleTables
 
 log = logging.getLogger(__name__)
 
 # The other fields of an old entry: its revision, the instants that it owed from before an edit,
 # the last error, and two that only the old beat needed.
 _FIELDS: Final = ("r", "o", "x", "v", "a", WATERMARK)
+# The beats of 0.2 to 0.9 set this flag, which nothing reads.
+_LOOKED: Final = ":looked-in-archive"
 _PUBLISHED_SECONDS: Final = 30 * 86400
 # A batch that was killed may have published this many rows beyond its cursor.
 _WINDOW: Final = 1000
 _MAX_BATCHES: Final = 100_000
 
 
-def move_schedules(schedules: Schedules, *, has_archive: bool) -> None:
+def is_pending(stores: Stores) -> bool:
+    """Whether Redis has schedules of 0.1 that have not been moved. Raises ``LedgerUnavailable``."""
+    return bool(stores.ledger.query("EXISTS", [f"beat:{key}" for key in BOOKKEEPING]))
+
+
+def drain_warning(stores: Stores) -> str:
+    """Returns what to drain first if 0.1 ran here last and messages wait, else "".
+
+    The messages are not looked at, because that would count as a delivery of each. Raises
+    ``Unavailable``.
+    """
+    if not is_pending(stores):
+        return ""
+    settings = stores.settings
+    counts = count_queues(settings.broker, [work_queue(*pair) for pair in settings.queues()])
+    waiting = ", ".join(f"{name} ({each.ready})" for name, each in counts.items() if each.ready)
+    return waiting and (
+        f"messages of release 0.1 wait in {waiting}. If your applications use ids that begin"
+        " with schedule:, status: or heartbeat:, drain these queues with the old workers first: the"
+        " new ones archive such messages as invalid."
+    )
+
+
+def move_schedules(schedules: Schedules) -> None:
     """Does nothing if neither store has anything of 0.1. Raises ``Unavailable``."""
-    url = schedules.settings.archive.url if has_archive else "sqlite://"
+    url = schedules.settings.archive.url
     with closing(ScheduleTables(url)) as tables, translated(schedules.redis):
         bookkeeping = [schedules.prefix + key for key in BOOKKEEPING]
+        schedules.redis.delete(schedules.prefix + _LOOKED)
         numbers = tables.numbers()
         seen = schedules.redis.hgetall(f"{schedules.prefix}:truth")
         # Redis may have the schedules of another database, as after a mistake in the configuration.
@@ -83,7 +116,6 @@ class _Move:
         # The key exists even if nothing waits: it also tells the workers of the upgrade.
         self._list_published({"": ""})
         if self._tables is not None:
-            self._tables.create()
             self._list_occurrences(self._tables)
             self._list_batches()
             names |= {*self._tables.names(), *self._running}
@@ -208,7 +240,7 @@ def _with_row(entry: Entry, old: Mapping[str, str], row: ScheduleRow | None) -> 
     if entry.schedule and (old.get("r"), entry.schedule.paused) == (row.revision, row.paused):
         return entry
     try:
-        values = current_values(row.spec) | {"paused": row.paused}
+        values = {**with_flat_file(row.spec), "paused": row.paused}
         schedule = Schedule.model_validate_json(json.dumps(values))
     except ValidationError:
         log.error("schedule of 0.1 cannot be read", extra=event(schedule=row.name))

@@ -1,6 +1,6 @@
 """The tables of release 0.1 that have no successor, and stay in an archive that it wrote.
 
-``compat.schedules.takeover`` reads the schedules and their history from them, once. After that they
+``upgrade.schedules`` reads the schedules and their history from them, once. After that they
 are only there to be looked at with SQL, and may be dropped. Until then they hold personal data,
 so an erasure must reach them, and a copy of the archive must include them.
 """

@@ -5,9 +5,10 @@ the entry's hash.
 """
 
 import json
-from typing import Any, Final
+from typing import Final
 
 from notify.core.times import instant
+from notify.schedules.schedule import with_flat_file
 
 WATERMARK: Final = "w"
 """The field with the watermark, in microseconds since 1970."""
@@ -23,15 +24,7 @@ def current_texts(definition: str, meta: str, watermark: str) -> tuple[str, str]
             "last_run_at": instant(watermark).isoformat(),
             "total_run_count": json.loads(meta or "{}").get("total_run_count") or 0,
         }
-        schedule = json.dumps(current_values(json.loads(spec)))
+        schedule = json.dumps(with_flat_file(json.loads(spec)))
     except (ValueError, TypeError, KeyError, AttributeError, OverflowError):
         return definition, meta
     return json.dumps({"kwargs": {"schedule": schedule}}), json.dumps(position)
-
-
-def current_values(spec: dict[str, Any]) -> dict[str, Any]:
-    """Returns a schedule's JSON form as it is today: a file with an encoding was an object."""
-    file = spec.get("file")
-    if isinstance(file, dict):
-        return spec | {"file": file["path"], "encoding": file.get("encoding", "")}
-    return spec

@@ -1,1 +1,0 @@
-"""What earlier releases left in the archive. Import the modules here by their full names."""

@@ -1,1 +1,0 @@
-"""Batches of earlier releases. The modules here must be imported by their full names."""

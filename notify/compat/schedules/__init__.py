@@ -1,1 +1,0 @@
-"""Schedules of earlier releases. The modules here must be imported by their full names."""

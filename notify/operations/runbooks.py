@@ -9,10 +9,8 @@ from typing import Final
 from notify.errors import NotFound
 
 INDEX: Final = "README"
-# The start of a file that only keeps old links working. The index has its name as an alias.
-MOVED: Final = "# Moved\n"
 _PACKAGE: Final = Path(__file__).parents[1]
-# A row of the index: alerts, checks, reasons or former names first, and their runbook last.
+# A row of the index: alerts, checks or reasons first, and their runbook last.
 _ROW: Final = re.compile(r"^\| (`[^|]+)\|.*\(([\w-]+)\.md\) \|$", re.MULTILINE)
 
 
@@ -20,11 +18,7 @@ def runbook_paths() -> dict[str, Path]:
     """Returns the file of each runbook and of the index, by name; empty if none is installed."""
     # In a checkout, below /opt/notify, and in a wheel.
     for root in (_PACKAGE.parent, Path(sys.prefix, "share"), _PACKAGE / "share"):
-        paths = {
-            path.stem: path
-            for path in sorted(root.glob("ops/runbooks/*.md"))
-            if not path.read_text(encoding="utf-8").startswith(MOVED)
-        }
+        paths = {path.stem: path for path in sorted(root.glob("ops/runbooks/*.md"))}
         if INDEX in paths:
             return paths
     return {}

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.manual import MANUAL, merged_alerts
+from tests.support.manual import MANUAL
 from tests.support.monitoring.alert_cases import CASES
 from tests.support.monitoring.promtool import (
     RULES,
@@ -50,10 +50,6 @@ def test_each_alert_has_a_case_for_firing_and_one_for_silence(alert: str) -> Non
 
 def test_no_case_is_about_an_alert_that_is_gone() -> None:
     assert {case.alert for case in CASES} == CONDITIONS
-
-
-def test_the_upgrade_page_names_successors_that_exist() -> None:
-    assert set() < set(merged_alerts().values()) <= CONDITIONS
 
 
 def test_the_page_for_a_single_host_lists_the_alerts_that_page() -> None:

@@ -50,9 +50,7 @@ def test_each_reason_has_a_row_in_its_runbook_and_in_the_index(reason: Reason) -
 
 def test_the_index_names_no_alert_check_or_reason_that_is_gone() -> None:
     known = {*ALERTS, *(check.name for check in ALL_CHECKS), *map(str, EXPLANATIONS)}
-    tables = (
-        INDEX.read_text(encoding="utf-8").partition("## By alert")[2].partition("## By former")[0]
-    )
+    tables = INDEX.read_text(encoding="utf-8").partition("## By alert")[2]
     cells = [line.split("|")[1] for line in tables.splitlines() if line.startswith("| `")]
     assert set(re.findall(r"`([^`]+)`", " ".join(cells))) == known
 

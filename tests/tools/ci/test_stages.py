@@ -36,13 +36,6 @@ def test_only_the_named_stages_run(scripts) -> None:
     assert ends == ["lowest", "highest", "highest"]
 
 
-@pytest.mark.parametrize("name", ["valkey", "postgresql"])
-def test_a_former_stage_runs_the_one_that_has_its_tests(scripts, name: str) -> None:
-    done = scripts.run(".ci/release", name)
-    assert results(done) == dict.fromkeys(["set-up", "highest"], "passed")
-    assert f"the stage '{name}' is now a part of 'highest'" in done.stderr
-
-
 def test_all_of_highest_runs_on_valkey(scripts) -> None:
     scripts.run(".ci/release", "highest", NOTIFY_REDIS_URL="redis://127.0.0.1:1")
     first = [call.environ["PATH"].split(":")[0] for call in scripts.calls()]

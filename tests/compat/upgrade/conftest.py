@@ -5,15 +5,27 @@ from pathlib import Path
 import pytest
 
 from notify.config import load_settings
-from tests.compat.upgrade.releases import BEFORE_TENANTS, release
+from tests.compat.upgrade.releases import release
 from tests.support.release_data import PREVIOUS
 from tests.support.workflows.shop import FILES, Shop
 
+CONDITIONAL = {
+    **{
+        name.replace("/login/", "/choice/"): text
+        for name, text in FILES.items()
+        if "/login/" in name
+    },
+    "templates/choice/workflow.toml": (
+        'category = "news"\n'
+        'steps = [{ send = ["sms"], if = "number == 2", wait = "5m" },'
+        ' { send = ["email"], if = "number == 1" }]'
+    ),
+}
 
-@pytest.fixture(params=[PREVIOUS, BEFORE_TENANTS])
-def previous(request):
-    """Each release to which a site can be rolled back without a change of the schema."""
-    return release(request.param)
+
+@pytest.fixture
+def previous():
+    return release(PREVIOUS)
 
 
 @pytest.fixture
@@ -21,7 +33,7 @@ def shop(deploy, empty_url) -> Shop:
     """Its archive has no tables yet, so the first process decides which release makes them."""
     deployment = deploy(providers={"person": "\n", "inbox": "\n"}, give_up_after="10m")
     config = Path(deployment.environ["NOTIFY_CONFIG"])
-    for name, text in FILES.items():
+    for name, text in (FILES | CONDITIONAL).items():
         (config / name).parent.mkdir(parents=True, exist_ok=True)
         (config / name).write_text(text)
     deployment.environ |= {

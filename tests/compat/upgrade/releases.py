@@ -12,9 +12,6 @@ import requests
 from benching.checkouts import HERE, Checkout, export
 from tests.support.deployment import Deployment, Process
 
-BEFORE_TENANTS = "f1eb9325"
-"""The oldest release with today's schema. It knows no tenants, topics or endpoints."""
-
 # One interpreter runs many commands, because importing a release costs more than most of them.
 _COMMANDS = """
 import contextlib, io, json, sys
@@ -73,10 +70,6 @@ class Release:
             text=True,
             timeout=600,
         )
-
-    def step(self, deployment: Deployment, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """A step of ops/install or ops/rollback."""
-        return self.python(deployment, "-m", "notify.operations.install", *arguments)
 
     def commands(
         self, deployment: Deployment, *lines: str

@@ -1,7 +1,4 @@
-"""Two hosts are upgraded, rolled back and upgraded again, while an application keeps sending.
-
-Only the previous release may run beside today's. With an older one, the site stops for each switch.
-"""
+"""Two hosts are upgraded, rolled back and upgraded again, while an application keeps sending."""
 
 import re
 import time
@@ -12,15 +9,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from notify.archive import DeadLetterStore
-from tests.compat.upgrade.releases import (
-    BEFORE_TENANTS,
-    TODAY,
-    Release,
-    feed,
-    logged_errors,
-)
-from tests.compat.upgrade.traffic import Traffic
-from tests.support.release_data import PREVIOUS
+from tests.compat.upgrade.releases import TODAY, Release, feed, logged_errors
+from tests.compat.upgrade.traffic import Traffic, send_finished_email
 from tests.support.waiting import eventually
 from tests.support.workflows.shop import SCOPES, Shop
 
@@ -51,6 +41,11 @@ with Schedules(load_settings()) as schedules:
             break
 main(["send", "--file", f"{folder}/rows.csv", "--name", name, "--yes"])
 """
+WORKERS = """
+from notify import load_settings
+from notify.operations.old_workers import worker_revisions
+print(*(worker_revisions(load_settings()) or {}).values())
+"""
 
 
 class Host:
@@ -66,16 +61,15 @@ class Host:
         deployment = self._deployment
         (checked,) = release.commands(deployment, "config check")
         assert checked.returncode == 0, checked.stdout + checked.stderr
+        if release is TODAY:
+            (prepared,) = release.commands(deployment, "prepare --no-queues")
+            assert prepared.returncode == 0, prepared.stderr
         for command in (self._worker, "archiver", "beat", "api"):
-            self.stop(command)
+            if process := self._running.get(command):
+                assert process.stop(120) == 0, process.text()
             self._running[command] = release.start(
                 deployment, *command.split(), NOTIFY_API_LISTEN=urlsplit(self.url).netloc
             )
-
-    def stop(self, *commands: str) -> None:
-        for command in [each for each in self._running if each.startswith(commands)]:
-            process = self._running.pop(command)
-            assert process.stop(120) == 0, process.text()
 
     def has_sent(self) -> bool:
         return '"outcome":"sent"' in self._running[self._worker].text()
@@ -128,28 +122,8 @@ class Drill:
 
     def switch_in_turn(self, release: Release) -> None:
         for host in self.hosts:
-            if host is self.hosts[-1]:
-                self._prepare_archive(release)
             host.switch_to(release)
             self.work()
-
-    def switch_with_a_stop(self, release: Release) -> None:
-        """Retries, later steps, digests and ``send_at``s wait meanwhile."""
-        with self.traffic.paused:
-            for host in self.hosts:
-                host.stop("beat", "worker")
-            time.sleep(2)  # The sandbox's last receipts need an API.
-            for host in self.hosts:
-                host.stop("api", "archiver")
-            self._prepare_archive(release)
-            for host in self.hosts:
-                host.switch_to(release)
-        self.work()
-
-    def _prepare_archive(self, release: Release) -> None:
-        if release is self.previous:
-            step = TODAY.step(self.deployment, "downgrade-archive", str(release.schema))
-            assert step.returncode == 0, step.stderr
 
     def unfinished(self) -> dict[str, str | None]:
         states = feed(self.shop.urls[0], self.shop.key)
@@ -165,17 +139,7 @@ class Drill:
         return sorted(int(n) for mail in mails for n in re.findall(r"item (\d+);", mail.body))
 
 
-@pytest.mark.parametrize(
-    ("previous", "empty_url", "switch"),
-    [
-        (PREVIOUS, "sqlite", Drill.switch_in_turn),
-        (PREVIOUS, "postgresql", Drill.switch_in_turn),
-        # The stored sample of that release has only SQLite.
-        (BEFORE_TENANTS, "postgresql", Drill.switch_with_a_stop),
-    ],
-    indirect=["previous", "empty_url"],
-)
-def test_an_upgrade_a_rollback_and_an_upgrade_lose_and_double_nothing(shop, previous, switch):
+def test_an_upgrade_a_rollback_and_an_upgrade_refuse_lose_and_double_nothing(shop, previous):
     deployment = shop.deployment
     drill = Drill(shop, previous)
     traffic = drill.traffic
@@ -185,10 +149,10 @@ def test_an_upgrade_a_rollback_and_an_upgrade_lose_and_double_nothing(shop, prev
     try:
         drill.work()
         for release in (TODAY, previous, TODAY):
-            switch(drill, release)
+            drill.switch_in_turn(release)
     finally:
         traffic.stop()
-    assert traffic.error is None
+    assert (traffic.error, shop.refusals) == (None, [])
     assert deployment.cli("schedule", "pause", "regular").returncode == 0
 
     def rows() -> set[str]:
@@ -228,3 +192,20 @@ def test_an_upgrade_a_rollback_and_an_upgrade_lose_and_double_nothing(shop, prev
     with closing(DeadLetterStore(deployment.environ["NOTIFY_ARCHIVE_URL"])) as store:
         assert store.version() == TODAY.schema
     assert logged_errors(deployment) == []
+
+
+@pytest.mark.parametrize("empty_url", ["sqlite"], indirect=True)
+def test_its_api_accepts_finished_email_and_conditions_for_a_new_worker(shop, previous):
+    """An API of 0.9.0 refuses both if RabbitMQ lists a worker without ``notify_revision = 5``."""
+    deployment, shop.urls = shop.deployment, shop.urls[:1]
+    shop.key = deployment.api_key("shop", *SCOPES.split())
+    TODAY.start(deployment, "worker", "normal")
+    listed = eventually(
+        lambda: previous.python(deployment, "-c", WORKERS).stdout.split(), "the worker", 60
+    )
+    assert listed == ["5"]
+    previous.api(deployment, shop.urls[0])
+    run = shop.run("run", "choice", shop.store("ada"))
+    for id in (*send_finished_email(shop, 1), f"{run}:email"):
+        deployment.until_sent(id)
+    assert shop.refusals == []

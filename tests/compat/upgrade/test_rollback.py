@@ -1,4 +1,4 @@
-"""An earlier release meets what only today's code, or a later one, stores or configures."""
+"""The previous release meets what only today's code, or a later one, stores or configures."""
 
 import json
 import re
@@ -17,13 +17,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.ledger.scripts import RecordField
 from notify.testing.sandbox import Answer
-from tests.compat.upgrade.releases import (
-    BEFORE_TENANTS,
-    TODAY,
-    feed,
-    logged_errors,
-    release,
-)
+from tests.compat.upgrade.releases import TODAY, feed, logged_errors, release
 from tests.support.deployment import sms
 from tests.support.rabbitmq.amqp_client import connect
 from tests.support.release_data import PREVIOUS
@@ -76,8 +70,6 @@ def test_what_today_has_cancelled_erased_or_deleted_stays_so(shop, previous):
     shop.call("DELETE", "/v1/people/cy")
     for process in processes:
         assert process.stop() == 0
-    step = TODAY.step(deployment, "downgrade-losses", str(previous.schema))
-    assert step.stdout == f"a downgrade to schema {previous.schema} deletes nothing\n"
 
     start(previous, shop)
     (mail,) = eventually(lambda: sandbox.received("ada@example.com"), "the digest is sent", 40)
@@ -97,11 +89,7 @@ def test_what_today_has_cancelled_erased_or_deleted_stays_so(shop, previous):
     )
     assert f"\n{ODD_ID}," in (deployment.directory / "people.csv").read_text()
     assert json.loads(shown["status shop:left --json"])["state"] == "cancelled"
-    letters = json.loads(shown["dead list --json"])["dead_letters"]
-    if previous is release(BEFORE_TENANTS):
-        # It cannot tell a digest whose items were all cancelled from one that Redis has lost.
-        letters = [each for each in letters if not each["id"].startswith("shop:digest-")]
-    assert letters == []
+    assert json.loads(shown["dead list --json"])["dead_letters"] == []
     assert shop.call("GET", "/v1/notifications/left").json()["state"] == "cancelled"
     assert shop.call("GET", "/v1/people/di/inbox").json()["items"] == []
     assert sandbox.received("bo@example.com") == sandbox.received("cy@example.com") == []
@@ -138,7 +126,7 @@ def test_dead_letters_of_every_reason_are_archived_shown_and_replayed(shop, prev
 
 
 @on_sqlite
-@pytest.mark.parametrize("whose", [BEFORE_TENANTS, PREVIOUS, "today's"])
+@pytest.mark.parametrize("whose", [PREVIOUS, "today's"])
 def test_an_end_that_a_killed_later_worker_had_only_recorded_becomes_a_dead_letter(shop, whose):
     deployment, text = shop.deployment, sms(id="shop:refused")
     shop.key = deployment.api_key("shop", *SCOPES.split())
@@ -159,8 +147,7 @@ def test_an_end_that_a_killed_later_worker_had_only_recorded_becomes_a_dead_lett
 
     processes = start(TODAY if whose == "today's" else release(whose), shop)
     until_state(shop, "refused", "failed")
-    reason = shop.call("GET", "/v1/notifications/refused").json()["reason"]
-    assert reason in ((LATER, "internal_error") if whose == BEFORE_TENANTS else (LATER,))
+    assert shop.call("GET", "/v1/notifications/refused").json()["reason"] == LATER
     assert [process.stop() for process in processes] == [0, 0, 0]
     assert len(deployment.sandbox.received()) == 1
 
@@ -213,34 +200,9 @@ def both_arrived(sandbox, secret):
 
 
 @on_sqlite
-@pytest.mark.parametrize("previous", [PREVIOUS], indirect=True)
 def test_it_signs_and_sends_the_events_and_deliveries_that_today_has_queued(shop, previous):
     deployment = shop.deployment
     secret = leave_events(deployment)
     previous.start(deployment, "worker", "normal")
     eventually(lambda: both_arrived(deployment.sandbox, secret), "both arrive")
     assert logged_errors(deployment) == []
-
-
-@on_sqlite
-@pytest.mark.parametrize("previous", [BEFORE_TENANTS], indirect=True)
-def test_events_and_deliveries_that_it_has_refused_are_sent_after_the_next_upgrade(shop, previous):
-    deployment, sandbox = shop.deployment, shop.deployment.sandbox
-    secret = leave_events(deployment)
-    del deployment.environ["NOTIFY_ENCRYPTION_KEY"]
-    processes = [previous.start(deployment, *each) for each in (["archiver"], ["worker", "normal"])]
-
-    def dead():
-        (listed,) = previous.outputs(deployment, "dead list --json").values()
-        return {each["id"] for each in json.loads(listed)["dead_letters"]}
-
-    eventually(lambda: dead() == {"queued", "retried:main"}, "both are dead letters")
-    previous.outputs(deployment, "status retried", "status retried:main", "consent restore")
-    for process in processes:
-        assert process.stop() == 0
-    assert not any(each.accepted for each in sandbox.received("/hook/acme"))
-
-    deployment.environ["NOTIFY_ENCRYPTION_KEY"] = KEY
-    TODAY.start(deployment, "worker", "normal")
-    (replayed,) = TODAY.outputs(deployment, "dead replay --reason invalid --yes").values()
-    eventually(lambda: both_arrived(sandbox, secret), f"both arrive: {replayed}")

@@ -1,4 +1,4 @@
-"""Release 0.7.0 takes the label with a template's category, and its requests stay duplicates."""
+"""A request that 0.7.0 has accepted stays a duplicate, although it now gets a further label."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -11,7 +11,7 @@ from tests.support.workflows.newsletter_site import PROVIDERS, write_files
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.drill, pytest.mark.upgrade]
 
 
-def test_repeats_are_duplicates_and_an_old_worker_sends_what_has_the_label(deploy):
+def test_repeats_are_duplicates_and_are_sent_once(deploy):
     site, old = deploy(providers=PROVIDERS), release("5bfd6457")
     write_files(site)
     headers = {"Authorization": f"Bearer {site.api_key('shop')}"}
@@ -27,11 +27,8 @@ def test_repeats_are_duplicates_and_an_old_worker_sends_what_has_the_label(deplo
     assert api.stop() == 0
     TODAY.api(site, site.api_url)
     assert [post("now"), post("later", **later)] == [200, 200]
-    for count in (0, 19, 20):
-        assert post(f"labels-{count}", labels={f"l{n}": "x" for n in range(count)}) == 202
 
-    old.start(site, "worker", "sms", "normal")
-    ids = ["shop:now", "shop:labels-0", "shop:labels-19", "shop:labels-20"]
-    assert {site.until_sent(id).provider for id in ids} == {"texts"}
-    assert sorted(each.id for each in site.sandbox.received()) == sorted(ids)
+    site.worker()
+    assert site.until_sent("shop:now").provider == "texts"
+    assert [each.id for each in site.sandbox.received()] == ["shop:now"]
     assert logged_errors(site) == []

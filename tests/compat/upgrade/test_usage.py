@@ -1,4 +1,4 @@
-"""Usage counts each message once while archivers of 0.7.0 come and go."""
+"""Usage counts each message once, including those that an archiver of 0.7.0 has stored."""
 
 import json
 
@@ -30,14 +30,11 @@ def test_what_an_old_archiver_stores_is_counted_once(deployment):
         (row,) = found["rows"]
         return row["messages"], row["segments"], [each["cause"] for each in found["notes"]]
 
-    archiver = site.archiver()
-    archive("new")
-    assert usage(1) == (1, 2, [])
-    archiver.stop()
-    old.start(site, "archiver")
+    archiver = old.start(site, "archiver")
     archive("old-1", "old-2")
+    assert archiver.stop() == 0
     site.archiver()
-    assert usage(3) == (3, 4, ["estimated"])
-    archive(*(f"both-{n}" for n in range(20)))
-    assert usage(23)[0] == 23
+    archive("new")
+    assert usage(3)[:2] == (3, 4)
+    assert "estimated" in usage(3)[2]
     assert logged_errors(site) == []

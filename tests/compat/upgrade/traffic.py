@@ -3,7 +3,7 @@
 import re
 import threading
 import time
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from datetime import UTC, datetime, timedelta
 from email import message_from_bytes, policy
 from urllib.parse import urlsplit
@@ -30,8 +30,6 @@ class Traffic(threading.Thread):
         """By the kind of opt-out, what must not reach a provider."""
         self.items: list[int] = []
         self.inboxes: dict[str, str] = {}
-        self.paused = threading.Lock()
-        """While another thread holds it, no round is under way."""
         self._replies_path = replies_path
         self._unread_letters: dict[str, str] = {}
         self._stopping = threading.Event()
@@ -42,11 +40,12 @@ class Traffic(threading.Thread):
             took = 0.0
             # On a busy machine it slows down, so that new processes get the time to start.
             while not self._stopping.wait(0.5 + 2 * min(took, 3)):
-                with self.paused:
-                    began = time.monotonic()
-                    self._plain(self.rounds)
-                    self._runs(self.rounds)
-                    self._opt_outs(self.rounds)
+                began = time.monotonic()
+                self._plain(self.rounds)
+                self._finished_email(self.rounds)
+                self._runs(self.rounds)
+                self._conditions(self.rounds)
+                self._opt_outs(self.rounds)
                 self.rounds += 1
                 took = time.monotonic() - began
         except BaseException as error:
@@ -74,6 +73,20 @@ class Traffic(threading.Thread):
         self._arrives(send(f"retried-{n}", "sms", _number(2, n), body="Hello"))
         due = (datetime.now(UTC) + timedelta(seconds=WAIT)).isoformat()
         self._arrives(send(f"later-{n}", "sms", _number(3, n), body="Hello", send_at=due))
+
+    def _finished_email(self, n: int) -> None:
+        # The repeat goes to the other API.
+        for _ in range(2):
+            for id in send_finished_email(self.shop, n):
+                self._arrives(id)
+
+    def _conditions(self, n: int) -> None:
+        """The number decides between the workflow's two steps."""
+        person = self.shop.store(f"c{n}", sms=_number(7, n))
+        for number, channel in enumerate(("email", "sms"), 1):
+            id = self.shop.run(f"choice-{n}-{number}", "choice", person, number)
+            self.states[id] = ("routed",)
+            self._arrives(f"{id}:{channel}")
 
     def _runs(self, n: int) -> None:
         shop, person = self.shop, self.shop.store(f"p{n}", sms=_number(4, n))
@@ -118,13 +131,21 @@ class Traffic(threading.Thread):
         for person in [*self._unread_letters]:
             for mail in self.sandbox.received(f"{person}@example.com")[:1]:
                 del self._unread_letters[person]
-                path = unsubscribe_path(mail.raw)
+                path = _unsubscribe_path(mail.raw)
                 self.shop.call("POST", path, data={"List-Unsubscribe": "One-Click"})
                 id = self.shop.run(f"unsubscribed-{person}", "letter", person)
                 self._stopped("unsubscribe link", f"{id}:email", id, "skipped")
 
 
-def unsubscribe_path(raw_mail: str) -> str:
+def send_finished_email(shop: Shop, n: int) -> list[str]:
+    """Returns the ids of its two recipients."""
+    to = [f"f{n}@example.com", f"g{n}@example.com"]
+    mime = f"From: shop@example.com\r\nTo: {', '.join(to)}\r\nSubject: Hi\r\n\r\nHello\r\n"
+    body = {"id": f"finished-{n}", "recipients": to, "mime": b64encode(mime.encode()).decode()}
+    return shop.call("POST", "/v1/emails", body).json()["ids"]
+
+
+def _unsubscribe_path(raw_mail: str) -> str:
     header = message_from_bytes(b64decode(raw_mail), policy=policy.default)["List-Unsubscribe"]
     return urlsplit(re.findall(r"<(http.*?)>", header)[0]).path
 

@@ -47,6 +47,8 @@ class Shop:
     urls: list[str] = field(default_factory=list)
     """Those of two APIs. Links and receipts name the first."""
     calls: int = 0
+    refusals: list[str] = field(default_factory=list)
+    """The responses after which a request was repeated."""
 
     def __post_init__(self) -> None:
         self.urls = [self.deployment.api_url, f"http://127.0.0.1:{choose(['port'])['port']}"]
@@ -63,7 +65,9 @@ class Shop:
                     method, url, json=body, headers=headers, timeout=60, **options
                 )
                 assert answer.ok or answer.status_code == 503, f"{path}: {answer.text}"
-                return answer if answer.ok else None
+                if answer.ok:
+                    return answer
+                self.refusals.append(f"{path}: {answer.text}")
             return None
 
         return eventually(taken, f"{method} {path} is taken")

@@ -8,9 +8,9 @@ from datetime import datetime
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
-from sqlalchemy import ColumnElement, Connection, delete, func, inspect, or_, select, text, update
+from sqlalchemy import ColumnElement, Connection, delete, func, or_, select, text, update
 
-from notify.archive.database import Database, among, disable_timeouts, insert_rows
+from notify.archive.database import Database, among, insert_rows
 from notify.archive.schema import KEPT_CONTENT, META, NOTIFICATIONS
 from notify.core.clock import site_now
 from notify.core.kept_content import KeptContent, KeptCopy, unpack
@@ -142,14 +142,6 @@ class ContentStore(Database):
         with self.reading() as connection:
             seqs = connection.scalars(query.order_by(_KEPT.expires_at).limit(PAGE)).all()
         return self.remove(seqs)
-
-    def clear(self) -> int:
-        """Deletes all copies in an archive of any schema. The size is wrong until ``recount``."""
-        with self.writing() as connection:
-            if not inspect(connection).has_table(KEPT_CONTENT.name):
-                return 0
-            disable_timeouts(connection)
-            return connection.execute(delete(KEPT_CONTENT)).rowcount
 
     def remove_excess(self, budget: int) -> int:
         """Deletes the oldest copies until the rest fit so many bytes, and returns their number."""

@@ -34,7 +34,7 @@ def copy_archive(source: Database, target: Database, on_progress: OnProgress) ->
     with source.snapshot() as reading, target.writing() as writing:
         disable_timeouts(writing)
         check_version(reading)
-        additions.check_all_known(reading, "copy")
+        additions.check_all_known(reading)
         _check_empty(writing)
         writing.execute(delete(META))
         for table in kept_tables(reading).values():

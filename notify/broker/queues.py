@@ -84,12 +84,6 @@ def count_queues(broker: BrokerSettings, queues: Sequence[str]) -> dict[str, Que
     return counts
 
 
-def purge_queue(broker: BrokerSettings, queue: str) -> None:
-    """Deletes a queue's ready messages. Raises ``BrokerUnavailable``."""
-    with closing(connect(broker)) as connection:
-        connection.call("queue_purge", queue, deadline=time.monotonic() + broker.confirm_timeout)
-
-
 def consumers(broker: BrokerSettings, queues: Sequence[str]) -> dict[str, int]:
     """How many consumers each queue has. Raises ``BrokerUnavailable``."""
     counts = count_queues(broker, queues)

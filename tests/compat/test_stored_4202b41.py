@@ -10,7 +10,7 @@ import pytest
 from notify import Schedules
 from notify.archive import SCHEMA, DeadLetterStore
 from notify.archive.copying import copy_archive
-from notify.errors import InvalidInput, StoreUnavailable
+from notify.errors import InvalidInput
 from notify.exporter.heartbeat import heartbeat
 from tests.support.archive.schema import describe
 from tests.support.release_data import DATABASES, load, notification_in
@@ -101,8 +101,6 @@ def test_the_archive_gets_the_tables_of_a_new_one_and_keeps_its_others(site, req
         assert store.version() == SCHEMA
         with store.reading() as connection:
             migrated = describe(connection)
-        with pytest.raises(StoreUnavailable, match="no migration leads"):
-            store.downgrade(7)
         # A copy has them too, whichever database it is in.
         with closing(
             DeadLetterStore(f"sqlite:///{site.deployment.directory}/copy.sqlite3")

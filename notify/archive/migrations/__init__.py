@@ -2,26 +2,22 @@
 
 A change to a table adds a file ``versions/v<N>_<what>.py`` with ``revision = "<N>"``, and raises
 ``NEWEST``. The file spells out its changes and imports nothing from the rest of ``archive``, which
-later releases will change. It also has a ``downgrade`` that keeps the rows, which ops/rollback
-runs; ``downgrades`` lists what that loses. A released migration never changes.
+later releases will change. A released migration never changes, and only a backup undoes it.
 
 A new version stops the processes of every earlier release. So what those can ignore, such as a
 table, an optional column or an index, goes into ``additions`` instead.
 
 The revisions are 1, 2, 8 and upwards. The numbers in between belong to release 0.1, whose
-schema 7 is converted to 1 by ``from_schema_7``. There is no way back to it.
+schema 7 is converted to 1 by ``from_schema_7``.
 """
 
 from importlib.resources import files
 from threading import Lock
-from typing import Final, Literal, TypeAlias
+from typing import Final
 
 from sqlalchemy import Connection, func, inspect, select, text
 
-from notify.archive.migrations import additions, downgrades
 from notify.errors import StoreUnavailable
-
-Direction: TypeAlias = Literal["upgrade", "downgrade"]
 
 NEWEST: Final = 13
 _OF_4202B41: Final = 7
@@ -51,49 +47,32 @@ def check_version(connection: Connection) -> None:
         ).lasting_if(True)
 
 
-def check_path(connection: Connection, direction: Direction, to: int) -> int:
-    """Returns the schema version, or 0.
+def migrate(connection: Connection, to: int) -> None:
+    """Migrates an older archive to schema ``to``.
 
-    Raises ``StoreUnavailable`` if the archive is newer than this program, or if ``to`` lies in
-    this direction and no migration leads there.
-    """
-    found = version(connection) or 0
-    if found > NEWEST:
-        check_version(connection)
-    if _lies_ahead(found, direction, to):
-        if not {found, to} <= {0, 1, 2, *range(_OF_4202B41, NEWEST + 1)} or to in (0, _OF_4202B41):
-            problem = f"no migration leads from the archive's schema {found} to {to}"
-            raise StoreUnavailable(problem).lasting_if(True)
-        if direction == "downgrade" and found == NEWEST:
-            additions.check_all_known(connection, "downgrade")
-    return found
-
-
-def _lies_ahead(found: int, direction: Direction, to: int) -> bool:
-    return found < to if direction == "upgrade" else found > to
-
-
-def migrate(connection: Connection, direction: Direction, to: int) -> None:
-    """Migrates to schema ``to``, if that lies in this direction.
-
-    The first process does the work while the others wait. Raises as ``check_path`` does.
+    The first process does the work while the others wait. Raises ``StoreUnavailable`` if the
+    archive is newer than this program, or if no migration starts at its schema.
     """
     if connection.dialect.name == "postgresql":
         connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
-    found = check_path(connection, direction, to)
-    if _lies_ahead(found, direction, to):
-        if direction == "downgrade":
-            downgrades.remove_unreadable(connection, found, to)
-        # Alembic takes a while to load, and is rarely needed.
-        from alembic import command
-        from alembic.config import Config
+    found = version(connection) or 0
+    if found > NEWEST:
+        check_version(connection)
+    if found >= to:
+        return
+    if found not in {0, 1, 2, *range(_OF_4202B41, NEWEST)}:
+        problem = f"no migration leads from the archive's schema {found} to {to}"
+        raise StoreUnavailable(problem).lasting_if(True)
+    # Alembic takes a while to load, and is rarely needed.
+    from alembic import command
+    from alembic.config import Config
 
-        from notify.archive.migrations import from_schema_7
+    from notify.archive.migrations import from_schema_7
 
-        config = Config()
-        config.set_main_option("script_location", str(files(__name__)).replace("%", "%%"))
-        config.attributes["connection"] = connection
-        with _one_at_a_time:
-            if found == _OF_4202B41:
-                from_schema_7.convert(connection)
-            getattr(command, direction)(config, str(to))
+    config = Config()
+    config.set_main_option("script_location", str(files(__name__)).replace("%", "%%"))
+    config.attributes["connection"] = connection
+    with _one_at_a_time:
+        if found == _OF_4202B41:
+            from_schema_7.convert(connection)
+        command.upgrade(config, str(to))

@@ -1,12 +1,12 @@
 """Additions to schema 13. They have numbers of their own, and leave its version as it is.
 
 An addition is a table, an index, or a column that is nullable or has a default. A program that
-does not know it keeps working, so a rollback leaves it in place. That includes release 0.3,
-which refuses every version but 13. Like a migration, a released addition never changes.
+does not know it keeps working, so a rollback leaves it in place. Like a migration, a released
+addition never changes.
 
 The row "additions" of ``meta`` has the highest number that was made. It tells a program that there
-is data which it does not know. What is missing is found by inspection instead, because 0.3
-copies that row to another database without the additions.
+is data which it does not know. What is missing is found by inspection instead, because a copy
+that 0.3 has made has that row without the additions.
 """
 
 from dataclasses import dataclass
@@ -340,14 +340,13 @@ def add_missing(connection: Connection) -> None:
         connection.execute(insert, {"number": ADDITIONS[-1].number})
 
 
-def check_all_known(connection: Connection, doing: str) -> None:
-    """Raises ``StoreUnavailable`` if a later release has made additions. For work on the whole
-    archive, which would lose their data or leave it behind."""
+def check_all_known(connection: Connection) -> None:
+    """Raises ``StoreUnavailable`` for a later release's additions, which a copy would lack."""
     found, known = _highest(connection), ADDITIONS[-1].number
     if found > known:
         raise StoreUnavailable(
             f"the archive has addition {found}, and this program knows only {known}:"
-            f" {doing} it with the later release"
+            " copy it with the later release"
         )
 
 

@@ -12,15 +12,12 @@ from uuid import uuid4
 import pytest
 
 from notify import People
-from notify.archive.migrations import version
 from notify.archiver import content as archiver_content
 from notify.archiver.content import ContentArchive
 from notify.core.person import person_key
 from notify.core.times import micros
-from notify.errors import ManagementUnavailable
 from notify.lookup.content import content_of_record
 from notify.operations.consent import erase_history
-from notify.operations.downgrade import delete_content
 from notify.operations.privacy.personal_data import PersonalData
 from notify.operations.privacy.subject import parse_person
 from notify.recovery.archive import reconcile_archive
@@ -210,14 +207,3 @@ def test_a_backup_of_postgresql_has_the_table_without_its_rows(site, archive_url
         True,
         False,
     )
-
-
-@pytest.mark.parametrize("schema", [1, 12])
-def test_a_rollback_deletes_the_content_of_a_downgraded_archive_and_leaves_its_schema(site, schema):
-    site.keep(sent("one"))
-    site.stores.database.downgrade(schema)
-    with pytest.raises(ManagementUnavailable):  # the queue comes last
-        delete_content(site.stores.settings)
-    with site.stores.database.reading() as connection:
-        assert version(connection) == schema
-    assert site.stores.content.is_empty()

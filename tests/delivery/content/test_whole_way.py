@@ -17,14 +17,12 @@ from playwright.sync_api import expect
 from notify import Attachment, Notification, Tenants
 from notify.archive.actions import list_actions
 from notify.core.family import run_id
-from notify.core.kept_content import encode_kept
 from notify.core.person import person_key
 from notify.lookup.content import content_of_record
 from notify.operations.api_keys import create_key
-from notify.operations.downgrade import delete_content
 from notify.stores import Stores
 from notify.testing.sandbox import Answer
-from tests.support.archive.content_copies import copies_of, finished, sent
+from tests.support.archive.content_copies import finished
 from tests.support.deployment import PROVIDERS, sms
 from tests.support.waiting import eventually
 from tests.support.web.browser import browser, watched_page
@@ -341,13 +339,3 @@ def test_sending_goes_on_whatever_becomes_of_the_copies(deploy, vhost, trouble):
         site.archiver()
         with Stores(site.settings) as stores:
             eventually(lambda: len([*stores.content.contents()]) == 2, "both copies")
-
-
-def test_a_rollback_empties_the_table_and_the_queue(deploy):
-    site = deploy(providers={"sms": PROVIDERS["sms"] + KEEP})
-    with Stores(site.settings) as stores:
-        stores.content.add(copies_of(sent("stored")))
-        stores.publisher.publish("notify.content", encode_kept(copies_of(sent("queued"))))
-        installed = site.settings.broker.model_copy(update={"urls": (site.worker_url(),)})
-        assert delete_content(site.settings.model_copy(update={"broker": installed})) == 1
-        assert (stores.content.is_empty(), site.depth("notify.content")) == (True, 0)

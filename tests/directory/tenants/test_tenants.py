@@ -12,7 +12,6 @@ from notify.broker.topology import direct_to_queue
 from notify.core.message import Envelope, encode
 from notify.core.person import person_key
 from notify.doctor import restore as doctor
-from notify.operations.downgrade import generalise_opt_outs
 from notify.operations.restore import restore
 from notify.templates import check_templates
 from notify.testing.sandbox import Answer
@@ -164,7 +163,7 @@ def test_one_click_mutes_one_tenant_and_its_page_offers_all(site, tenant):
     assert outcomes("b") == ["skipped"] * 3
 
 
-def test_an_opt_out_for_a_tenant_outlasts_erasure_and_deletion_and_a_downgrade(site, tenant):
+def test_an_opt_out_for_a_tenant_outlasts_erasure_and_deletion(site, tenant):
     who = site.someone()
     site.light.tenants.put(tenant)
     site.people.set_preferences(
@@ -175,10 +174,6 @@ def test_an_opt_out_for_a_tenant_outlasts_erasure_and_deletion_and_a_downgrade(s
     person = site.stores.people.get(who.id)
     assert [(each.category, each.enabled) for each in person.all_preferences] == [("news", False)]
     assert person.preference("news", "sms") is None
-    assert generalise_opt_outs(site.stores) >= 1
-    fields = site.stores.redis.client.hgetall(f"{site.settings.redis.prefix}:person:{person.key}")
-    assert fields["p:news:*"].startswith("0 ")
-    assert generalise_opt_outs(site.stores) == 0
 
 
 def test_digests_and_the_inbox_are_kept_apart(site, tenant):

@@ -21,7 +21,6 @@ from notify.core.archive_meta import COUNTER, IDENTITY, LAST_CHANGE
 from notify.doctor import check_servers
 from notify.doctor.checks import Severity, causes_first
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.operations.downgrade import generalise_opt_outs
 from notify.schedules.store import Schedules
 from notify.stores.archivers import LIVE_FOR
 from notify.telemetry.jobs import Jobs
@@ -189,8 +188,6 @@ def test_nothing_on_the_second_host_adopts_or_holds(hosts, site, deployment, kin
     if kind != "copy":
         with pytest.raises(StoreUnavailable, match=WAITS):
             People.on(second, by="shop").erase("ada")
-        with pytest.raises(StoreUnavailable, match=WAITS):
-            generalise_opt_outs(second)
         hosts.waiting(second)
     assert hosts.start(second).look().reason
     assert hosts.state() == before and len(site.changes) == 1

@@ -12,7 +12,7 @@ from tests.operations.systemd.runbook import first_step
 
 _IMAGE = os.environ.get("NOTIFY_SYSTEMD_ROOT", "")
 _BOOTED = ["test_on_systemd.py", "test_package.py", "test_rotating.py", "test_second_hour.py"]
-_BOOTED += ["test_previous_release.py"]
+_BOOTED += ["test_early_release.py", "test_previous_release.py"]
 collect_ignore = [] if _IMAGE else _BOOTED
 
 
@@ -35,7 +35,7 @@ def host() -> Iterator[Host]:
         host.run("useradd", "--create-home", "--shell", "/bin/bash", "ada")
         machine.write("/etc/sudoers.d/ada", "ada ALL=(ALL:ALL) NOPASSWD: ALL\n")
         host.follow(first_step(1))
-        output = host.follow(first_step(2)[1:], host.checkout("first", "0.1.0"))
+        output = host.follow(first_step(2)[1:], host.checkout("first", "1.0.0"))
         assert " runs here" in output.splitlines()[-1], output
         host.start_sandbox()
         yield host

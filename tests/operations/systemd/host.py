@@ -6,6 +6,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any, Final
 
+from benching.checkouts import export
 from tests.operations.systemd.machine import Machine
 from tests.operations.systemd.runbook import first_step
 from tests.support.waiting import eventually
@@ -61,6 +62,16 @@ class Host:
             "\n".join(f'version = "{version}"' if x.startswith("version = ") else x for x in lines)
         )
         return f"/srv/shared/{name}"
+
+    def install_release(self, commit: str) -> None:
+        """Installs the servers, a release from git's history, and the sandbox."""
+        caches = shutil.ignore_patterns("__pycache__", ".venv")
+        shutil.copytree(export(commit).root, self.machine.shared / commit, ignore=caches)
+        self.follow(first_step(1))
+        self.follow(first_step(2)[1:], f"/srv/shared/{commit}")
+        self.start_sandbox()
+        self.follow(first_step(3)[1:])
+        self.wait_green()
 
     def follow(self, lines: list[str], directory: str = "/") -> str:
         """Runs a runbook's commands in one shell, where each must succeed; what they print."""

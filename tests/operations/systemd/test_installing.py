@@ -1,6 +1,5 @@
 """What ops/install does with /etc/notify, and what it refuses before it begins."""
 
-import re
 import shutil
 import subprocess
 from collections.abc import Callable
@@ -95,60 +94,24 @@ def test_what_was_not_edited_is_renewed(configure: Callable[..., str], tmp_path:
     assert sms.read_text() == (ROOT / "config/channels/sms.toml").read_text()
 
 
-@pytest.mark.parametrize(
-    ("name", "setting", "is_renewed"),
-    [
-        ("channels/sms.toml", r"\[second_try\]\W.*\nwithin", False),
-        ("notify.toml", "(add_one_click|one_phone)", False),
-        ("categories.toml", "marketing", False),
-        ("templates/code/template.toml", "secret", False),
-        ("templates/welcome/template.toml", "# secret", True),
-        ("examples/whatsapp-login/template.toml", "secret", True),
-        ("channels/sms.toml", "preset", True),
-    ],
-)
-def test_an_upgrade_switches_on_nothing_that_0_8_refuses(tmp_path, name, setting, is_renewed):
-    source, root = tmp_path / "source", tmp_path / "root"
-    source.mkdir()
-    files = f"config/{name}", "systemd/default"
-    subprocess.run(["cp", "--parents", *files, source], cwd=ROOT, check=True)
-    configure_from(source, root)
-    (root / "opt/notify/0.8.0").mkdir()
-    (root / "opt/notify/current").symlink_to("0.8.0")
-    file = root / "etc/notify" / name
-    new = file.read_text()
-    old = re.sub(rf"(?m)^{setting} = .*\n", "", new)
-    assert old != new
-    for each in (file, root / "opt/notify/.shipped" / name):
-        each.write_text(old)
-    configure_from(source, root)
-    assert file.read_text() == (new if is_renewed else old)
-    unmerged = (root / "etc/notify").glob(
-        "templates.new/*/*" if "templates" in name else "**/*.new"
-    )
-    assert [each.read_text() for each in unmerged] == [new] * (not is_renewed)
-    assert configure_from(source, root) == ""
-
-
-@pytest.mark.parametrize("is_merged", [False, True])
+@pytest.mark.parametrize("is_renewed", [False, True])
 @pytest.mark.parametrize("name", ["channels/sms.toml", "templates/code/template.toml"])
-def test_a_refused_rollback_leaves_the_files_as_they_were(tmp_path, name, is_merged):
-    """A file that the upgrade held back equals 0.8's, like one that the rollback has replaced."""
+def test_a_refused_rollback_leaves_the_files_as_they_were(tmp_path, name, is_renewed):
+    """A file that a person has put back equals the older one, like one that a rollback replaced."""
     versions, file = tmp_path / "opt/notify", tmp_path / "etc/notify" / name
-    old, new = (versions / version / "share" for version in ("0.8.0", "0.9.0"))
+    old, new = (versions / version / "share" for version in ("1.0.0", "1.1.0"))
     for share in (old, new):
         share.mkdir(parents=True)
         files = f"config/{name}", "systemd/default"
         subprocess.run(["cp", "--parents", *files, share], cwd=ROOT, check=True)
-    (old / "config" / name).write_text("# of 0.8\n")
+    (old / "config" / name).write_text("# of 1.0\n")
     configure_from(old, tmp_path)
-    (versions / "current").symlink_to("0.8.0")
+    (versions / "current").symlink_to("1.0.0")
     configure_from(new, tmp_path)
     (versions / "current").unlink()
-    (versions / "current").symlink_to("0.9.0")
-    expected = ((new if is_merged else old) / "config" / name).read_text()
-    if is_merged:
-        file.write_text(expected)
+    (versions / "current").symlink_to("1.1.0")
+    expected = ((new if is_renewed else old) / "config" / name).read_text()
+    file.write_text(expected)
     for _ in range(2):
         command = ["bash", "-c", _REFUSED_ROLLBACK, "rollback", tmp_path, old]
         subprocess.run(command, cwd=ROOT, check=True)
@@ -208,20 +171,6 @@ def test_only_a_new_site_gets_the_example_of_a_sequence(configure_again, tmp_pat
     assert [*tmp_path.glob("etc/notify/sequences"), *tmp_path.glob("etc/notify/*/trial-*")] == []
 
 
-def test_a_rollback_keeps_the_example_of_a_sequence(configure, first_installation, tmp_path):
-    """0.8 accepts its templates, but refuses their folders if files are missing."""
-    example = [
-        each.relative_to(ROOT / "config")
-        for pattern in ("sequences/*", "templates/trial-*/*")
-        for each in (ROOT / "config").glob(pattern)
-    ]
-    shutil.copytree(first_installation, tmp_path, dirs_exist_ok=True)
-    (tmp_path / "opt/notify/current").mkdir()
-    assert "remove /etc/notify/channels/email.toml" in configure()
-    assert example
-    assert [each for each in example if not (tmp_path / "etc/notify" / each).exists()] == []
-
-
 def test_what_this_version_does_not_have_goes_unless_it_was_edited(
     configure: Callable[..., str], tmp_path: Path
 ) -> None:
@@ -274,8 +223,6 @@ def test_the_login_to_redis_stays_whichever_version_comes(
     login = {'url = "redis://default@127.0.0.1:6379/0"', 'password_file = "redis-password"'}
     assert login <= set(target.read_text().splitlines())
     assert configure() == ""
-    # The scripts of a version that knows nothing of it take it for an edit, and leave it.
-    assert last.read_text() != target.read_text()
     # What nobody has edited is renewed, and keeps it.
     for path in (last, target):
         path.write_text(path.read_text() + "# of the version before\n")
@@ -345,6 +292,8 @@ echo "$(current_version),$(link_name previous),$(versions | sort | xargs)"
         ("works:1 works:2 rollback fails:2", "1,,1 2"),
         ("works:1 works:2 works:3 works:4", "4,3,2 3 4"),
         ("fails:1 works:2", "2,,2"),
+        ("works:0.9.0 fails:0.10.0", "0.9.0,,0.10.0 0.9.0"),
+        ("works:0.8.0 fails:0.10.0", "0.10.0,0.8.0,0.10.0 0.8.0"),
     ],
 )
 def test_the_way_back_always_leads_to_a_version_that_worked(
@@ -354,89 +303,32 @@ def test_the_way_back_always_leads_to_a_version_that_worked(
     assert subprocess.check_output(command, cwd=ROOT, text=True).strip() == current_previous_kept
 
 
-_LEDGER = """
+_WAY_BACK = """
 source ops/installing
-prefix=$1 yes=yes
-for version in old new newer; do
-    folder=$prefix/$version/lib/python3.11/site-packages/notify/ledger
-    mkdir -p "$folder" && touch "$prefix/$version/.complete"
-    [[ $version == old ]] || cp notify/ledger/tombstones.py "$folder"
+prefix=$1
+for each in "9.0.0 13" "$2 $3"; do
+    folder=$prefix/${each% *}/lib/python3.11/site-packages/notify/archive/migrations
+    mkdir -p "$folder" && echo "NEWEST: Final = ${each#* }" >"$folder/__init__.py"
 done
-ln -s newer "$prefix/current"
-answer=$3
-step_of() { [[ $* == "newer check-uncompacted" ]] && "$answer"; }
-prepare_archive() { :; }
-(switch_to "$2") >&2 || true
-current_version
+ln -s 9.0.0 "$prefix/current"
+check_way_back "$2" "nothing was changed"
 """
 
 
 @pytest.mark.parametrize(
-    ("wanted", "uncompacted", "current"),
-    [("old", "false", "newer"), ("old", "true", "old"), ("new", "false", "new")],
-)
-def test_a_compacted_ledger_stops_a_switch_to_a_version_that_cannot_read_it(
-    tmp_path, wanted, uncompacted, current
-):
-    command = ["bash", "-c", _LEDGER, "ledger", str(tmp_path), wanted, uncompacted]
-    assert subprocess.check_output(command, cwd=ROOT, text=True).strip() == current
-
-
-_SUCCESS_CODES = """
-source ops/installing
-prefix=$1 listed=$3 status=$4
-for version in old new newer; do
-    folder=$prefix/$version/lib/python3.11/site-packages/notify/core
-    mkdir -p "$folder" && touch "$folder/endpoints.py"
-    [[ $version == old ]] || cp notify/core/endpoints.py "$folder"
-done
-step_of() { [[ $* == "newer list-success-codes" ]] && printf %s "$listed" && return "$status"; }
-check_success_codes newer "$2"
-"""
-
-
-@pytest.mark.parametrize(
-    ("wanted", "listed", "status", "is_stopped", "said"),
+    ("wanted", "schema", "is_refused"),
     [
-        ("old", "acme billing", "0", True, "acme billing"),
-        ("old", "", "0", False, ""),
-        ("old", "", "1", False, "could not be checked"),
-        ("new", "acme billing", "0", False, ""),
+        ("0.1.0+b1234567-py3.11", 13, True),
+        ("0.8.0+b1234567-py3.11", 13, True),
+        ("0.9.0+b1234567-py3.11", 13, False),
+        ("0.10.0+b1234567-py3.11", 13, False),
+        ("0.10.0+b1234567-py3.11", 12, True),
     ],
 )
-def test_success_codes_stop_a_rollback_to_a_version_that_ignores_them(
-    tmp_path, wanted, listed, status, is_stopped, said
-):
-    command = ["bash", "-c", _SUCCESS_CODES, "codes", str(tmp_path), wanted, listed, status]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert bool(done.returncode) is is_stopped
-    assert said in done.stdout + done.stderr
-
-
-_SOCKETS = """
-source ops/installing
-prefix=$1 enabled=$3
-mkdir -p "$prefix"/{old,new}/share/systemd && cp systemd/*.socket "$prefix/new/share/systemd"
-systemctl() { [[ $* == "is-enabled -q $enabled" ]]; }
-check_smtp_sockets "$2"
-"""
-
-
-@pytest.mark.parametrize(
-    ("wanted", "enabled", "is_refused"),
-    [
-        ("old", "notify-smtp.socket", True),
-        ("old", "notify-smtps.socket", True),
-        ("old", "notify-console.socket", False),
-        ("new", "notify-smtp.socket", False),
-    ],
-)
-def test_an_enabled_smtp_socket_stops_a_rollback_to_a_version_without_it(
-    tmp_path, wanted, enabled, is_refused
-):
-    command = ["bash", "-ec", _SOCKETS, "rollback", str(tmp_path), wanted, enabled]
+def test_an_early_release_or_an_older_schema_needs_a_backup(tmp_path, wanted, schema, is_refused):
+    command = ["bash", "-ec", _WAY_BACK, "rollback", str(tmp_path), wanted, str(schema)]
     done = subprocess.run(command, cwd=ROOT, text=True, capture_output=True, timeout=60)
-    assert (done.returncode, f"disable {enabled}" in done.stderr) == (is_refused, is_refused)
+    assert (done.returncode, "needs the backup" in done.stderr) == (is_refused, is_refused)
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ The tests follow one host through its life, in this order.
 """
 
 import re
-import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,10 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from notify.archive.migrations import NEWEST
 from tests.operations.systemd.host import UNITS, Host
 from tests.operations.systemd.runbook import commands, first_step
-from tests.support.archive import next_schema
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -54,7 +51,7 @@ def test_every_unit_says_what_it_does(host: Host) -> None:
 
 def test_the_host_names_its_build_and_keeps_the_wheel(host: Host) -> None:
     build = host.run("notify", "--version").split()[-1]
-    assert re.fullmatch(r"0\.1\.0\+b\w{7}", build)
+    assert re.fullmatch(r"1\.0\.0\+b\w{7}", build)
     assert host.version().startswith(build)
     wheels = host.as_ada("ls /opt/notify/current/dist").split()
     assert wheels == [f"notify_pipeline-{build}-py3-none-any.whl"]
@@ -335,9 +332,7 @@ def load(host: Host) -> Iterator[None]:
 def test_an_upgrade_a_bad_one_and_a_way_back_under_load_lose_and_double_nothing(
     host: Host, load: None
 ) -> None:
-    """The upgrade changes the archive's schema, and the rollback takes that back."""
     first = host.version()
-    schema = "SELECT version_num FROM alembic_version"
     host.dead_letter("before-upgrade")
     foreign = "/usr/local/lib/systemd/system/notify-report.service"
     host.machine.write(foreign, "[Service]\nExecStart=sleep infinity\n")
@@ -345,24 +340,17 @@ def test_an_upgrade_a_bad_one_and_a_way_back_under_load_lose_and_double_nothing(
     foreign_pid = host.pid("notify-report")
     # What was edited stays, and what was not is renewed.
     host.shell(f"sed -i 's/^concurrency = 8/concurrency = 9/' {SMS}")
-    checkout = host.checkout("second", "0.1.1")
-    migrations = "notify/archive/migrations"
-    shutil.copy(next_schema.__file__, host.machine.shared / "second" / migrations / "versions")
-    host.shell(
-        f"cd {checkout} && echo '# of 0.1.1' >>config/notify.toml &&"
-        f" sed -i '/^NEWEST/s/{NEWEST}/{NEWEST + 1}/' {migrations}/__init__.py"
-    )
+    checkout = host.checkout("second", "1.0.1")
+    host.shell(f"echo '# of 1.0.1' >>{checkout}/config/notify.toml")
     said = host.follow(commands("deploy.md", "Upgrade")[1:], checkout)
     second = host.version()
-    assert "# of 0.1.1" in host.machine.read("/etc/notify/notify.toml")
-    assert second.startswith("0.1.1+")
+    assert "# of 1.0.1" in host.machine.read("/etc/notify/notify.toml")
+    assert second.startswith("1.0.1+")
     assert f"Notify {second} runs here" in said
     assert "concurrency = 9" in host.machine.read(SMS)
-    assert host.sql(schema) == str(NEWEST + 1)
-    assert int(host.run("sqlite3", f"/var/lib/notify/schema-{NEWEST}.bak", schema)) == NEWEST
     host.dead_letter("after-upgrade")
 
-    checkout = host.checkout("third", "0.1.2")
+    checkout = host.checkout("third", "1.0.2")
     third = install_broken(host, checkout, second)
     ended = host.machine.call([f"{checkout}/ops/install", "--yes"])
     assert ended.returncode == 1, ended.stdout
@@ -374,12 +362,11 @@ def test_an_upgrade_a_bad_one_and_a_way_back_under_load_lose_and_double_nothing(
     for part in ("Diagnosis", "Mitigation", "Verify"):
         host.follow(commands("roll-back.md", part))
     assert (host.version(), host.version("previous")) == (first, second)
-    assert host.sql(schema) == str(NEWEST)
     host.dead_letter("after-rollback")
     assert host.archived() >= {"before-upgrade", "after-upgrade"}
     assert host.pid("notify-report") == foreign_pid
     host.shell(f"systemctl stop notify-report && rm {foreign}")
-    assert "# of 0.1.1" not in host.machine.read("/etc/notify/notify.toml")
+    assert "# of 1.0.1" not in host.machine.read("/etc/notify/notify.toml")
     for unit in UNITS:
         host.wait_active(unit)
         assert f"/opt/notify/{first}/bin/" in host.shell(f"cat /proc/{host.pid(unit)}/cmdline")
@@ -396,7 +383,7 @@ def test_what_was_published_meanwhile_arrived_once(host: Host) -> None:
 
 def test_the_next_installation_removes_the_version_that_failed_and_no_other(host: Host) -> None:
     said = host.run("/opt/notify/current/share/ops/install", "--yes")
-    assert re.findall(r"remove version ([\d.]+)", said) == ["0.1.2"]
+    assert re.findall(r"remove version ([\d.]+)", said) == ["1.0.2"]
 
 
 def test_a_reboot_comes_back_by_itself(host: Host) -> None:

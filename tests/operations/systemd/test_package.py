@@ -22,9 +22,9 @@ def follow(host: Host, part: str, checkout: str = "first") -> str:
 
 
 def test_a_dry_run_says_everything_and_changes_nothing(bare: Host) -> None:
-    checkout = bare.checkout("first", "0.1.0")
+    checkout = bare.checkout("first", "1.0.0")
     said = bare.follow(commands("deploy.md", "Install")[:1], checkout)
-    assert "would: build /opt/notify/0.1.0+" in said
+    assert "would: build /opt/notify/1.0.0+" in said
     assert "would: add the user notify-publisher" in said
     assert f"would: enable {' '.join(f'{unit}.service' for unit in UNITS)}" in said
     assert "would: create /etc/rabbitmq/advanced.config" in said
@@ -135,11 +135,11 @@ def test_a_host_without_any_data_comes_back(bare: Host) -> None:
 def test_an_upgrade_keeps_what_was_edited_and_disabled(bare: Host) -> None:
     first = bare.version()
     bare.shell(f"echo '# mine' >>{SMS} && systemctl disable --now notify-exporter")
-    bare.follow(commands("packages.md", "Build"), bare.checkout("second", "0.1.1"))
+    bare.follow(commands("packages.md", "Build"), bare.checkout("second", "1.0.1"))
     follow(bare, "Install", "second")
     assert bare.version("previous") == first
     for unit in ENABLED:
-        assert "/opt/notify/0.1.1+" in bare.machine.read(f"/proc/{bare.pid(unit)}/cmdline")
+        assert "/opt/notify/1.0.1+" in bare.machine.read(f"/proc/{bare.pid(unit)}/cmdline")
     assert bare.pid("notify-exporter") == 0
     assert "# mine" in bare.machine.read(SMS)
 

@@ -3,13 +3,12 @@
 The tests follow one machine, in this order. They need git's history.
 """
 
-import shutil
+import re
 
 import pytest
 
-from benching.checkouts import export
 from tests.operations.systemd.host import Host
-from tests.operations.systemd.runbook import commands, first_step
+from tests.operations.systemd.runbook import commands
 from tests.support.release_data import PREVIOUS
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -32,19 +31,14 @@ def sends_a_code(host: Host, id: str) -> None:
 @pytest.fixture(scope="module")
 def previous(bare: Host) -> str:
     """The version that is installed first."""
-    caches = shutil.ignore_patterns("__pycache__", ".venv")
-    shutil.copytree(export(PREVIOUS).root, bare.machine.shared / "previous", ignore=caches)
-    bare.follow(first_step(1))
-    bare.follow(first_step(2)[1:], "/srv/shared/previous")
-    bare.start_sandbox()
-    bare.follow(first_step(3)[1:])
-    bare.wait_green()
+    bare.install_release(PREVIOUS)
     return bare.version()
 
 
 def test_the_upgrade_leaves_a_configuration_that_both_releases_accept(bare: Host, previous: str):
     bare.shell(f"echo '# edited' >>{EDITED}")
-    bare.follow(commands("deploy.md", "Upgrade")[1:], bare.checkout("next", "99.0.0"))
+    said = bare.follow(commands("deploy.md", "Upgrade")[1:], bare.checkout("next", "99.0.0"))
+    assert "notify prepare" in said and "stop the processes" not in said
     assert bare.version().startswith("99.0.0+")
     assert bare.machine.read(EDITED).endswith("# edited\n")
     bare.run(f"/opt/notify/{previous}/bin/notify", "--config", "/etc/notify", "config", "check")
@@ -73,3 +67,11 @@ def test_the_rollback_returns_to_the_previous_files(bare: Host, previous: str):
     bare.wait_green()
     sends_a_code(bare, "rolled-back")
     assert bare.accepted() == {"upgraded": 1, "merged": 1, "rolled-back": 1}
+
+
+def test_its_own_script_undoes_the_rollback(bare: Host):
+    """That script looks for files in the other version, and deletes data if it misses them."""
+    said = bare.follow(commands("roll-back.md", "Mitigation"))
+    assert bare.version().startswith("99.0.0+")
+    assert not re.search("kept content|opt-outs|success_codes|downgrade", said), said
+    sends_a_code(bare, "returned")

@@ -73,8 +73,8 @@ def test_receipts_about_different_addresses_are_no_duplicates(records: RecordSto
     assert {each.receipt.recipient_key for each in records.receipts(["n-1"])["n-1"]} == {"a", "b"}
 
 
-def test_an_unknown_status_is_stored_logged_and_survives_a_rollback(
-    records: RecordStore, archive_url: str, caplog: pytest.LogCaptureFixture
+def test_an_unknown_status_is_stored_and_logged(
+    records: RecordStore, caplog: pytest.LogCaptureFixture
 ) -> None:
     records.add([sent()])
     without_redis(records, ArchiverMetrics()).add([receipt("unlisted", code="teleported")])
@@ -82,11 +82,6 @@ def test_an_unknown_status_is_stored_logged_and_survives_a_rollback(
     (stored,) = records.receipts(["n-1"])["n-1"]
     assert (stored.receipt.state, stored.receipt.code) == ("unlisted", "teleported")
     assert states(records) == ["sent"]
-    with closing(DeadLetterStore(archive_url)) as store:
-        store.downgrade(8)
-        store.create()
-    (stored,) = records.receipts(["n-1"])["n-1"]
-    assert (stored.receipt.state, stored.receipt.code) == ("pending", "teleported")
 
 
 def test_a_dead_letter_is_closed_whichever_archiver_is_first(

@@ -63,20 +63,16 @@ def test_it_is_opened_written_and_read_and_can_be_upgraded_again(store):
     assert store.version() == SCHEMA
     assert {row.letter.id for row in store.find(DeadLetterFilter())} == {"before", "after"}
     assert [each.state for each in RecordStore(store).get("after")] == ["failed"]
-    store.downgrade(SCHEMA)
     as_the_later_release(store)
 
 
-def test_a_copy_or_a_downgrade_that_would_miss_the_later_data_is_refused(store, tmp_path):
+def test_a_copy_that_would_miss_the_later_data_is_refused(store, tmp_path):
     store.create()
     problem = f"has addition {KNOWN + 4}, and this program knows only {KNOWN}"
     with closing(DeadLetterStore(f"sqlite:///{tmp_path}/copy")) as target:
         with pytest.raises(StoreUnavailable, match=f"{problem}: copy it"):
             copy_archive(store, target, lambda *_: None)
         assert target.count(DeadLetterFilter()) == 0
-    for work in (store.downgrade, store.downgrade_losses):
-        with pytest.raises(StoreUnavailable, match=f"{problem}: downgrade it"):
-            work(2)
     assert store.version() == SCHEMA
 
 

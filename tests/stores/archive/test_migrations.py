@@ -2,6 +2,7 @@
 
 import ast
 import re
+import shutil
 from contextlib import closing
 from dataclasses import replace
 from datetime import timedelta
@@ -10,9 +11,12 @@ from pathlib import Path
 import pytest
 from sqlalchemy import select
 
-from notify.archive import SCHEMA, DeadLetterStore, RecordStore, migrations
+from notify.archive import SCHEMA, DeadLetterFilter, DeadLetterStore, RecordStore, migrations
 from notify.archive.schema import ACTIVITY, METADATA, NOTIFICATION_LABELS, NOTIFICATIONS
+from notify.errors import StoreUnavailable
+from tests.support.archive import next_schema
 from tests.support.archive.dead_letters import NOW, dead, raw
+from tests.support.archive.older_schemas import rebuild_as
 from tests.support.archive.schema import describe
 
 SOURCES = sorted(Path(migrations.__file__).parent.rglob("*.py"))
@@ -54,14 +58,29 @@ def test_a_migration_imports_nothing_that_follows_the_live_schema(source):
 
 
 @pytest.mark.parametrize("schema", [1, 2, *range(8, SCHEMA)])
-def test_every_schema_can_be_returned_to_and_left_again(store, schema):
+def test_every_schema_is_migrated_to_the_newest(store, schema):
     with store.reading() as connection:
         newest = describe(connection)
-    store.downgrade(schema)
+    rebuild_as(store, schema)
     assert store.version() == schema
     store.create()
     with store.reading() as connection:
         assert describe(connection) == newest
+
+
+def test_a_new_migration_keeps_the_letters_and_locks_older_programs_out(
+    store, tmp_path, monkeypatch
+):
+    store.add([dead("kept")])
+    scripts = shutil.copytree(Path(migrations.__file__).parent, tmp_path / "migrations")
+    shutil.copy(next_schema.__file__, scripts / "versions")
+    with monkeypatch.context() as later:
+        later.setattr(migrations, "files", lambda _: scripts)
+        later.setattr(migrations, "NEWEST", SCHEMA + 1)
+        store.create()
+        assert [row.letter.id for row in store.find(DeadLetterFilter())] == ["kept"]
+    with pytest.raises(StoreUnavailable, match=f"has schema {SCHEMA + 1}"):
+        store.create()
 
 
 def test_migrated_letters_get_the_records_that_the_archiver_gives_them(store, archive_url):
@@ -92,7 +111,7 @@ def test_migrated_letters_get_the_records_that_the_archiver_gives_them(store, ar
             return rows, [records.get(letter.id) for letter in letters if letter.id]
 
     before = written()
-    store.downgrade(1)
+    rebuild_as(store, 1)
     store.create()
     assert written() == before
     with store.reading() as connection:

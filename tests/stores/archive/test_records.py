@@ -19,6 +19,7 @@ from notify.core.record import State
 from notify.errors import InvalidInput
 from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import ATTEMPT, NOW, dead, raw
+from tests.support.archive.older_schemas import rebuild_as
 from tests.support.archive.records import ADA, BOB, DAY, SECOND, sent
 
 
@@ -183,7 +184,7 @@ def test_the_letters_of_the_first_schema_get_records(
     store: DeadLetterStore, records: RecordStore
 ) -> None:
     store.add([dead(), raw()])
-    store.downgrade(1)
+    rebuild_as(store, 1)
     with store.reading() as connection:
         assert "notifications" not in inspect(connection).get_table_names()
     store.create()

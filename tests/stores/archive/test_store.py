@@ -19,6 +19,7 @@ from notify.errors import NotFound, StoreUnavailable
 from tests.stores.archive.strangers import bodies, headers
 from tests.support.archive.databases import on_sqlite
 from tests.support.archive.dead_letters import NOW, dead, raw
+from tests.support.archive.older_schemas import rebuild_as
 from tests.support.forking import Fork
 
 ALL = DeadLetterFilter()
@@ -180,7 +181,7 @@ def test_what_an_index_does_not_take_is_cut(store: DeadLetterStore) -> None:
 
 def test_wide_values_of_the_first_schema_do_not_stop_the_migration(store: DeadLetterStore) -> None:
     store.add([dead()])
-    store.downgrade(1)
+    rebuild_as(store, 1)
     for column in ("channel", "provider", "code", "template"):
         execute(store, f"UPDATE dead_letters SET {column} = '{WIDE[:256]}'")
     store.create()

@@ -1,8 +1,6 @@
 """The archiver compacts what it has archived, and commands and the API go on working."""
 
 import json
-import subprocess
-import sys
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -33,14 +31,6 @@ def is_compacted(stores, id):
     return not stored.reply and stores.ledger.record(id) is not None
 
 
-def rollback_check(deployment):
-    command = [sys.executable, "-m", "notify.operations.install", "check-uncompacted"]
-    done = subprocess.run(
-        command, env=deployment.environ, capture_output=True, text=True, check=False
-    )
-    return done.returncode, done.stderr
-
-
 @pytest.mark.promise
 def test_a_compacted_notification_has_its_status_and_is_not_sent_again(deployment, stores):
     key = deployment.api_key("shop", "--scope", "send", "--scope", "read")
@@ -60,14 +50,11 @@ def test_a_compacted_notification_has_its_status_and_is_not_sent_again(deploymen
     late = call("DELETE", "/code").status_code
     assert archiver.stop() == 0
     assert not is_compacted(stores, "shop:code")
-    assert rollback_check(deployment) == (0, "")
 
     deployment.environ["NOTIFY_REDIS_COMPACT_AFTER"] = "0.001"
-    assert "redis.compact_after is set" in rollback_check(deployment)[1]
     deployment.archiver()
     eventually(lambda: is_compacted(stores, "shop:code"), "the tombstone")
     del deployment.environ["NOTIFY_REDIS_COMPACT_AFTER"]
-    assert "the ledger has compacted entries until" in rollback_check(deployment)[1]
 
     assert call("GET", "/code").json() == status
     assert call("DELETE", "/code").status_code == late

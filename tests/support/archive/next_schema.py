@@ -11,7 +11,3 @@ down_revision = str(NEWEST - 1)
 
 def upgrade() -> None:
     op.add_column("dead_letters", sa.Column("remark", sa.Text))
-
-
-def downgrade() -> None:
-    op.drop_column("dead_letters", "remark")

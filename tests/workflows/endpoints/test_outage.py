@@ -2,8 +2,6 @@
 
 import json
 import re
-import subprocess
-import sys
 from base64 import b64encode
 from datetime import UTC, datetime, timedelta
 
@@ -332,14 +330,6 @@ def test_success_codes_stay_until_they_are_replaced_or_the_server_changes(site, 
     assert after("--no-success-codes") == []
     assert after("--success-code", "303", "--success-code", "302") == [302, 303]
     assert after("--url", customer.url().replace("127.0.0.1", "localhost")) == []
-
-
-def test_a_rollback_finds_the_endpoints_with_success_codes(site, customer):
-    customer.endpoints.create(customer.id, customer.url(), id="main", success_codes=[302])
-    customer.endpoints.create(customer.id, customer.url("other"), id="other")
-    step = [sys.executable, "-m", "notify.operations.install", "list-success-codes"]
-    listed = subprocess.check_output(step, env=site.deployment.environ, text=True).splitlines()
-    assert f"{customer.id} main" in listed and f"{customer.id} other" not in listed
 
 
 @pytest.mark.parametrize("codes", [[301], [307], [200], [404], ["302"], [302.0], 302, "302"])

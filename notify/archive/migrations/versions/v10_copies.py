@@ -9,7 +9,3 @@ down_revision = "9"
 
 def upgrade() -> None:
     op.add_column("notifications", sa.Column("copies", sa.Text))
-
-
-def downgrade() -> None:
-    op.drop_column("notifications", "copies")

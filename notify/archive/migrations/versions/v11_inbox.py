@@ -33,8 +33,3 @@ def upgrade() -> None:
         op.create_index(
             f"inbox_items_{name}", "inbox_items", ["person_key", "at", "id"], **where(condition)
         )
-
-
-def downgrade() -> None:
-    # A program for schema 10 could neither purge this table nor erase a person from it.
-    op.drop_table("inbox_items")

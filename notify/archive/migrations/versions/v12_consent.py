@@ -29,12 +29,3 @@ def upgrade() -> None:
     op.execute("INSERT INTO meta (name, value) VALUES ('consent', 0)")
     unsubscribe = sa.Column("unsubscribe", sa.Boolean, nullable=False, server_default=sa.false())
     op.add_column("receipts", unsubscribe)
-
-
-def downgrade() -> None:
-    # A program for schema 11 could not erase a person from this table. Redis has the current state,
-    # which the next upgrade copies again.
-    op.drop_table("consent_changes")
-    op.drop_column("receipts", "unsubscribe")
-    op.execute("DELETE FROM meta WHERE name = 'consent'")
-    op.execute("DELETE FROM callbacks WHERE state = 'opted_out'")

@@ -9,7 +9,6 @@ from notify.archive.migrations.records_of_letters import add_records
 revision = "2"
 down_revision = "1"
 
-_TABLES = ("notifications", "notification_labels", "activity", "receipts", "callbacks", "actions")
 _FACETS = (
     *("dead_at", "seq", "state", "channel", "reason", "provider"),
     *("template", "code", "batch", "schedule"),
@@ -29,14 +28,6 @@ def upgrade() -> None:
     last_change = add_records(connection)
     meta = sa.table("meta", sa.column("name"), sa.column("value"))
     connection.execute(sa.insert(meta).values(name="changes", value=last_change))
-
-
-def downgrade() -> None:
-    op.drop_index("dead_letters_facets", "dead_letters", if_exists=True)
-    # A program for schema 1 could neither purge these tables nor erase a person from them.
-    for name in _TABLES:
-        op.drop_table(name)
-    op.execute("DELETE FROM meta WHERE name = 'changes'")
 
 
 def _create_records() -> None:

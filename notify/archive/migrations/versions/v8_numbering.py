@@ -10,7 +10,3 @@ down_revision = "2"
 
 def upgrade() -> None:
     """Only the number changes."""
-
-
-def downgrade() -> None:
-    """Only the number changes."""

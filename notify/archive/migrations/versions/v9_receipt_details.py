@@ -12,11 +12,3 @@ def upgrade() -> None:
     for name in ("recipient_key", "part"):
         op.add_column("receipts", sa.Column(name, sa.Text, nullable=False, server_default=""))
     op.add_column("receipts", sa.Column("parts", sa.Integer))
-
-
-def downgrade() -> None:
-    # After a rollback, 0.2 cannot read this state. Like "pending", it changes no record.
-    op.execute("UPDATE receipts SET state = 'pending' WHERE state = 'unlisted'")
-    op.drop_column("notifications", "parts")
-    for name in ("recipient_key", "part", "parts"):
-        op.drop_column("receipts", name)

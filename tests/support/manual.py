@@ -15,7 +15,6 @@ INDEX = RUNBOOKS / "README.md"
 ALL = sorted(runbook_paths().values())
 MANUAL = ROOT / "ops" / "guides" / "README.md"
 GUIDES = [ROOT / "README.md", *sorted(MANUAL.parent.glob("*.md"))]
-UPGRADES = sorted(REFERENCE.glob("upgrading-from-*.md"))
 VENDORS = sorted(REFERENCE.glob("vendors/*.md"))
 # The index, the tutorial, which has its own test, and the pages that only explain.
 WITHOUT_COMMANDS = [
@@ -23,9 +22,8 @@ WITHOUT_COMMANDS = [
     MANUAL.with_name("tutorial.md"),
     *map(MANUAL.with_name, ("choosing.md", "glossary.md", "inbox-element.md", "tracing.md")),
     *map(MANUAL.with_name, ("concepts.md", "lost-stores.md", "outbox.md", "second-tries.md")),
-    *REFERENCE.glob("upgrading-from-0.[2-9].md"),
 ]
-PAGES = [*ALL, *GUIDES, *UPGRADES]
+PAGES = [*ALL, *GUIDES]
 
 _CODE = re.compile(r" {4,}\S")
 # How a block begins that is a part of a file: a section, a key, YAML, a line of /etc/default.
@@ -96,13 +94,6 @@ def guarantees() -> list[str]:
     further = rest.partition("\n## Further guarantees\n")[2].partition("\n## ")[0]
     rows = re.findall(r"(?m)^\| (.*?) \|", opening)[1:]
     return [*rows, *(" ".join(each.split()) for each in further.split("\n- ")[1:])]
-
-
-def merged_alerts() -> dict[str, str]:
-    """The upgrade page's successor of each former alert, as ``Alert`` or ``Alert/problem``."""
-    text = (REFERENCE / "upgrading-from-0.6.md").read_text(encoding="utf-8")
-    rows = re.findall(r"(?m)^\| `(Notify\w+)` \| `(Notify\w+)` \| `?(\w*)", text)
-    return {old: f"{new}/{problem}".rstrip("/") for old, new, problem in rows}
 
 
 def _blocks(text: str) -> Iterator[list[str]]:

@@ -16,7 +16,6 @@ _ROOT: Final = Path(__file__).parents[3]
 _MANUAL: Final = "ops/guides/README"
 _RUNBOOKS: Final = "ops/runbooks/README"
 _VENDORS: Final = "ops/reference/vendors"
-_UPGRADING: Final = "ops/guides/upgrading"
 _MAP: Final = "notify/README"
 _LINK: Final = re.compile(r"\[([^]]+)\]\(([^):#]+)\.md\)")
 _FIRST_CELL: Final = re.compile(rf"^\| {_LINK.pattern}", re.MULTILINE)
@@ -67,13 +66,8 @@ def _add_navigation(_app: Any, page: str, source: list[str]) -> None:
         for caption, pages in sections.items():
             entries = (f"{label} </{name}>" for name, label in pages.items() if name != root_doc)
             source[0] += _tree(entries, caption)
-    elif source[0].startswith("# Moved\n"):  # A former runbook, kept for old links.
-        source[0] = f"---\norphan: true\nnosearch: true\n---\n{source[0]}"
     elif page == _VENDORS:
         source[0] += _tree(f"/{name}" for name in dict(_links(page, source[0], _FIRST_CELL)))
-    elif page == _UPGRADING:
-        linked = dict(_links(page, source[0], _LINK))
-        source[0] += _tree(f"/{name}" for name in linked if "/upgrading-from-" in name)
     elif page == _MAP:
         linked = dict(_links(page, source[0], _LINK)).keys()
         source[0] += _tree(f"/{name}" for name in sorted(linked) if name.startswith("notify/"))

@@ -21,7 +21,6 @@ from tests.support.manual import (
     MANUAL,
     REFERENCE,
     ROOT,
-    UPGRADES,
     VENDORS,
     WITHOUT_COMMANDS,
     commands,
@@ -42,7 +41,7 @@ OTHERS += [ROOT / ".ci/README.md", ROOT / ".github/CONTRIBUTING.md"]
 OTHERS += [ROOT / "ops/dev/benching/README.md"]
 OTHERS += [ROOT / "notify/libraries.md", *sorted(ROOT.glob("notify/*/README.md"))]
 EXAMPLES = [page for page in VENDORS if any(name for name, _ in fenced(page, "toml"))]
-pages = pytest.mark.parametrize("page", [*GUIDES, *UPGRADES, *EXAMPLES], ids=lambda path: path.stem)
+pages = pytest.mark.parametrize("page", [*GUIDES, *EXAMPLES], ids=lambda path: path.stem)
 
 
 @pytest.fixture
@@ -90,7 +89,7 @@ def shell(
 @pytest.mark.redis
 @pytest.mark.parametrize(
     "page",
-    [page for page in (*GUIDES, *UPGRADES) if page not in WITHOUT_COMMANDS],
+    [page for page in GUIDES if page not in WITHOUT_COMMANDS],
     ids=lambda path: path.stem,
 )
 def test_commands_and_programs_run(

@@ -14,7 +14,7 @@ from notify.config.reference import reference
 from notify.core.outcomes import Reason
 from notify.core.record import State
 from tests.operations.manual.metrics import metrics
-from tests.support.manual import MANUAL, REFERENCE, UPGRADES
+from tests.support.manual import MANUAL, REFERENCE
 
 pytestmark = [pytest.mark.unit, pytest.mark.quick]
 
@@ -28,7 +28,7 @@ def test_the_pages_are_up_to_date() -> None:
     # In a new process: click caches a command's help option as its first caller configured it.
     command = [sys.executable, "-c", "import build, json; print(json.dumps(build.pages()))"]
     generated = json.loads(subprocess.check_output(command, cwd=REFERENCE))
-    not_generated = {"public.md", "special-cases.md", *(page.name for page in UPGRADES)}
+    not_generated = {"public.md", "special-cases.md"}
     names = {*generated, *PAGES} - not_generated
     stale = [name for name in names if generated.get(name) != PAGES.get(name)]
     assert not stale, f"run ops/generate to update {sorted(stale)}"
@@ -110,6 +110,5 @@ def test_the_metrics_are_listed_under_the_names_that_prometheus_sees() -> None:
 
 def test_the_index_links_to_every_page() -> None:
     index = MANUAL.read_text(encoding="utf-8")
-    index += MANUAL.with_name("upgrading.md").read_text(encoding="utf-8")
     index += PAGES["vendors.md"].replace("](vendors/", "](../reference/vendors/")
     assert [name for name in PAGES if f"](../reference/{name})" not in index] == []

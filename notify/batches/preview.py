@@ -12,13 +12,14 @@ from itertools import takewhile
 from typing import Final
 
 from notify.batches.batch import Row
-from notify.config import AnyProvider, ChannelSettings, Settings, candidates
+from notify.config import AnyProvider, ChannelSettings, Settings
 from notify.core.channels import has_phone_numbers
 from notify.core.notification import Notification
 from notify.core.segments import count
 from notify.errors import InvalidNotification
 from notify.intake import prepare
 from notify.providers.http.content import check_template_values
+from notify.providers.routing import candidates
 from notify.recipients import normalise_phone
 
 _DAY: Final = 86400

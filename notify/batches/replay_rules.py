@@ -14,7 +14,6 @@ from notify.batches.batch import Batch
 from notify.batches.old_letters import age_obstacle, may_repeat_steps
 from notify.batches.store import ReplayLetter
 from notify.config import Settings
-from notify.config.routing import candidates
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.conditions import for_any_recipient
 from notify.core.copies import COPIES_SENT, SOME_COPIES_SENT
@@ -34,6 +33,7 @@ from notify.directory.suppressions import Suppression
 from notify.errors import InvalidNotification, UsageError
 from notify.intake import prepare
 from notify.ledger import Cancellation, RecordSummary
+from notify.providers.routing import candidates
 from notify.recipients import hash_recipient, mask, read_recipient
 from notify.recipients.addressees import without_addressees
 

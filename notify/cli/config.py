@@ -16,12 +16,12 @@ from notify.config.users import read_users
 from notify.errors import ConfigError, UsageError
 from notify.operations.sequences.checks import check_sequences
 from notify.operations.site_export import export_site
+from notify.providers.empty_values import empty_value_warnings
 from notify.providers.http.libcurl import libcurl_problems
 from notify.providers.push.key_check import push_key_problems
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
 from notify.templates.directory import check_templates, condition_warnings
-from notify.templates.empty_values import empty_value_warnings
 from notify.templates.secret_warnings import secret_warnings
 from notify.worker.stopping import stop_problem
 from notify.workflows.checks import check_workflows, workflow_warnings

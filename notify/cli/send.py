@@ -46,7 +46,7 @@ from notify.cli.send_options import (
     to_option,
 )
 from notify.client import SendingClient
-from notify.config import ProfileProvider, SmtpProvider, candidates
+from notify.config import ProfileProvider, SmtpProvider
 from notify.core.attachments import Attachment
 from notify.core.channels import CHANNELS
 from notify.core.clock import site_now
@@ -68,6 +68,7 @@ from notify.intake import SendRequest, build
 from notify.intake.attachments import attach
 from notify.intake.building import check_sender, configured_channel
 from notify.intake.sms import preview_sms
+from notify.providers.routing import candidates
 
 _STDOUT: Final = "-"
 _READING: Final = (

@@ -20,7 +20,6 @@ from notify.config.dkim import DkimSettings
 from notify.config.limits import BreakerSettings, LimitSettings, ThrottleSettings, Window
 from notify.config.load import load_settings, settings_directory, state_directory
 from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider
-from notify.config.routing import candidates
 from notify.config.secrets import archive_url
 from notify.config.settings import (
     PROCESSES,
@@ -53,7 +52,6 @@ __all__ = [
     "ThrottleSettings",
     "Window",
     "archive_url",
-    "candidates",
     "load_settings",
     "settings_directory",
     "state_directory",

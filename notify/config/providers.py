@@ -26,8 +26,6 @@ from pydantic import (
 from notify.config.dkim import DkimSettings
 from notify.config.email_placeholders import (
     carried_by,
-    is_mistyped,
-    least_request_bytes,
 )
 from notify.config.limits import BreakerSettings, LimitSettings
 from notify.config.profile_keys import keys_of, unknown_keys
@@ -46,14 +44,12 @@ from notify.config.profiles import (
 )
 from notify.config.provider_templates import (
     PART_PLACEHOLDERS,
-    ChosenTemplate,
     TemplateAlias,
     TemplateName,
-    choose_template,
 )
 from notify.config.providers_add.tables import assignment
 from notify.config.proxy_hosts import HostPattern
-from notify.config.senders import SenderPatterns, allows_sender
+from notify.config.senders import SenderPatterns
 from notify.config.types import (
     CertificateFile,
     Duration,
@@ -70,11 +66,9 @@ from notify.config.types import (
     read_signing_secret,
 )
 from notify.core.channels import has_phone_numbers
-from notify.core.devices import Device
-from notify.core.email_features import FEATURES, features_of
+from notify.core.email_features import FEATURES
 from notify.core.endpoints import ENDPOINTS_PROVIDER, SIGNED, new_secret
-from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE, Notification
-from notify.core.outcomes import CannotSend
+from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
 from notify.core.placeholders import ENDPOINT_HOST
 from notify.core.sandbox import SANDBOX_SERVICES
 
@@ -105,8 +99,6 @@ _NETWORK_KEYS = (
     "ca_file",
     "limits",
 )
-# Only the conversion of a finished email shows whether a provider without MIME can send it.
-_LEFT_TO_CONVERSION = ("mime", "reply_to", "recipient_name")
 _TEXT_PLACEHOLDERS = {"body": ("body", "text", "message"), "html": ("html",)}
 
 
@@ -219,57 +211,10 @@ class AnyProvider(Strict):
         """For email: the From address of an email that names no sender, if it is known."""
         return None
 
-    def cannot_send(self, notification: Notification) -> str | None:
-        """Returns why the provider cannot send the notification, if that is known in advance.
-
-        Routing passes over such a provider. The text must not contain personal data.
-        """
-        if notification.channel == "push":
-            problem = self.device_problem(notification.recipient)
-            return problem and f"the recipient {problem}"
-        if self.countries and not notification.recipient.startswith(self.countries):
-            return f"sends only to {', '.join(self.countries)}"
-        only_template = notification.provider_template and not notification.body
-        if only_template and not self.takes_templates:
-            return "has no templates, and the notification has no body"
-        if features := features_of(notification):
-            if notification.mime is not None:
-                features = tuple(each for each in features if each not in _LEFT_TO_CONVERSION)
-            if missing := [each for each in features if each not in self.carried]:
-                return f"cannot carry {', '.join(sorted(missing))}"
-            sender, allowed = notification.sender, self.senders
-            if sender is not None and allowed is not None and not allows_sender(allowed, sender):
-                return "does not list this sender"
-        return None
-
-    def refuses_length(self, notification: Notification) -> bool:
-        """Whether the body alone has more characters than the provider takes."""
-        return False
-
-    def template_refusal(self, notification: Notification) -> CannotSend | None:
-        """Returns why it refuses the provider's template or its values, if that is all it does."""
-        return None
-
-    def lacks_template_entry(self, notification: Notification) -> bool:
-        """Whether it would ask its vendor for a template that its ``templates`` do not list."""
-        return False
-
     @property
     def has_code_templates(self) -> bool:
         """Whether any of its ``templates`` has ``authentication``."""
         return False
-
-    def sends_as_code(self, notification: Notification) -> bool:
-        """Whether it would send the notification with an ``authentication`` template."""
-        return False
-
-    def device_problem(self, address: str) -> str | None:
-        """For push: why it cannot send to a device whose address names this provider."""
-        if self.matches and not any(
-            each.holds(Device.parse(address).token) for each in self.matches
-        ):
-            return f"has an endpoint that the provider {self.name} does not match"
-        return None
 
     @cached_property
     def takes_templates(self) -> bool:
@@ -568,52 +513,6 @@ class ProfileProvider(AnyProvider):
         """Whether the sandbox stands in for a push service or for WhatsApp."""
         return self.sandbox is not None and {*self.profile.channels} <= {*SANDBOX_SERVICES}
 
-    def cannot_send(self, notification: Notification) -> str | None:
-        if cause := self._cannot_carry(notification):
-            return cause
-        try:
-            self.template_for(notification)
-        except CannotSend as failure:
-            return failure.detail
-        return None
-
-    def template_refusal(self, notification: Notification) -> CannotSend | None:
-        try:
-            self.template_for(notification)
-        except CannotSend as failure:
-            return None if self._cannot_carry(notification) else failure.with_traceback(None)
-        return None
-
-    def refuses_length(self, notification: Notification) -> bool:
-        limit = self.profile.text.max_characters
-        return bool(limit and not self.truncates and len(notification.body or "") > limit)
-
-    def _cannot_carry(self, notification: Notification) -> str | None:
-        for code in () if self.countries else self.profile.ambiguous_countries:
-            if notification.recipient.startswith(code):
-                return f"could misread a {code} number, unless countries lists {code}"
-        if notification.channel == "email" and not any(
-            getattr(notification, name) for name in (*self._carried_texts, "mime")
-        ):
-            return f"cannot carry {'body' if notification.body else 'html'}"
-        if self.profile.attachment_types_match_names and any(
-            is_mistyped(each.name, each.type) for each in notification.attachments
-        ):
-            return "cannot carry an attachment whose type differs from its name's extension"
-        if self.profile.refuses_empty_attachments and any(
-            each.size == 0 for each in notification.attachments
-        ):
-            return "cannot carry an empty attachment"
-        return self.email_size_problem(notification) or super().cannot_send(notification)
-
-    def email_size_problem(self, notification: Notification) -> str | None:
-        """Why an email is certainly too large for the vendor's API, judged without building it."""
-        if self.is_email_api and (limit := self.profile.text.max_request_bytes):
-            size = least_request_bytes(notification, self.placeholders)
-            if size > limit:
-                return f"the request has at least {size} bytes; {self.profile.name} takes {limit}"
-        return None
-
     @cached_property
     def size_limit(self) -> int:
         """The lowest of the profile's size limits, in whatever unit, or 0 if it has none."""
@@ -625,42 +524,13 @@ class ProfileProvider(AnyProvider):
     def truncates(self) -> bool:
         return self.profile.text.truncate if self.text.truncate is None else self.text.truncate
 
-    def device_problem(self, address: str) -> str | None:
-        for_browsers = self.profile.request.to_recipient
-        if Device.parse(address).is_browser != for_browsers:
-            form = "ENDPOINT#P256DH.AUTH" if for_browsers else "TOKEN"
-            return f"must have the form {self.name}:{form}"
-        return super().device_problem(address)
-
     @cached_property
     def takes_templates(self) -> bool:
         return self.profile.template is not None
 
-    def lacks_template_entry(self, notification: Notification) -> bool:
-        try:
-            chosen = self.template_for(notification)
-        except CannotSend:
-            return False
-        is_named = chosen is not None and not chosen.is_default
-        return is_named and notification.provider_template not in self.templates
-
     @property
     def has_code_templates(self) -> bool:
         return any(each.authentication for each in self.templates.values())
-
-    def sends_as_code(self, notification: Notification) -> bool:
-        try:
-            chosen = self.template_for(notification) if self.has_code_templates else None
-        except CannotSend:
-            return False
-        return chosen is not None and chosen.is_authentication
-
-    def template_for(self, notification: Notification) -> ChosenTemplate | None:
-        """The template to send with, if the provider needs one. Raises ``CannotSend``."""
-        spec = self.profile.template
-        if spec is None or (spec.free_text and notification.provider_template is None):
-            return None
-        return choose_template(notification, spec, self.templates, self._values)
 
     @property
     def suggestion(self) -> str | None:
@@ -671,7 +541,7 @@ class ProfileProvider(AnyProvider):
             return mistakes
         if self.text.truncate and (self.is_email_api or not self.size_limit):
             return f"remove text.truncate, which has no effect with the profile {self.profile.name}"
-        contact = self._values.get("contact", "")
+        contact = self.all_values.get("contact", "")
         if self.profile.request.signer == "web-push" and _LOCAL_CONTACT.search(contact):
             return "set values.contact to a public address; Apple refuses every push with this one"
         if self.profile.suggested_limits and not (self.limits.any or self.has_sandbox_service):
@@ -693,7 +563,7 @@ class ProfileProvider(AnyProvider):
         return any(name.startswith(OF_RECIPIENT) for name in self.placeholders)
 
     @cached_property
-    def _values(self) -> dict[str, str]:
+    def all_values(self) -> dict[str, str]:
         """The configured values with their defaults."""
         declared = self.profile.values.items()
         return {name: each.default for name, each in declared if each.default} | self.values
@@ -719,7 +589,7 @@ class ProfileProvider(AnyProvider):
         return carried_by(self.placeholders).union(self.ignores)
 
     @cached_property
-    def _carried_texts(self) -> list[str]:
+    def carried_texts(self) -> list[str]:
         """Returns the names of the email's texts that the request carries.
 
         An email's ``body`` and ``html`` are alternatives, so it needs only one of these.

@@ -13,6 +13,7 @@ from notify.core.notification import Notification
 from notify.core.second_tries import deadline, is_eligible, second_envelope
 from notify.delivery.providers import Providers
 from notify.ledger.second_tries import SecondTry
+from notify.providers.template_choice import lacks_template_entry
 
 
 class SecondTryRule:
@@ -51,4 +52,4 @@ class SecondTryRule:
     def _guessing(self, message: Notification) -> list[str]:
         if message.provider_template is None:
             return []
-        return [each.name for each in self._configured if each.lacks_template_entry(message)]
+        return [each.name for each in self._configured if lacks_template_entry(each, message)]

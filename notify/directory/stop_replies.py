@@ -10,8 +10,6 @@ from typing import Final
 
 from notify.config.providers import AnyProvider
 from notify.config.purposes import purpose_name
-from notify.config.routing import candidates
-from notify.core.notification import Notification
 from notify.core.replies import Reply
 from notify.core.suppression_causes import (
     NO_MARKETING,
@@ -107,14 +105,11 @@ def confine_earlier_stops(edit: SuppressionEdit, by: str, before: datetime | Non
     return edit.lift(earlier, by)
 
 
-def covers_own_message(
-    causes: Sequence[SuppressionCause], notification: Notification, providers: Sequence[AnyProvider]
-) -> bool:
-    """Whether a STOP was sent to a provider that may send this notification, or to its like."""
-    stops = [each for each in causes if each.kind is CauseKind.STOP]
-    return bool(stops) and any(
+def covers_own_message(stops: Sequence[SuppressionCause], senders: Sequence[AnyProvider]) -> bool:
+    """Whether a STOP was sent to a provider that may send a notification, or to its like."""
+    return any(
         provider.name == stop.source or purpose_name(provider) == stop.purpose
-        for provider in candidates(providers, notification)
+        for provider in senders
         for stop in stops
     )
 

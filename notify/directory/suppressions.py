@@ -186,6 +186,7 @@ _EARLIER_STOPS: Final = {
     for channel, other in stop_replies.EARLIER_STOPS_OF.items()
 }
 _NO_MARKETING: Final = _Inherited("whatsapp", _is_of_marketing)
+_Route = Callable[[Sequence[AnyProvider], Notification], Sequence[AnyProvider]]
 _Removal = Literal["removed", "protected", "absent"]
 _UNHINDERED: Final = RecipientStatus()
 
@@ -199,6 +200,7 @@ class SuppressionList:
     ``required`` names the required categories, and ``marketing`` knows what they state about that.
     With ``unsubscribe_scope`` "all", every suppression of email is read as stopping everything.
     ``channels`` returns the current settings, whose providers give a STOP its purpose.
+    ``route`` chooses those of them that may send a notification.
     """
 
     def __init__(
@@ -213,6 +215,7 @@ class SuppressionList:
         marketing: Marketing | None = None,
         unsubscribe_scope: SuppressionScope = "optional",
         channels: Callable[[], Mapping[str, ChannelSettings]] = dict,
+        route: _Route = lambda providers, _: providers,
     ) -> None:
         self.editor = SuppressionEditor(redis, prefix=prefix, replicas=replicas, clock=clock)
         self._redis = redis
@@ -220,6 +223,7 @@ class SuppressionList:
         self._marketing = marketing
         self._unsubscribe_scope = unsubscribe_scope
         self._channels = channels
+        self._route = route
         self._adopted: dict[str, ChannelSettings] = {}
         self._prefix = prefix
         self._endpoints = endpoints or EndpointSettings()
@@ -352,8 +356,10 @@ class SuppressionList:
         required, marketing = self._is_required(notification), self._is_marketing(notification)
         if suppression.stops(urgent=notification.is_urgent, required=required, marketing=marketing):
             return True
-        providers = self._providers(notification.channel)
-        return stop_replies.covers_own_message(suppression.causes, notification, providers)
+        if not (stops := [each for each in suppression.causes if each.kind is CauseKind.STOP]):
+            return False
+        senders = self._route(self._providers(notification.channel), notification)
+        return stop_replies.covers_own_message(stops, senders)
 
     def key(self, notification: Notification) -> str:
         """Returns a Redis key that exists only while a suppression stops the notification.

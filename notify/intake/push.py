@@ -5,6 +5,7 @@ from notify.core.channels import DEVICE
 from notify.core.devices import Device
 from notify.core.placeholders import is_callback_url
 from notify.errors import InvalidNotification
+from notify.providers.capabilities import device_refusal
 from notify.recipients import canonical
 
 
@@ -22,5 +23,5 @@ def check_device(address: str, settings: Settings) -> None:
     if provider is None:
         names = ", ".join(f"{name}:" for name in providers)
         raise InvalidNotification("recipient", f"must begin with a provider's name: {names}")
-    if problem := provider.device_problem(address):
+    if problem := device_refusal(provider, address):
         raise InvalidNotification("recipient", problem)

@@ -1,5 +1,9 @@
 """Providers hand one notification to a gateway or a mail server, and report the outcome.
 
+``routing`` chooses the providers for a notification, by their ``capabilities``, and
+``template_choice`` chooses among a vendor's templates. ``empty_values`` warns of values that such a
+template refuses.
+
 ``http_provider`` sends the request that a profile describes, with ``http`` and ``signatures``. An
 SMS provider is only such a profile, in ``profiles/sms/``. The other channels have profiles too, and
 code of their own in ``email``, ``push`` and ``webhooks``. ``receipts`` reads what a vendor reports

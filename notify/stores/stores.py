@@ -27,6 +27,7 @@ from notify.ledger.fan_outs import FanOuts
 from notify.ledger.runs import Runs
 from notify.ledger.stream import RecordStream
 from notify.limits import Limits
+from notify.providers.routing import candidates
 from notify.redis_client.cluster import connect
 from notify.redis_client.connection import SharedRedis
 from notify.stores.archivers import ArchiverNotes
@@ -147,6 +148,7 @@ class Stores:
             marketing=MarketingCategories(self.categories),
             unsubscribe_scope=settings.suppressions.unsubscribe_scope,
             channels=lambda: self.settings.channels,
+            route=candidates,
         )
 
     @_Once

@@ -63,9 +63,13 @@ def as_today(command, shown):
             values["at"] = values["at"].replace("+00:00", "Z")
         return command, values | {"state": shown["state"]}
     if command.startswith("dead show"):
-        for replay in (replay for each in shown for replay in each.get("replays", ())):
-            if replay["state"] == "waiting":
-                del replay["new_generation"]
+        for letter in shown:
+            for replay in letter.get("replays", ()):
+                replay["number"] = replay.pop("seq")
+                replayed = replay.pop("dead_seq"), replay.pop("from_generation")
+                assert replayed == (letter["seq"], letter["generation"])
+                if replay["state"] == "waiting":
+                    del replay["new_generation"]
         return command, [without(each, "care", "became") for each in shown]
     if command.startswith("status"):
         state = "failed" if shown["state"] == "dead" else shown["state"]

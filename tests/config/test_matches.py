@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from notify.config.profiles import Match
-from notify.config.routing import accepts, candidates
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
+from notify.providers.routing import accepts, candidates
 from tests.support.providers.contracts import described
 
 ROBOT = "https://oapi.dingtalk.com/robot/send?access_token=1f3a55&x="

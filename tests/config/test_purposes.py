@@ -3,8 +3,9 @@
 import pytest
 
 from notify import Notification
-from notify.config import AnyProvider, candidates
+from notify.config import AnyProvider
 from notify.core.channels import NULL_RECIPIENTS
+from notify.providers.routing import candidates
 from tests.support.cli.running import offline
 
 __all__ = ["offline"]

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from notify.config import EndpointSettings, ProfileProvider
-from notify.config.routing import accepts, candidates
 from notify.core.notification import Notification
+from notify.providers.routing import accepts, candidates
 from tests.support.configs import EMAIL, SMS, WEBHOOK, load, problems
 
 HOOKS = "channels/webhook.toml"

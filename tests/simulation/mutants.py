@@ -118,7 +118,7 @@ RULE_MUTANTS = {
         "notify.workflows.evaluation", "return () if self.run.is_urgent else ", "return "
     ),
     "purposes-are-ignored": Mutant(
-        "notify.config.routing", "if not any(each.is_dedicated for each in found):", "if True:"
+        "notify.providers.routing", "if not any(each.is_dedicated for each in found):", "if True:"
     ),
     "values-are-mixed-up": Mutant(
         "notify.workflows.messages",

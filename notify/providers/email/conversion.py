@@ -29,6 +29,7 @@ from notify.mail.charsets import declaring_utf8
 from notify.mail.headers import readable
 from notify.mail.layout import ConversionLoss, MailLayout, ShownText
 from notify.mail.parts import header_reader
+from notify.providers.capabilities import cannot_send
 from notify.providers.email.converted_files import ConvertedFiles
 from notify.providers.email.finished import ONE_CLICK, one_click_link
 from notify.recipients.addressees import mailboxes_in, name_of_recipient
@@ -73,7 +74,7 @@ class Conversion:
             unsubscribe=link if link and not unsubscribe_problem(link) else None,
             headers=dict(islice(_custom_headers(headers), MAX_HEADERS * ("headers" in carried))),
         ).with_converted_files(self._files.attachments())
-        if cause := self._provider.cannot_send(converted):
+        if cause := cannot_send(self._provider, converted):
             raise CannotSend(Reason.UNSUPPORTED, cause)
         return converted
 

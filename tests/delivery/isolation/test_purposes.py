@@ -2,12 +2,12 @@
 
 import pytest
 
-from notify.config import candidates
 from notify.core.clock import site_now
 from notify.core.message import Envelope
 from notify.core.suppression_causes import OPTED_OUT, new_cause
 from notify.directory.stop_replies import covers_own_message
 from notify.doctor import providers as doctor
+from notify.providers.routing import candidates
 from tests.delivery.isolation.site import CLOSED_PORT, NEWS, provider
 from tests.support.deployment import sms
 
@@ -156,7 +156,8 @@ def test_a_stop_counts_at_the_provider_that_would_send(site, source, recipient, 
         "sms", reason=OPTED_OUT, source=source, comment="", scope="optional", since=site_now()
     )
     message = sms(labels=INFERRED, recipient=recipient, priority="urgent")
-    assert covers_own_message([stop], message, site.settings.channel("sms").providers) is is_stopped
+    senders = candidates(site.settings.channel("sms").providers, message)
+    assert covers_own_message([stop], senders) is is_stopped
 
 
 @pytest.mark.parametrize(("length", "expected"), [(1600, "twilio"), (1601, "general")])

@@ -8,7 +8,6 @@ from base64 import b64decode, b64encode
 import pytest
 
 from notify.config.providers import PythonProvider
-from notify.config.routing import capable
 from notify.core.outcomes import CannotSend
 from notify.errors import InvalidNotification
 from notify.mail.content import content_of
@@ -18,6 +17,7 @@ from notify.providers import conversion_losses, for_own_class
 from notify.providers.email.seven_bits import in_seven_bits
 from notify.providers.http_provider import RequestComposer
 from notify.providers.redaction import private_to
+from notify.providers.routing import capable
 from tests.support.providers.contracts import contract, settings_of
 from tests.support.providers.finished_emails import (
     ADA,

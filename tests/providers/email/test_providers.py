@@ -5,9 +5,10 @@ import pytest
 from notify import Attachment
 from notify.config.profiles import Profile
 from notify.config.providers import ProfileProvider, PythonProvider
-from notify.config.routing import capable
 from notify.core.outcomes import CannotSend, Reason, TemporaryFailure
 from notify.providers import build_provider
+from notify.providers.capabilities import cannot_send
+from notify.providers.routing import capable
 from notify.testing.sandbox import Answer
 from tests.providers.email.fields import EACH_FIELD
 from tests.support.providers.mail_peers import mail_server
@@ -60,7 +61,7 @@ def test_a_users_provider_passes_on_or_refuses_what_it_does_not_know(own, field)
     ],
 )
 def test_what_a_provider_carries(own, fields, carries):
-    assert (own.cannot_send(mail(**fields)) is None) == carries
+    assert (cannot_send(own, mail(**fields)) is None) == carries
 
 
 def test_a_wrong_declaration_is_a_configuration_error():

@@ -9,9 +9,9 @@ import pytest
 from notify import InvalidNotification, Notification
 from notify.batches.replay_rules import ReplayEdits
 from notify.config import load_settings
-from notify.config.routing import capable
 from notify.core.outcomes import CannotSend
 from notify.providers.http_provider import RequestComposer
+from notify.providers.routing import capable
 from tests.support.providers.contracts import composer_of, contract, localised, serving, settings_of
 from tests.support.providers.values import failure
 from tests.support.source_code import ROOT

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from notify.config.profiles import shipped, shipped_names
-from notify.config.routing import capable
 from notify.core.outcomes import CannotSend, PermanentFailure
+from notify.providers.routing import capable
 from tests.support.providers.contracts import composer_of, contract, localised, serving, settings_of
 from tests.support.providers.values import failure
 

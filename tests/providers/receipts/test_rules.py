@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from notify.config import Settings, candidates, load_settings
+from notify.config import Settings, load_settings
 from notify.core.callbacks import callback_for, is_reported
 from notify.core.message import check_id
 from notify.core.notification import Notification
@@ -19,6 +19,7 @@ from notify.core.record import State
 from notify.core.settlement import generation_of, settle, suppresses, whom_to_suppress
 from notify.errors import InvalidNotification, MessageError
 from notify.intake import prepare
+from notify.providers.routing import candidates
 from notify.schedules.schedule import notification, read_schedule
 from notify.telemetry.jobs import Jobs
 from notify.templates import Templates

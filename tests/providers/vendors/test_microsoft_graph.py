@@ -8,9 +8,9 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from notify.config.routing import capable
 from notify.core.attachments import Attachment
 from notify.core.email_features import FEATURES
+from notify.providers.routing import capable
 from tests.support.providers.contracts import contract, settings_of
 from tests.support.providers.peers import Peer, drip
 from tests.support.providers.values import failure, mail, mail_settings

@@ -11,6 +11,7 @@ from notify.core.kinds import CALLBACK_PREFIX, Kind
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.core.outcomes import no_provider_can_send
+from notify.providers.capabilities import cannot_send, refuses_length
 
 _Settings = TypeVar("_Settings", bound=AnyProvider)
 
@@ -53,7 +54,7 @@ def candidates(
 
 def _any_could_send(providers: Sequence[AnyProvider], notification: Notification) -> bool:
     return not all(
-        each.cannot_send(notification) or each.refuses_length(notification) for each in providers
+        cannot_send(each, notification) or refuses_length(each, notification) for each in providers
     )
 
 
@@ -86,7 +87,7 @@ def capable(
         raise no_provider_can_send({each.name: describe_lists(each) for each in others})
     if notification.recipient in NULL_RECIPIENTS.values():
         return found
-    causes = {each.name: cause for each in found if (cause := each.cannot_send(notification))}
+    causes = {each.name: cause for each in found if (cause := cannot_send(each, notification))}
     if causes and len(causes) == len(found):
         raise no_provider_can_send(causes)
     return [each for each in found if each.name not in causes] if causes else found

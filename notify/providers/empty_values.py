@@ -5,11 +5,11 @@ from contextlib import suppress
 from itertools import product
 
 from notify.config import ProfileProvider, Settings
-from notify.config.provider_templates import EmptyValues
 from notify.core.channels import CHANNEL_SPECS, NULL_RECIPIENTS
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend
 from notify.errors import InvalidNotification
+from notify.providers.template_choice import EmptyValues, template_for
 from notify.templates.directory import Templates
 from notify.templates.samples import SAMPLE_TENANT, SAMPLE_URL
 from notify.templates.template import Template
@@ -33,7 +33,7 @@ def empty_value_warnings(settings: Settings, templates: Templates) -> list[str]:
 def _refused(template: Template, channel: str, provider: ProfileProvider) -> Iterator[str]:
     for notification in _sparse_samples(template, channel):
         try:
-            provider.template_for(notification)
+            template_for(provider, notification)
         except EmptyValues as failure:
             yield from failure.names
         except CannotSend:

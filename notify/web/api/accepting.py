@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime
-from functools import partial
 from typing import Any, Final
 
 from pydantic import BaseModel
@@ -12,11 +11,11 @@ from notify.config.api_keys import ApiKey
 from notify.core.attachments import Attachment
 from notify.errors import BrokerUnavailable, NotifyError, Unconfirmed
 from notify.intake import SendRequest
-from notify.intake.accepting import Submission, accept, submit
+from notify.intake.accepting import Submission
+from notify.intake.keyed_requests import accept_requests, submit_request
 from notify.ledger.admissions import Allowance
 from notify.schedules.once import read_timing
 from notify.web.api.incidents import cancel_overtaken, note_event
-from notify.web.api.key_checks import refusals
 from notify.web.api.models import (
     AcceptedNotification,
     BatchAnswer,
@@ -25,7 +24,6 @@ from notify.web.api.models import (
     Problem,
 )
 from notify.web.api.problems import problem_of
-from notify.web.api.publishing import publish
 from notify.web.services import Services
 
 # The bytes that the parsed rows of one batch may take at a time.
@@ -53,19 +51,6 @@ def request_fields(new: BaseModel) -> dict[str, Any]:
     return values
 
 
-def submit_request(
-    services: Services,
-    key: ApiKey,
-    request: SendRequest,
-    trace: str | None,
-    written_at: datetime | None = None,
-) -> Submission:
-    """Like ``submit_new``. Neither asks a server, but rendering a template can be slow."""
-    return submit(
-        request, key, services.settings, services.templates, services.schedules, trace, written_at
-    )
-
-
 def accept_all(
     services: Services,
     key: ApiKey,
@@ -74,36 +59,15 @@ def accept_all(
     rate_limited: bool = True,
     in_order: bool = True,
 ) -> Allowance | None:
-    """Runs ``intake``'s ``accept`` on the API's connections.
+    """Runs ``accept_requests``, and then orders the events of incidents.
 
-    What is not ``rate_limited`` is not moved to the bulk queues either. ``in_order`` means that
-    the events of an incident arrive in the order in which they happened.
+    ``in_order`` means that the events of an incident arrive in the order in which they happened.
     """
-    valid = note_refusals(services, key, submissions)
-    publishing = partial(publish, services, key.name if rate_limited else None)
-    admissions = services.stores.admissions
-    allowance = accept(
-        submissions, key, admissions, publishing, services.schedules, rate_limited=rate_limited
-    )
+    valid, allowance = accept_requests(services, key, submissions, rate_limited=rate_limited)
     for each in valid if in_order else ():
         if each.error is None and (overtaken := note_event(services, key, each)):
             cancel_overtaken(services, overtaken, by="a later event of its incident")
     return allowance
-
-
-def note_refusals(
-    services: Services, key: ApiKey, submissions: Sequence[Submission]
-) -> list[Submission]:
-    """Makes the key's checks that need a server, and returns the checked submissions."""
-    valid = [
-        (each, each.notification)
-        for each in submissions
-        if each.notification and (each.error is None or each.is_overdue)
-    ]
-    for number, error in refusals(services, key, [built for _, built in valid]):
-        refused, _ = valid[number]
-        refused.error = error.with_id(refused.id)
-    return [each for each, _ in valid]
 
 
 def submit_and_accept(

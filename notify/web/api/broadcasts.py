@@ -12,13 +12,14 @@ from notify.core.record import State
 from notify.errors import NotFound
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
+from notify.intake.keyed_requests import submit_request
 from notify.intake.permissions import id_from_text
 from notify.ledger.admissions import IdUse
 from notify.lookup.broadcasts import broadcast_status, missed_runs
 from notify.operations.cancelling.family import cancel_broadcast
 from notify.operations.cancelling.withdraw import withdraw_broadcast
 from notify.schedules.once import read_timing
-from notify.web.api.accepting import accept_all, single_answer, submit_request
+from notify.web.api.accepting import accept_all, single_answer
 from notify.web.api.access import KeyedRoute, ReadKey, key_with, require_scope
 from notify.web.api.broadcast_models import (
     BroadcastSummary,
@@ -27,10 +28,10 @@ from notify.web.api.broadcast_models import (
     MissedRun,
     NewBroadcast,
 )
-from notify.web.api.key_checks import report_rate
 from notify.web.api.models import AcceptedNotification
 from notify.web.api.prefix import path_prefix
 from notify.web.api.problems import ProblemError, documented
+from notify.web.api.rates import report_rate
 from notify.web.api.sending import SEND_PROBLEMS, TIMED_SEND_PARAMETERS, given_id, written_at
 from notify.web.api.tracing import accepting
 from notify.web.api.tracking import NotificationId, Withdraw

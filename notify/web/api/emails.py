@@ -9,9 +9,9 @@ from notify.intake.finished import FinishedEmail
 from notify.intake.permissions import full_id
 from notify.web.api.access import DirectRoute
 from notify.web.api.email_models import AcceptedEmail, NewEmail
-from notify.web.api.key_checks import report_rate
 from notify.web.api.prefix import path_prefix
 from notify.web.api.problems import documented
+from notify.web.api.rates import report_rate
 from notify.web.api.sending import SEND_PARAMETERS, SEND_PROBLEMS, given_id
 from notify.web.api.tracing import accepting
 from notify.web.finished import accept_email

@@ -32,9 +32,9 @@ from notify.web.api.endpoint_models import (
     Rotation,
 )
 from notify.web.api.inputs import TenantId
-from notify.web.api.key_checks import RateDep
 from notify.web.api.models import AcceptedNotification, _PageRequest
 from notify.web.api.problems import ProblemError, documented
+from notify.web.api.rates import RateDep
 from notify.web.api.sending import SEND_PROBLEMS
 from notify.web.services import ArchiveSlot, Services, ServicesDep
 

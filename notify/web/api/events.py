@@ -8,7 +8,7 @@ from fastapi import APIRouter, Path, Request, Response
 from notify.core.tenant import read_tenant_id
 from notify.intake import SendRequest
 from notify.intake.events import as_event
-from notify.web.api.accepting import submit_request
+from notify.intake.keyed_requests import submit_request
 from notify.web.api.access import DirectRoute
 from notify.web.api.endpoint_models import NewEvent
 from notify.web.api.models import AcceptedNotification

@@ -18,6 +18,7 @@ from notify.core.runs import PERSON
 from notify.errors import InvalidNotification, InvalidSchedule, NotFound
 from notify.intake import SendRequest
 from notify.intake.broadcasts import addressed_to
+from notify.intake.keyed_requests import refusals
 from notify.recipients import mask
 from notify.schedules import applications
 from notify.schedules.failed.failures import without_directories
@@ -29,8 +30,8 @@ from notify.schedules.storage.entry import Entry, Position, new_entry
 from notify.schedules.timing_limits import check_timing
 from notify.web.api.accepting import request_fields
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, key_with
-from notify.web.api.key_checks import RateDep, refusals
 from notify.web.api.problems import ProblemError, documented
+from notify.web.api.rates import RateDep
 from notify.web.api.schedule_models import (
     EarlyOccurrence,
     NewSchedule,

@@ -25,7 +25,6 @@ from notify.web.api.access import BODY_PROBLEMS, DirectRoute, KeyedRoute, SendKe
 from notify.web.api.bodies import had_large_body, memory_to_read
 from notify.web.api.headers import header
 from notify.web.api.inputs import read_row
-from notify.web.api.key_checks import report_rate
 from notify.web.api.models import (
     AcceptedNotification,
     BatchAnswer,
@@ -35,6 +34,7 @@ from notify.web.api.models import (
 )
 from notify.web.api.prefix import path_prefix
 from notify.web.api.problems import RETRY_AFTER, ProblemError, documented, problem_of
+from notify.web.api.rates import report_rate
 from notify.web.api.tracing import accepting
 from notify.web.services import ServicesDep
 

@@ -8,7 +8,9 @@ from fastapi import APIRouter, Request, Response
 from notify.config.api_keys import ApiKey
 from notify.core.sequences import AcknowledgedBy, SequencePlan
 from notify.errors import LedgerUnavailable, NotFound, SequenceCancelled
+from notify.intake.keyed_requests import note_refusals
 from notify.intake.permissions import id_from_text
+from notify.intake.publishing import publish
 from notify.intake.sequences.request import SequenceRequest, normalize
 from notify.intake.sequences.starting import SequenceStart
 from notify.intake.sequences.steps import StepBuilder
@@ -19,12 +21,10 @@ from notify.lookup.sequence_status import (
     status_at_start,
 )
 from notify.operations.sequences import ending
-from notify.web.api.accepting import note_refusals
 from notify.web.api.access import KeyedRoute, ReadKey, SendKey
-from notify.web.api.key_checks import report_rate
 from notify.web.api.prefix import path_prefix
 from notify.web.api.problems import ProblemError, documented
-from notify.web.api.publishing import publish
+from notify.web.api.rates import report_rate
 from notify.web.api.sending import SEND_PARAMETERS, SEND_PROBLEMS, given_id
 from notify.web.api.sequence_models import AcceptedSequence, NewSequence, SequenceSummary
 from notify.web.api.tracing import accepting

@@ -1,59 +1,15 @@
-"""The checks of an API key that need a server, for every route that sends or schedules.
-
-``intake.permissions`` has the checks that need none.
-"""
+"""An API key's rate: its headers, and its check for the routes that send outside ``intake``."""
 
 import math
-from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
 from fastapi import Depends, Request, Response
 
 from notify.config.api_keys import ApiKey
-from notify.core.notification import Notification
-from notify.core.tenant import Tenant
-from notify.errors import LedgerUnavailable, NotifyError
 from notify.intake.accepting import rate_exceeded, take_tokens
-from notify.intake.permissions import authorize_tenant
 from notify.ledger.admissions import Allowance
-from notify.stores import Stores
-from notify.web.services import Services, ServicesDep
-
-
-def refusals(
-    services: Services, key: ApiKey, notifications: Sequence[Notification]
-) -> Iterator[tuple[int, NotifyError]]:
-    """Yields the index and the error of each notification that the key cannot send now."""
-    if key.test:
-        return
-    ids = {each.tenant for each in notifications if each.tenant}
-    tenants = _read_tenants(services.stores, ids) if ids else {}
-    for number, each in enumerate(notifications):
-        tenant = tenants.get(each.tenant or "")
-        if isinstance(tenant, LedgerUnavailable):
-            yield number, tenant
-            continue
-        try:
-            if tenant is not None:
-                authorize_tenant(each, tenant, key)
-        except NotifyError as error:
-            yield number, error
-
-
-def _read_tenants(stores: Stores, ids: Collection[str]) -> dict[str, Tenant | LedgerUnavailable]:
-    """Returns each tenant, or the reason why it cannot be known now."""
-    reads = {id: stores.tenants.get_command(id) for id in ids}
-    try:
-        if not stores.admissions.available:
-            raise LedgerUnavailable("Redis is not available, so the tenant is not known")
-        stores.redis.execute(*reads.values())
-        missing = {id for id, read in reads.items() if not read.reply.stored}
-        lost = missing if missing and stores.ledger.restore.state().waiting else ()
-    except LedgerUnavailable as error:
-        return dict.fromkeys(ids, error)
-    restoring = LedgerUnavailable("Redis has lost tenants, and is not restored yet")
-    return {id: restoring if id in lost else read.reply for id, read in reads.items()}
+from notify.web.services import ServicesDep
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Publishes what the API has accepted, each to its own queue or to the bulk queue."""
+"""Publishes what was accepted with an API key, each to its own queue or to the bulk queue."""
 
 from collections.abc import Container, Sequence
 
@@ -6,11 +6,11 @@ from notify.broker.publisher import publish_outcome
 from notify.core.notification import Notification
 from notify.errors import BrokerUnavailable, NotifyError, Unconfirmed
 from notify.intake.fairness import QueueRoute, route_of, sender_name
-from notify.web.services import Services
+from notify.intake.services import IntakeServices
 
 
 def publish(
-    services: Services, application: str | None, notifications: Sequence[Notification]
+    services: IntakeServices, application: str | None, notifications: Sequence[Notification]
 ) -> list[NotifyError | None]:
     """Returns the error of each, or None. Without an ``application``, none of them is moved."""
     moved = set[str]()
@@ -21,7 +21,7 @@ def publish(
 
 
 def _sender(
-    notification: Notification, application: str, services: Services
+    notification: Notification, application: str, services: IntakeServices
 ) -> tuple[str, QueueRoute] | None:
     """Returns the sender and the route of a notification that can be moved."""
     if notification.priority != "normal":
@@ -34,7 +34,7 @@ def _sender(
 
 
 def _publish(
-    services: Services, notifications: Sequence[Notification], moved: Container[str]
+    services: IntakeServices, notifications: Sequence[Notification], moved: Container[str]
 ) -> list[NotifyError | None]:
     if len(notifications) == 1:
         # Single ones share one connection, whereas ``send_many`` needs one to itself.

@@ -1,0 +1,82 @@
+"""Accepts a finished email with an API key, for SMTP and ``POST /v1/emails``."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+
+from notify.config import Settings
+from notify.config.api_keys import ApiKey
+from notify.config.senders import ANY_SENDER
+from notify.core.labels import FIRST_ID_LABEL
+from notify.intake.accepting import Submission, accept_together
+from notify.intake.building import may_have_senders
+from notify.intake.content_ids import hash_without_content_ids, request_hash
+from notify.intake.finished import FinishedEmail, requests_of
+from notify.intake.finished_limits import RECIPIENTS_PER_TOKEN, check_burst
+from notify.intake.keyed_requests import submit_request
+from notify.intake.permissions import full_id
+from notify.intake.publishing import publish
+from notify.intake.request import SendRequest
+from notify.intake.services import IntakeServices
+from notify.ledger.admissions import Allowance, IdUse
+from notify.recipients import canonical
+
+
+def accept_finished(
+    services: IntakeServices,
+    key: ApiKey,
+    email: FinishedEmail,
+    trace: str | None,
+    was_sent_otherwise: Callable[[Submission], bool],
+) -> tuple[list[Submission], Allowance | None]:
+    """Returns a submission for each recipient, and what is left of the key's rate. It blocks.
+
+    ``Submission.state`` raises the error of one that was not accepted. An email that is invalid
+    raises ``InvalidNotification``, ``NotAllowed`` or ``ConfigError`` here. If the id is taken,
+    ``was_sent_otherwise`` says whether that was the same email, sent as fields.
+    """
+    requests = requests_of(email, services.settings, keeps_from=_keeps_from(key, services.settings))
+    per_token = 1 if email.id is None else RECIPIENTS_PER_TOKEN
+    check_burst(len(requests), key, per_token=per_token)
+    if email.id is None:
+        first_id = {FIRST_ID_LABEL: full_id(key, requests[0].id)}
+        requests[1:] = (replace(each, labels={**each.labels, **first_id}) for each in requests[1:])
+    submissions = _submit(services, key, requests, trace)
+    publishing = partial(publish, services, key.name)
+    admissions = services.stores.admissions
+    allowance = accept_together(submissions, key, admissions, publishing, per_token=per_token)
+    first = submissions[0]
+    if email.id is None and submissions[1:] and not (key.test or first.refusal):
+        admissions.note_recipients(
+            first.id, first.admission.kept, [each.id for each in submissions[1:]]
+        )
+    may_be_repeat = first.use is IdUse.CONFLICT and email.id and not key.test
+    if may_be_repeat and was_sent_otherwise(first):
+        first.use, submissions = IdUse.CLAIMED, [first]
+    for each in submissions:
+        each.notification = None
+    return submissions, allowance
+
+
+def _submit(
+    services: IntakeServices, key: ApiKey, requests: list[SendRequest], trace: str | None
+) -> list[Submission]:
+    """Prefers a hash that ignores Content-IDs. 0.8 and ``Client`` store the request's own."""
+    first = requests[0]
+    # Such an id derives from the email's bytes, so no rebuilt email can have it.
+    is_of_bytes = (first.id or "").startswith(f"smtp-{first.mime_hash}")
+    stable = None if is_of_bytes else hash_without_content_ids(first.mime or "")
+    if stable is None:
+        return [submit_request(services, key, each, trace) for each in requests]
+    submissions = []
+    for each in requests:
+        preferred = request_hash(stable, canonical("email", each.recipient))
+        submission = submit_request(services, key, replace(each, mime_hash=preferred), trace)
+        submission.other_hash = each.mime_hash
+        submissions.append(submission)
+    return submissions
+
+
+def _keeps_from(key: ApiKey, settings: Settings) -> bool:
+    """A key for any sender, such as that of ``notify up``, has none on a site that allows none."""
+    return may_have_senders(settings) if ANY_SENDER in key.senders else bool(key.senders)

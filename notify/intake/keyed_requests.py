@@ -1,0 +1,103 @@
+"""The way of a request with an API key: ``submit_request``, and then ``accept_requests``.
+
+This joins the decisions of ``accepting`` to a process's connections, and adds the key's checks that
+need a server. ``permissions`` has those that need none.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
+from functools import partial
+
+from notify.config.api_keys import ApiKey
+from notify.core.notification import Notification
+from notify.core.tenant import Tenant
+from notify.errors import LedgerUnavailable, NotifyError
+from notify.intake.accepting import Submission, accept, submit
+from notify.intake.permissions import authorize_tenant
+from notify.intake.publishing import publish
+from notify.intake.request import SendRequest
+from notify.intake.services import IntakeServices
+from notify.ledger.admissions import Allowance
+from notify.stores import Stores
+
+
+def submit_request(
+    services: IntakeServices,
+    key: ApiKey,
+    request: SendRequest,
+    trace: str | None,
+    written_at: datetime | None = None,
+) -> Submission:
+    """Runs ``submit``, which asks no server. Rendering a template can be slow, though."""
+    return submit(
+        request, key, services.settings, services.templates, services.schedules, trace, written_at
+    )
+
+
+def accept_requests(
+    services: IntakeServices,
+    key: ApiKey,
+    submissions: Sequence[Submission],
+    *,
+    rate_limited: bool = True,
+) -> tuple[list[Submission], Allowance | None]:
+    """Checks and accepts the submissions. Returns those that were valid, and the key's rate.
+
+    What is not ``rate_limited`` is not moved to the bulk queues either.
+    """
+    valid = note_refusals(services, key, submissions)
+    publishing = partial(publish, services, key.name if rate_limited else None)
+    admissions = services.stores.admissions
+    return valid, accept(
+        submissions, key, admissions, publishing, services.schedules, rate_limited=rate_limited
+    )
+
+
+def note_refusals(
+    services: IntakeServices, key: ApiKey, submissions: Sequence[Submission]
+) -> list[Submission]:
+    """Makes the key's checks that need a server, and returns the checked submissions."""
+    valid = [
+        (each, each.notification)
+        for each in submissions
+        if each.notification and (each.error is None or each.is_overdue)
+    ]
+    for number, error in refusals(services, key, [built for _, built in valid]):
+        refused, _ = valid[number]
+        refused.error = error.with_id(refused.id)
+    return [each for each, _ in valid]
+
+
+def refusals(
+    services: IntakeServices, key: ApiKey, notifications: Sequence[Notification]
+) -> Iterator[tuple[int, NotifyError]]:
+    """Yields the index and the error of each notification that the key cannot send now."""
+    if key.test:
+        return
+    ids = {each.tenant for each in notifications if each.tenant}
+    tenants = _read_tenants(services.stores, ids) if ids else {}
+    for number, each in enumerate(notifications):
+        tenant = tenants.get(each.tenant or "")
+        if isinstance(tenant, LedgerUnavailable):
+            yield number, tenant
+            continue
+        try:
+            if tenant is not None:
+                authorize_tenant(each, tenant, key)
+        except NotifyError as error:
+            yield number, error
+
+
+def _read_tenants(stores: Stores, ids: Collection[str]) -> dict[str, Tenant | LedgerUnavailable]:
+    """Returns each tenant, or the reason why it cannot be known now."""
+    reads = {id: stores.tenants.get_command(id) for id in ids}
+    try:
+        if not stores.admissions.available:
+            raise LedgerUnavailable("Redis is not available, so the tenant is not known")
+        stores.redis.execute(*reads.values())
+        missing = {id for id, read in reads.items() if not read.reply.stored}
+        lost = missing if missing and stores.ledger.restore.state().waiting else ()
+    except LedgerUnavailable as error:
+        return dict.fromkeys(ids, error)
+    restoring = LedgerUnavailable("Redis has lost tenants, and is not restored yet")
+    return {id: restoring if id in lost else read.reply for id, read in reads.items()}

@@ -4,15 +4,18 @@ import errno
 import fcntl
 import json
 import os
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final, Literal
+
+import tomlkit
 
 from notify.config.entries import ENTRY_SOURCES, EntrySource
 from notify.config.folders import private_file
 from notify.config.shipped import MAIN_FILE, require_config
+from notify.config.toml_editing import hand_over_comments, new_table
 from notify.config.toml_files import decode_text, parse_toml
 from notify.errors import ConfigError
 
@@ -51,16 +54,11 @@ def set_table(
     with locked(directory) as model:
         try:
             text = decode_text(path.read_bytes()) if path.exists() else ""
-            others = parse_toml(text)
-            existed = others.pop(name, None) is not None
-            # The table ends before the comments that stand above the next one.
-            table = rf"^{re.escape(_header(name))}.*?(?=^(?:#[^\n]*\n)*\[|\Z)"
-            text = re.sub(table, "", text, flags=re.MULTILINE | re.DOTALL)
-            if parse_toml(text) != others:
-                raise ConfigError([f"{path}: {name}: remove it with an editor"])
+            existed = name in parse_toml(text)
+            text = _without_table(text, name)
             if values is not None:
                 text = f"{text.rstrip()}\n\n{_table(name, values)}".lstrip()
-                parse_toml(text)
+            parse_toml(text)
         except ValueError as error:
             raise ConfigError([f"{path}: {error}"]) from None
         if existed or values is not None:
@@ -69,7 +67,8 @@ def set_table(
             except OSError as error:
                 if error.errno not in _READ_ONLY:
                     raise
-                remedy = "use --print" if values else f"remove {_header(name)} from its source"
+                header = _table(name, {}).strip()
+                remedy = "use --print" if values else f"remove {header} from its source"
                 reason = f"{error.strerror}; if it is a read-only mount, {remedy}"
                 raise OSError(error.errno, reason, str(source.path(directory, environ))) from None
     return existed
@@ -106,11 +105,14 @@ def _in_variable(source: EntrySource, environ: Mapping[str, str]) -> dict[str, A
         raise ConfigError([f"{source.variable}: {error}"]) from None
 
 
-def _header(name: str) -> str:
-    return f"[{name if re.fullmatch('[0-9A-Za-z_-]+', name) else json.dumps(name)}]"
+def _without_table(text: str, name: str) -> str:
+    document = tomlkit.parse(text)
+    if name in document:
+        following = dict(pairwise(document)).get(name)
+        hand_over_comments(document[name], following and document[following])
+        del document[name]
+    return document.as_string()
 
 
 def _table(name: str, values: Mapping[str, Any]) -> str:
-    # Texts, truth values and lists of texts are the same in JSON and TOML.
-    lines = "".join(f"{key} = {json.dumps(value)}\n" for key, value in values.items())
-    return f"{_header(name)}\n{lines}"
+    return tomlkit.dumps({name: new_table(values)})

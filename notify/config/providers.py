@@ -47,7 +47,6 @@ from notify.config.provider_templates import (
     TemplateAlias,
     TemplateName,
 )
-from notify.config.providers_add.tables import assignment
 from notify.config.proxy_hosts import HostPattern
 from notify.config.senders import SenderPatterns
 from notify.config.types import (
@@ -545,6 +544,9 @@ class ProfileProvider(AnyProvider):
         if self.profile.request.signer == "web-push" and _LOCAL_CONTACT.search(contact):
             return "set values.contact to a public address; Apple refuses every push with this one"
         if self.profile.suggested_limits and not (self.limits.any or self.has_sandbox_service):
+            # Imported late: only this hint needs tomlkit.
+            from notify.config.toml_editing import assignment
+
             limits = assignment("limits", self.profile.suggested_limits)
             return f"set {limits}, to stay within the vendor's usual limits"
         if self.countries or not self.profile.ambiguous_countries:

@@ -7,7 +7,8 @@ from typing import Any, Final
 from notify.config.profile_keys import Choice, Option
 from notify.config.profiles import Profile
 from notify.config.provider_warnings import BLANK, TLS_PORTS
-from notify.config.providers_add.tables import HEADER, assignment
+from notify.config.providers_add.tables import HEADER
+from notify.config.toml_editing import assignment
 
 SMTP: Final = "smtp"
 RATE: Final = "limits.rate"

@@ -55,6 +55,13 @@ def test_files_that_commands_edit_or_search_may_have_the_mark(tmp_path):
     assert read_users(tmp_path) == {}
 
 
+def test_removing_an_entry_keeps_all_other_text(tmp_path):
+    head, tail = "# Our users.\n", '# Night shift.\n["bo.b"]  # until May\nrole = "viewer"\n'
+    (tmp_path / USERS_FILE).write_text(f'{head}[ ada ]\nnote = """\n[x]\n"""\n\n{tail}')
+    assert set_table(tmp_path, USERS_FILE, "ada", None)
+    assert (tmp_path / USERS_FILE).read_text() == head + tail
+
+
 @pytest.mark.parametrize("name", FILES)
 @pytest.mark.parametrize(
     ("encoding", "cause"), [("utf-16", "is UTF-16 text"), ("cp1252", "is not UTF-8 text (line ")]

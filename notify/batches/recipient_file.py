@@ -5,6 +5,8 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field
+from functools import cached_property
+from itertools import chain
 from typing import Any, BinaryIO, Final
 
 from notify.batches.batch import Batch, Row
@@ -19,6 +21,14 @@ from notify.templates import Template, Templates
 
 STDIN: Final = "-"
 _ALWAYS_STORED: Final = ("path", "encoding", "defaults")
+# A fingerprint has the encoding as it was typed. These are the usual spellings.
+_ENCODINGS: Final = (
+    "",
+    *(f"{prefix}{page}" for page in range(1250, 1258) for prefix in ("cp", "windows-")),
+    *("latin-1", "latin1", "latin2", "iso-8859-1", "iso-8859-2", "iso-8859-9", "iso-8859-15"),
+    *("cp874", "cp932", "shift_jis", "cp936", "gbk", "gb2312", "gb18030", "cp949", "euc-kr"),
+    *("cp950", "big5", "big5hkscs", "mac-roman", "mac_roman", "macroman", "cp850", "koi8-r"),
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -45,7 +55,8 @@ class RecipientFile:
     """The rows of a file, which can be read any number of times.
 
     ``fingerprint`` covers all that determines the rows: content, options, defaults and the
-    template's version. ``fingerprints`` has it first, then those that 0.1 has stored.
+    template's version. ``fingerprints`` has it first, then those of the same text with another
+    or no ``encoding``, and those that 0.1 has stored.
     """
 
     def __init__(
@@ -81,16 +92,21 @@ class RecipientFile:
     @property
     def fingerprint(self) -> str:
         """Raises as ``template`` does."""
-        return self._fingerprint(self.template.version if self.template else "")
+        return self._fingerprint(
+            self.template.version if self.template else "", self._table.encoding
+        )
 
     @property
     def fingerprints(self) -> tuple[str, ...]:
         """Raises as ``template`` does."""
+        version = self.template.version if self.template else ""
+        current = tuple(self._fingerprint(version, each) for each in self._encodings)
         if self._reading_options():
-            return (self.fingerprint,)
+            return current
         content, texts = self._content.hexdigest(), self.template.texts if self.template else {}
-        earlier = earlier_fingerprints(content, self._table.encoding, self._format.defaults, texts)
-        return self.fingerprint, *earlier
+        defaults = self._format.defaults
+        earlier = (earlier_fingerprints(content, each, defaults, texts) for each in self._encodings)
+        return *current, *chain.from_iterable(earlier)
 
     @property
     def layout(self) -> Layout:
@@ -104,14 +120,17 @@ class RecipientFile:
     def keep_template(self, versions: TemplateVersions) -> None:
         """Keeps the template for a new batch of this file."""
         if self.template:
-            keep_template(versions, self.template, self._fingerprint(""))
+            keep_template(versions, self.template, self._fingerprint("", self._table.encoding))
 
     def kept_versions(self, versions: TemplateVersions) -> dict[str, str]:
         """The template's versions with which this file was sent, by their batches' fingerprints."""
         if self._format.defaults.get("template"):
             with suppress(LedgerUnavailable):
-                kept = versions.of_file(self._fingerprint(""))
-                return {self._fingerprint(version): version for version in kept}
+                return {
+                    self._fingerprint(version, encoding): version
+                    for encoding in self._encodings
+                    for version in versions.of_file(self._fingerprint("", encoding))
+                }
         return {}
 
     def continues(self, batch: Batch, versions: TemplateVersions) -> bool:
@@ -148,13 +167,23 @@ class RecipientFile:
         )
         yield from map(builder.row, self._table.rows(after))
 
-    def _fingerprint(self, version: str) -> str:
+    @cached_property
+    def _encodings(self) -> list[str]:
+        """The given encoding, then the others with which the file has the same rows."""
+        spellings = (
+            case(each) for case in (str.lower, str.upper, str.title) for each in _ENCODINGS
+        )
+        return [
+            *dict.fromkeys([self._table.encoding, *self._table.equivalent_encodings(spellings)])
+        ]
+
+    def _fingerprint(self, version: str, encoding: str) -> str:
         """A fingerprint is a stored format: an option counts only if it is given.
 
         ``ignore_extra_columns`` and keeping apostrophes never count. They change no row that is
         valid without them, and adding them must not send a file again.
         """
-        options: list[object] = [self._table.encoding, _set_only(self._format.defaults), version]
+        options: list[object] = [encoding, _set_only(self._format.defaults), version]
         if reading := self._reading_options():
             options.append(reading)
         hashed = self._content.copy()

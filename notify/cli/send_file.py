@@ -96,7 +96,7 @@ def _open(context: Context, file_format: FileFormat, given: FileOptions) -> Iter
 
 
 def _names(file: RecipientFile, given: FileOptions) -> list[str]:
-    """The name for a new batch, followed by those that 0.1 gave to this file."""
+    """The name for a new batch, followed by the others that this file may have been sent under."""
     fingerprints = file.fingerprints  # also with a name, to report a template that is invalid
     return [given.name] if given.name else [*map(_name_of, fingerprints)]
 

@@ -21,7 +21,9 @@ def layout_lines(layout: Mapping[str, Any]) -> Iterator[str]:
 
 
 def row_warnings(layout: Mapping[str, Any]) -> Iterator[str]:
-    """Counts the rows that are read, although they may not be meant."""
+    """Names what is read, although it may not be meant."""
+    if encoding := layout["detected_encoding"]:
+        yield f"encoding: {encoding} (detected); if letters look wrong, use --encoding"
     if layout["hidden_rows"]:
         hidden = counted(layout["hidden_rows"], "hidden row")
         yield f"{hidden} included; to leave a row out, delete it from the sheet"

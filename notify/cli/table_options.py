@@ -28,7 +28,7 @@ class TableOptions:
 
 
 table_options = options(
-    click.option("--encoding", help="Read the file in this encoding (default: UTF-8)."),
+    click.option("--encoding", help="Read the file in this encoding instead of detecting it."),
     click.option("--sheet", help="Read this sheet of a workbook, by name or position."),
     click.option(
         "--column",

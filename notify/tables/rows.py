@@ -38,6 +38,8 @@ class Layout:
     """What the reader found in a file, filled in while the rows are read."""
 
     sheet: str = ""
+    detected_encoding: str = ""
+    """Empty if the file is in Unicode, or its encoding was declared."""
     header_line: int = 0
     title_rows: int = 0
     """Rows above the header that are not empty."""

@@ -6,14 +6,16 @@ import io
 import os
 import re
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import cached_property
 from shutil import copyfileobj
 from tempfile import TemporaryFile
 from typing import Any, BinaryIO, Final, TextIO, cast
 
 from notify.errors import InvalidInput, UsageError
+from notify.tables.code_pages import Detection, detect_encoding, differing_words, sample_words
 from notify.tables.csv_text import csv_lines
 from notify.tables.grid import Grid
 from notify.tables.headings import Columns, plain_name, skip_option
@@ -21,6 +23,7 @@ from notify.tables.json_text import array_items, json_row, line_items
 from notify.tables.rows import LONGEST_ROW, Layout, TableRow
 
 _CHUNK: Final = 1 << 16
+_NAME_IT: Final = 'name the encoding with --encoding, or save the file as "CSV UTF-8"'
 _GZIP: Final = b"\x1f\x8b"
 # A ZIP archive (.xlsx, .ods), and Microsoft's older container (.xls).
 _WORKBOOKS: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
@@ -53,7 +56,7 @@ class Table:
     """The rows of an open file, which can be read any number of times, one reading at a time.
 
     ``name`` names the file in errors. ``encoding`` is the declared one, or "utf-16" or "utf-32" if
-    the file has such a byte order mark; it is empty for UTF-8.
+    the file has such a byte order mark. Otherwise it is empty, and ``layout`` has a detected one.
     """
 
     def __init__(
@@ -119,6 +122,16 @@ class Table:
         self._columns = replace(columns, only_if_chosen=(*columns.only_if_chosen, column))
         return heading
 
+    def equivalent_encodings(self, names: Iterable[str]) -> list[str]:
+        """Returns those values of ``encoding`` that give the same text, if it is not Unicode."""
+        if self._is_workbook or self._is_unicode:
+            return []
+        detected = self._detection.encoding
+        if not (own := self.encoding or detected):
+            return []
+        codec_of = {name: name or detected for name in names if name or detected}
+        return [n for n, codec in codec_of.items() if not differing_words(self._words, own, codec)]
+
     def skip_remedy(self, column: str) -> str:
         """Continues an error about a column with the option that skips it, if that can help."""
         if column not in self._columns.optional or column not in self.layout.used:
@@ -135,6 +148,8 @@ class Table:
 
     def _text_rows(self, after: int) -> Iterator[TableRow]:
         encoding, undecoded = self._decoding()
+        if not (self.encoding or self._is_unicode):
+            self.layout.detected_encoding = self._detection.encoding
         start, columns = self._start.decode(encoding, errors="ignore"), self._columns
         with (
             self._open_unpacked() as content,
@@ -182,27 +197,45 @@ class Table:
 
     def _decoding(self) -> tuple[str, str]:
         """Returns the codec to use, and the problem of a cell that it cannot decode."""
+        if not (self.encoding or self._is_unicode):
+            detected, likely = self._detection
+            if detected:
+                return detected, f"is not {detected}, as other rows are; {_NAME_IT}"
+            guesses = f", and may be {' or '.join(likely)}" if likely else ""
+            return "utf-8", f"is not UTF-8{guesses}; {_NAME_IT}"
         declared = codecs.lookup(self.encoding or "utf-8").name
         if declared.startswith("utf-8"):
-            return "utf-8-sig", 'is not UTF-8; try --encoding cp1252, or save it as "CSV UTF-8"'
-        if not declared.startswith("utf-") and self._has_utf_8_only():
+            return "utf-8-sig", f"is not UTF-8; {_NAME_IT}"
+        if not declared.startswith("utf-") and self._is_unicode and self._words:
             # Most encodings would decode it to other letters. This refuses the affected rows.
             return "ascii", f"is UTF-8, not {self.encoding}; remove --encoding"
         return self.encoding, f"is not {self.encoding}; correct --encoding"
 
-    def _has_utf_8_only(self) -> bool:
-        """Whether the file goes beyond ASCII and is valid UTF-8. One cell may be valid by chance,
-        but a whole file in another encoding almost never is."""
-        decoder, is_ascii = codecs.getincrementaldecoder("utf-8")(), True
+    @cached_property
+    def _is_unicode(self) -> bool:
+        """Whether the file is declared or marked as Unicode, or is valid UTF-8. One cell may be
+        valid by chance, but a whole file in another encoding almost never is."""
+        is_declared = self.encoding and codecs.lookup(self.encoding).name.startswith("utf-")
+        if is_declared or self._start.startswith(codecs.BOM_UTF8):
+            return True
+        decoder = codecs.getincrementaldecoder("utf-8")()
         with self._open_unpacked() as content:
             try:
                 while chunk := content.read(_CHUNK):
                     decoder.decode(chunk)
-                    is_ascii = is_ascii and chunk.isascii()
                 decoder.decode(b"", final=True)
             except UnicodeDecodeError:
                 return False
-        return not is_ascii
+        return True
+
+    @cached_property
+    def _words(self) -> list[bytes]:
+        with self._open_unpacked() as content:
+            return sample_words(content)
+
+    @cached_property
+    def _detection(self) -> Detection:
+        return detect_encoding(self._words)
 
     @contextmanager
     def _open(self) -> Iterator[BinaryIO]:

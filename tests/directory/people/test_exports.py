@@ -155,8 +155,14 @@ def test_a_wrong_choice_of_columns_is_refused(run, command, options, problem):
 
 
 def test_a_chosen_heading_in_another_encoding_leads_to_that_option(run):
-    write(f"Prénom;Adresse électronique\nZoé;{ADA}\n".encode("cp1252"))
-    assert "--encoding cp1252" in run(*SUPPRESS, "--column", "Adresse électronique").err
+    write(f"Ad;Müşteri\nAda;{ADA}\n".encode("cp1254"))
+    assert "--encoding" in run(*SUPPRESS, "--column", "Müşteri").err
+
+
+def test_an_import_names_the_encoding_that_it_has_detected(run, people):
+    write("id;name\nu1;Jürgen Weiß\n".encode("cp1252"))
+    assert "encoding: cp1252 (detected)" in run(*PEOPLE).out
+    assert people.get("u1").name == "Jürgen Weiß"
 
 
 def test_the_keys_of_json_are_mapped_too(run, people):

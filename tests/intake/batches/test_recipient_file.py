@@ -1,6 +1,7 @@
 """Files as people have them: delimiters, encodings, gzip, JSON Lines, damage."""
 
 import gzip
+import hashlib
 import io
 import json
 import os
@@ -71,9 +72,30 @@ def test_what_spreadsheets_write(
 def test_latin_1_by_its_name(opening: Opening) -> None:
     content = (HEAD + "sms,+491701234567,Grüße\n").encode("latin-1")
     assert bodies(opening(content, encoding="latin-1")) == ["Grüße"]
-    assert problems(opening(content)) == [
-        (2, "body", 'is not UTF-8; try --encoding cp1252, or save it as "CSV UTF-8"')
-    ]
+    assert bodies(opening(content)) == ["Grüße"]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("declared", ["cp1252", "Windows-1252", "latin-1", "ISO-8859-1"])
+def test_a_file_is_recognised_with_and_without_its_encoding(
+    opening: Opening, declared: str
+) -> None:
+    content = (HEAD + "sms,+491701234567,Grüße\n").encode("cp1252")
+    plain = hashlib.sha256(content).hexdigest()
+    named = hashlib.sha256(content + json.dumps([declared, {}, ""]).encode()).hexdigest()
+    detected, given = (
+        opening(content).fingerprints,
+        opening(content, encoding=declared).fingerprints,
+    )
+    assert (detected[0], given[0]) == (plain, named)
+    assert named in detected and plain in given
+
+
+def test_an_encoding_that_gives_other_letters_makes_another_batch(opening: Opening) -> None:
+    content = (HEAD + "sms,+491701234567,Ayşe\n").encode("cp1254")
+    right = opening(content, encoding="cp1254").fingerprints
+    assert opening(content, encoding="cp1252").fingerprint not in right
+    assert opening(content).fingerprint not in right
 
 
 @pytest.mark.parametrize("encoding", ["klingon", "hex", "rot13"])

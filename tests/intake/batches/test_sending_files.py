@@ -193,13 +193,16 @@ def test_what_spreadsheets_and_pipes_bring(deployment: Deployment, tmp_path: Pat
     assert deployment.cli("send", "--file", str(path)).stdout == "1 of 1 published\n"
     latin = piped(deployment, text.encode("latin-1"), "--encoding", "latin-1", "--name", "pipe")
     assert (latin.returncode, latin.stdout) == (0, b"1 of 1 published\n")
-    wrong = piped(deployment, text.encode("latin-1"))
+    named = piped(deployment, text.encode("cp1252"), "--encoding", "cp1252")
+    detected = piped(deployment, text.encode("cp1252"))
+    assert named.stdout == detected.stdout == b"1 of 1 published\n"
+    wrong = piped(deployment, text.replace("Grüße", "Ayşe").encode("cp1254"))
     assert wrong.returncode == 2
     assert b"standard input:2: column body: is not UTF-8" in wrong.stderr
     twins = HEAD + "sms,+491701234567,Hello\n" * 3
     assert piped(deployment, twins.encode()).stdout == b"3 of 3 published\n"
     assert piped(deployment, twins.encode()).stdout == b"3 of 3 published\n"
-    assert deployment.ready(priority="bulk") == 5
+    assert deployment.ready(priority="bulk") == 6
     large = piped(deployment, (HEAD + f"sms,+491701234567,{'x' * 10_000_000}\n").encode())
     assert large.returncode == 2
     assert b"standard input:2: column body: has more than 131072 characters" in large.stderr

@@ -10,6 +10,7 @@ from urllib.parse import unquote
 from notify.core import mime
 from notify.core.attachments import read_attachments
 from notify.errors import InvalidNotification
+from notify.mail.parts import bytes_of
 
 FRAME_POLICY: Final = (
     "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:;"
@@ -61,5 +62,5 @@ def inline_images(notification: Mapping[str, Any]) -> Images:
         for part in mime.parts(message) if isinstance(message, str) else ():
             id = mime.first_value(part.headers, "content-id").strip("<> ")
             if id and part.media_type.startswith("image/"):
-                images[id] = part.media_type, part.content(str(message))
+                images[id] = part.media_type, bytes_of(str(message), part)
     return images

@@ -61,8 +61,11 @@ class MimePart(NamedTuple):
     def disposition(self) -> str:
         return _token(first_value(self.headers, "content-disposition"))
 
-    def content(self, message: str) -> bytes:
-        """Returns the body without its transfer encoding. Raises ``ValueError`` if it is broken."""
+    def hashed_content(self, message: str) -> bytes:
+        """Returns the body as ids and hashes have it. Raises ``ValueError`` if it is broken.
+
+        This is a stored format. To read a part, use ``mail.parts.bytes_of``.
+        """
         body = message[self.body_start : self.end].encode("latin-1")
         if self.encoding == "base64":
             return binascii.a2b_base64(body + b"==")
@@ -214,7 +217,7 @@ def reencoded(message: str, needs_it: Callable[[str], bool]) -> str:
         if is_composite or part.is_signed or not needs_it(message[part.body_start : part.end]):
             continue
         try:
-            body = encodebytes(part.content(message)).decode().replace("\n", "\r\n")
+            body = encodebytes(part.hashed_content(message)).decode().replace("\n", "\r\n")
         except ValueError:
             continue
         headers = [each for each in part.headers if each[0].lower() != "content-transfer-encoding"]

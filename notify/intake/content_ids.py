@@ -34,7 +34,7 @@ def hash_without_content_ids(message: str) -> str | None:
         if part.has_parts or _SIGNATURE.fullmatch(part.media_type):
             continue
         try:
-            content = part.content(message)
+            content = part.hashed_content(message)
         except ValueError:
             content = message[part.body_start : part.end].encode("latin-1")
         is_text = part.media_type.startswith("text/")

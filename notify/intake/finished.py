@@ -201,7 +201,7 @@ def _rebuilt_hash(subject: str, message: str) -> str:
     for part in mime.parts(message):
         if not (part.has_parts or _SIGNATURE.fullmatch(part.media_type)):
             try:
-                hashes.append(hashlib.sha256(part.content(message)).hexdigest())
+                hashes.append(hashlib.sha256(part.hashed_content(message)).hexdigest())
             except ValueError:
                 hashes.append(_hash(message[part.body_start : part.end]))
     return _hash(subject, *hashes)

@@ -10,6 +10,7 @@ from notify.core import mime
 from notify.core.exact_json import readable_size
 from notify.core.notification import MAX_MESSAGE_BYTES
 from notify.errors import InvalidNotification
+from notify.mail.parts import bytes_of
 
 MAX_EMAIL_BYTES: Final = 10 * 2**20
 MAX_RECIPIENTS: Final = 1000
@@ -62,7 +63,7 @@ def check_site_limits(message: str, settings: Settings) -> None:
     for part in mime.parts(message) if limits else ():
         if not part.has_parts:
             is_text = part.media_type in _TEXTS and part.disposition != "attachment"
-            sizes[is_text] += _decoded_size(part, message)
+            sizes[is_text] += len(bytes_of(message, part))
     for name, limit, of_texts in limits:
         if sizes[of_texts] > limit:
             what = "text" if of_texts else "attachments"
@@ -87,13 +88,6 @@ def storable(message: str) -> str:
 
 def _stored_size(text: str) -> int:
     return readable_size({"mime": text})
-
-
-def _decoded_size(part: mime.MimePart, message: str) -> int:
-    try:
-        return len(part.content(message))
-    except ValueError:
-        return part.end - part.body_start
 
 
 def too_large(problem: str) -> InvalidNotification:

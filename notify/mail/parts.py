@@ -5,13 +5,16 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from email.message import Message
+from string import ascii_letters, digits
 from typing import Any, Final
 
 from notify.core import mime
 from notify.mail.charsets import decode
-from notify.mail.headers import from_base64, one_line, readable
+from notify.mail.headers import one_line, readable
 
 _MAX_HEADER: Final = 4000
+_NOT_BASE64: Final = bytes(set(range(256)) - set(f"{ascii_letters}{digits}+/=".encode()))
+_BASE64_RUN: Final = re.compile(rb"[^=]+")
 _UUENCODED: Final = ("x-uuencode", "x-uue", "uuencode", "uue")
 _UU_BEGIN: Final = re.compile(rb"^begin [0-7]{3,4} [^\r]*\r\n", re.MULTILINE)
 _PADDED_SOFT_BREAK: Final = re.compile(rb"=[ \t]++\r\n")
@@ -32,11 +35,18 @@ def bytes_of(message: str, part: mime.MimePart) -> bytes:
     return body
 
 
+def from_base64(content: bytes) -> bytes:
+    """Decodes whatever can be decoded, also if the padding is missing, or is followed by more."""
+    runs = (each[0] for each in _BASE64_RUN.finditer(content.translate(None, _NOT_BASE64)))
+    return b"".join(
+        binascii.a2b_base64((each[:-1] if len(each) % 4 == 1 else each) + b"==") for each in runs
+    )
+
+
 def text_of(content: bytes, part: mime.MimePart) -> str:
     """Returns the text of a part with this content."""
-    is_html = part.media_type == "text/html"
-    text = decode(content, parameter(part, "charset"), is_html=is_html)
-    if not is_html and parameter(part, "format").lower() == "flowed":
+    text = decode(content, parameter(part, "charset"))
+    if part.media_type != "text/html" and parameter(part, "format").lower() == "flowed":
         return _unflowed(text, deletes_space=parameter(part, "delsp").lower() == "yes")
     return text
 
@@ -58,17 +68,20 @@ def _unflowed(text: str, *, deletes_space: bool) -> str:
 
 
 def header_reader(message: str) -> Callable[[str], str]:
-    """Returns ``readable`` for a message. Clients read raw headers in its first text's charset."""
+    """Returns ``readable`` for a message. Raw headers that are not UTF-8 (RFC 6532) have its first
+    text's label, as in mail clients."""
     charset: str | None = None
 
     def read(value: str) -> str:
         nonlocal charset
-        if value.isascii():
+        content = value.encode("latin-1")
+        if content.decode(errors="ignore").encode() == content:
             return readable(value)
         if charset is None:
             texts = (each for each in mime.parts(message) if each.media_type.startswith("text/"))
             charset = next((parameter(each, "charset") for each in texts), "")
-        return readable(value, charset)
+        # UTF-8 has been tried, and a header with ASCII's punctuation is not in UTF-16.
+        return readable(value, "" if "utf" in charset.lower() else charset)
 
     return read
 

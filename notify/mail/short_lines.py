@@ -4,7 +4,8 @@ import re
 from typing import Final
 
 from notify.core import mime
-from notify.mail.headers import as_encoded_words, readable
+from notify.mail.headers import as_encoded_words
+from notify.mail.long_subjects import frozen_reading
 
 _MAX_LINE: Final = 998
 _FOLDING_POINT: Final = re.compile(r"([^\r\n]{60,900}?)(?:(?<=,) ?| )(?=\S)|[^\r\n]{1,900}")
@@ -37,7 +38,7 @@ def _folded(name: str, value: str) -> str:
     if not _is_unsafe(f"{name}:{folded}"):
         return folded
     if name.lower() == "subject":
-        return as_encoded_words(name, readable(value))
+        return as_encoded_words(name, frozen_reading(value))
     folded = _at_spaces(_BETWEEN_IDS.sub(" ", folded))
     return _FULL_LINE.sub("\\g<0>\r\n ", folded) if _is_unsafe(f"{name}:{folded}") else folded
 

@@ -8,6 +8,7 @@ from notify.core import mime
 from notify.mail.charsets import declaring_utf8, decode
 from notify.mail.content import content_of
 from notify.mail.headers import readable
+from notify.mail.layout import MailLayout
 from notify.mail.parts import file_name
 from notify.recipients.addressees import mailboxes_in
 
@@ -22,9 +23,15 @@ TEXTS = [
     ("unknown-8bit", "échouée".encode(), "échouée"),
     ("", b"Sauvegarde \xe9chou\xe9e", "Sauvegarde échouée"),
     ("", "ご注文".encode("iso2022_jp"), "ご注文"),
-    ("", "한국".encode("iso2022_kr"), "한국"),
+    ("iso-2022-kr", "한국".encode("iso2022_kr"), "한국"),
     ("iso-2022-jp", b"\x1b$B-!\x1b(Ba", "①a"),
     ("euc-jp", b"\xad\xa1", "①"),
+    ("iso-2022-jp", b"\x1b(I1\x1b(Ba", "ｱa"),
+    ("", "Ваш код 5521".encode("cp1251"), "Ваш код 5521"),
+    ("", "Ваш код 5521".encode("koi8-r"), "Ваш код 5521"),
+    ("us-ascii", "您的验证码是 5521".encode("gbk"), "您的验证码是 5521"),
+    ("unknown-8bit", "您的訂單已出貨".encode("big5"), "您的訂單已出貨"),
+    ("", b"a +AOQ- b", "a +AOQ- b"),
     ("Windows-31J", "①髙".encode("cp932"), "①髙"),
     ("shift_jis", "①髙".encode("cp932"), "①髙"),
     ("ks_c_5601-1987", "똠".encode("cp949"), "똠"),
@@ -58,6 +65,20 @@ def test_every_place_reads_a_charset_as_mail_clients_do(label, content, text):
 
 
 @pytest.mark.parametrize(
+    ("charset", "text"), [("cp1251", "Ваш заказ отправлен"), ("gbk", "您的订单已经发货")]
+)
+def test_an_email_without_any_label_is_read(charset, text):
+    raw = text.encode(charset).decode("latin-1")
+    message = f"To: {raw} <a@b>\r\n\r\n{raw}"
+    assert (content_of(message).to, content_of(message).body) == (f"{text} <a@b>", text)
+    assert MailLayout(message).losses == set()
+
+
+def test_utf_8_is_found_after_a_long_beginning_in_ascii():
+    assert decode(b"a " * 200_000 + "ä".encode()).endswith(" ä")
+
+
+@pytest.mark.parametrize(
     ("meta", "label"),
     [
         ('<meta charset="windows-1251">', ""),
@@ -66,9 +87,9 @@ def test_every_place_reads_a_charset_as_mail_clients_do(label, content, text):
     ],
 )
 def test_the_meta_element_counts_without_a_usable_label(meta, label):
-    html = decode(f"{meta}Привет".encode("cp1251"), label, is_html=True)
+    html = decode(f"{meta}Привет".encode("cp1251"), label)
     assert html == f"{meta}Привет"
-    assert decode(declaring_utf8(html).encode(), is_html=True).endswith(">Привет")
+    assert decode(declaring_utf8(html).encode()).endswith(">Привет")
 
 
 @pytest.mark.parametrize(
@@ -81,7 +102,8 @@ def test_the_meta_element_counts_without_a_usable_label(meta, label):
         (" Gr\xfc\xdfe", "Grüße"),
         (" \xe2\x82\xac =?utf-8?q?=E2=82=AC?=", "€ €"),
         (" =?unknown?q?abc?=", "abc"),
-        (" =?utf-8?b?a?=", ""),
+        (" =?utf-8?b?a?=", "=?utf-8?b?a?="),
+        (" \xd1\x85 C:\\users =?utf-8?q?=D1=85?=", "х C:\\users х"),
         (" =?utf-8?q?a=0D=0Ab=E2=80=AEc?=", "a  b c"),
         (" =?utf-16?b?ANg=?=", "\ufffd"),
         ("", ""),

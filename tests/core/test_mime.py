@@ -141,6 +141,17 @@ def test_a_long_word_costs_no_email(name, value, shown, ignored):
     assert parsed.get_content() == "Hi\r\n"
 
 
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("content", "reading"),
+    [("見積書".encode("gbk"), "cp1252"), ("見積書見".encode() + b"\xff", "utf-8")],
+)
+def test_ids_do_not_depend_on_the_detector(content, reading):
+    repaired = with_short_lines(f"Subject:{content.decode('latin-1') * 200}\r\n\r\nHi\r\n")
+    parsed = message_from_bytes(repaired.encode(), policy=policy.default)
+    assert parsed["Subject"].strip() == content.decode(reading, "replace") * 200
+
+
 def leaf(content):
     part = EmailMessage()
     part.set_content(content, "application", "pdf", cte="base64")

@@ -2,13 +2,17 @@
 
 import re
 from base64 import b64decode
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from email import message_from_bytes, policy
-from email.message import EmailMessage, MIMEPart
 from html.parser import HTMLParser
 from typing import Final
 
+from notify.core import mime
+from notify.errors import InvalidNotification
+from notify.mail.charsets import decode
+from notify.mail.layout import MailLayout
+from notify.mail.parts import bytes_of, file_name, header_reader
 from notify.testing.sandbox import Received
 from notify.web.console.email_frames import framed_html
 
@@ -55,46 +59,31 @@ class _Anchors(HTMLParser):
 
 
 def open_email(received: Received) -> OpenedEmail:
-    """Shows an email as plain text if Python's parser fails on it, as on some malformed ones."""
+    """Shows an email as plain text if it exceeds the limits on parts and headers."""
     content = b64decode(received.raw)
+    message = mime.with_crlf(content.decode("latin-1"))
     try:
-        return _opened(content)
-    except Exception:
-        headers, text = [*received.headers.items()], content.decode(errors="replace")
-        return OpenedEmail(headers=headers, text=text, html=None, files=[])
-
-
-def _opened(content: bytes) -> OpenedEmail:
-    message = message_from_bytes(content, EmailMessage, policy=policy.default)
-    text, html = (message.get_body([kind]) for kind in ("plain", "html"))
+        layout = MailLayout(message)
+    except InvalidNotification:
+        headers = [*received.headers.items()]
+        return OpenedEmail(headers=headers, text=decode(content), html=None, files=[])
+    read = header_reader(message)
     files = [
         EmailFile(
-            name=part.get_filename() or "unnamed",
-            type=part.get_content_type(),
-            content=_content(part),
-            content_id=str(part.get("content-id", "")).strip("<> "),
+            name=file_name(part) or "unnamed",
+            type=part.media_type,
+            content=bytes_of(message, part),
+            content_id=mime.first_value(part.headers, "content-id").strip("<> "),
         )
-        for part in message.walk()
-        if not part.is_multipart() and part is not text and part is not html
+        for part in layout.files
     ]
     return OpenedEmail(
-        headers=[(name, str(value)) for name, value in message.items()],
-        text=_text(text),
-        html=_text(html),
+        headers=[(name, read(value)) for name, value in layout.top.headers],
+        text=_joined(each.text for each in layout.plain if not each.is_html),
+        html=_joined(each.text for each in layout.rich if each.is_html),
         files=files,
     )
 
 
-def _content(part: MIMEPart) -> bytes:
-    content = part.get_payload(decode=True)
-    return content if isinstance(content, bytes) else b""
-
-
-def _text(part: MIMEPart | None) -> str | None:
-    if part is None:
-        return None
-    try:
-        text = _content(part).decode(part.get_content_charset("utf-8"), "replace")
-    except LookupError:
-        text = _content(part).decode(errors="replace")
-    return text.replace("\r\n", "\n")
+def _joined(texts: Iterable[str]) -> str | None:
+    return "\n".join(texts).replace("\r\n", "\n") or None

@@ -4,18 +4,17 @@ The original may be attached, or quoted in the text. Its content is never read: 
 users may have written it, and could make it look like a report.
 """
 
-import codecs
 import html
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from email import message_from_bytes
-from email.errors import MessageError
-from email.header import decode_header, make_header
 from email.message import Message
 from typing import Final, cast
 
 from notify.errors import InvalidInput
+from notify.mail.charsets import decode
+from notify.mail.headers import readable
 
 Fields = dict[str, str]
 """Unfolded header fields, by their names in lower case."""
@@ -86,12 +85,8 @@ def read_returned_mail(mail: bytes) -> ReturnedMail:
 
 
 def subject_of(headers: Fields) -> str:
-    """Returns the subject, with its encoded words (RFC 2047) decoded if they are valid."""
-    value = headers.get("subject", "")[:2000]
-    try:
-        return str(make_header(decode_header(value)))
-    except (LookupError, ValueError, MessageError):
-        return value
+    """Returns the subject, with its encoded words (RFC 2047) decoded."""
+    return readable(headers.get("subject", "")[:2000].encode().decode("latin-1"), "utf-8")
 
 
 def _texts(part: Message) -> Iterator[tuple[str, str]]:
@@ -123,21 +118,15 @@ def _header_text(part: Message) -> str:
 
 def _body_text(part: Message) -> str:
     content = cast(bytes, part.get_payload(decode=True) or b"")[:_MAX_TEXT]
-    try:
-        # Python also knows Punycode as a charset, and takes quadratic time to decode it.
-        charset = codecs.lookup(part.get_content_charset("utf-8")).name
-        text = content.decode("utf-8" if charset == "punycode" else charset, "replace")
-    except (LookupError, ValueError):
-        text = content.decode(errors="replace")
-    text = text.replace("\r\n", "\n")
+    text = decode(content, part.get_content_charset("")).replace("\r\n", "\n")
     if part.get_content_type() == "text/html":
         text = html.unescape(_TAG.sub("", _LINE_BREAK_TAG.sub("\n", text)))
     return _QUOTATION.sub("", text)
 
 
 def _printable(text: str) -> str:
-    """Decodes as UTF-8 the bytes that the parser has kept as surrogates."""
-    return text.encode(errors="surrogateescape").decode(errors="replace").replace("\r\n", "\n")
+    """Decodes the bytes that the parser has kept as surrogates."""
+    return decode(text.encode(errors="surrogateescape")).replace("\r\n", "\n")
 
 
 def _first_field(text: str, start: int) -> int:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import tomlkit
 from tomlkit.items import Item, Key, Table
@@ -17,7 +17,7 @@ def inline(value: Any) -> Item:
         return tomlkit.value(f"{{ {pairs} }}")
     if isinstance(value, list | tuple):
         return tomlkit.value(f"[{', '.join(inline(each).as_string() for each in value)}]")
-    return tomlkit.item(value)
+    return cast(Item, tomlkit.item(value))
 
 
 def assignment(key: str, value: Any) -> str:

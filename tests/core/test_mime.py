@@ -36,7 +36,7 @@ def nested(levels):
 
 
 def leaves(text):
-    return [(p.media_type, p.content(text)) for p in mime.parts(text) if not p.has_parts]
+    return [(p.media_type, p.hashed_content(text)) for p in mime.parts(text) if not p.has_parts]
 
 
 def pythons_leaves(text):

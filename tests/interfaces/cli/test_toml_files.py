@@ -56,6 +56,7 @@ def test_files_that_commands_edit_or_search_may_have_the_mark(tmp_path):
 
 
 def test_removing_an_entry_keeps_all_other_text(tmp_path):
+    (tmp_path / "notify.toml").touch()
     head, tail = "# Our users.\n", '# Night shift.\n["bo.b"]  # until May\nrole = "viewer"\n'
     (tmp_path / USERS_FILE).write_text(f'{head}[ ada ]\nnote = """\n[x]\n"""\n\n{tail}')
     assert set_table(tmp_path, USERS_FILE, "ada", None)

@@ -105,14 +105,16 @@ class _Move:
     def __init__(self, schedules: Schedules, tables: ScheduleTables | None, last_seen: int) -> None:
         self._schedules = schedules
         self._redis = schedules.redis
-        self._prefix = schedules.prefix
         self._tables = tables
         self._last_seen = last_seen
         self._running: dict[str, list[Batch]] = defaultdict(list)
 
     def run(self) -> int:
         """Returns the number of schedules that are in Redis now."""
-        names = {*self._schedules.names(), *self._redis.zrange(f"{self._prefix}:quarantine", 0, -1)}
+        names = {
+            *self._schedules.names(),
+            *self._redis.zrange(f"{self._schedules.prefix}:quarantine", 0, -1),
+        }
         # The key exists even if nothing waits: it also tells the workers of the upgrade.
         self._list_published({"": ""})
         if self._tables is not None:
@@ -127,8 +129,8 @@ class _Move:
 
     def _list_published(self, fields: Mapping[str, str | int]) -> None:
         if fields:
-            self._redis.hset(self._prefix + PUBLISHED, mapping=fields)
-            self._redis.expire(self._prefix + PUBLISHED, _PUBLISHED_SECONDS)
+            self._redis.hset(self._schedules.prefix + PUBLISHED, mapping=fields)
+            self._redis.expire(self._schedules.prefix + PUBLISHED, _PUBLISHED_SECONDS)
 
     def _list_occurrences(self, tables: ScheduleTables) -> None:
         """Lists those that no worker has claimed. Of a schedule that was changed or removed since,
@@ -166,9 +168,9 @@ class _Move:
         entries = self._schedules.read(names)
         with self._redis.pipeline(transaction=False) as pipe:
             for name in names:
-                pipe.hmget(self._prefix + name, *_FIELDS)
+                pipe.hmget(self._schedules.prefix + name, *_FIELDS)
             replies = pipe.execute(raise_on_error=False)
-        reasons = self._redis.hmget(f"{self._prefix}:reasons", names)
+        reasons = self._redis.hmget(f"{self._schedules.prefix}:reasons", names)
         changed: list[Entry] = []
         last_fired: dict[str, str] = {}
         for entry, reply, reason in zip(entries, replies, reasons, strict=True):
@@ -189,12 +191,12 @@ class _Move:
             if new != entry or _is_old(entry):
                 changed.append(new)
         for id, expected in last_fired.items():
-            self._redis.hsetnx(self._prefix + PUBLISHED, id, expected)
+            self._redis.hsetnx(self._schedules.prefix + PUBLISHED, id, expected)
         written = self._schedules.write(changed, replicated=True)
         with self._redis.pipeline(transaction=False) as pipe:
             for entry, done in zip(changed, written, strict=True):
                 if done and entry.schedule is not None:
-                    pipe.hdel(self._prefix + entry.name, *_FIELDS)
+                    pipe.hdel(self._schedules.prefix + entry.name, *_FIELDS)
             pipe.execute()
         return [entry.name for entry, done in zip(changed, written, strict=True) if not done]
 

@@ -24,9 +24,15 @@ DIGESTS = {
     "0d6b91f8": "digest-543164bb377c8048b1d29559",
     "5bfd6457": "digest-1a4eaeb275f54819a7158501",
     "bf9d42e9": "digest-71b3ae4ee9384be160ef374c",
+    "a00493f2": "digest-d293edc48da2468f434e2d5e",
 }
-COMMANDS = {"f73721ff": 84, "e0a0585f": 86, "0d6b91f8": 89, "5bfd6457": 99, "bf9d42e9": 136}
+COMMANDS = dict(zip(DIGESTS, (84, 86, 89, 99, 136, 153), strict=True))
 DAY = 24 * 3600
+
+
+def since(first):
+    """This release and all later ones."""
+    return [*DIGESTS][[*DIGESTS].index(first) :]
 
 
 @pytest.fixture(params=DIGESTS)
@@ -58,6 +64,12 @@ def until_received(site, ids):
     eventually(lambda: site.received().keys() >= {*ids}, f"all have arrived: {ids}", 60)
 
 
+def messages(site):
+    """What the sandbox has received, without the callbacks and the steps of sequences."""
+    others = ("status:", "planner:series-")
+    return [each for each in site.deployment.sandbox.received() if not each.id.startswith(others)]
+
+
 def signers(request, release):
     """The names of the secrets with which the Standard Webhooks library accepts a request."""
     return {name for name, secret in given(release)["secrets"].items() if verifies(request, secret)}
@@ -81,10 +93,10 @@ def test_every_command_and_route_shows_what_the_release_showed(site, release):
     # The first word of a route says which API key asked, and what its path leaves out.
     callers = {"GET": ("shop", ""), "portal": ("portal", "/v1")}
     routes = [asked for asked in expected if asked.split()[0] in callers]
-    # What 0.8 has added in other forms has its own test.
-    others = (*callers, "content", "wait", "usage", "planner")
+    # What 0.8 and 0.9 have added in other forms has its own tests.
+    others = (*callers, "content", "wait", "usage", "planner", "sequence")
     commands = {asked: shown for asked, shown in expected.items() if asked.split()[0] not in others}
-    assert (len(commands), len(routes)) == (COMMANDS[release], 31)
+    assert (len(commands), len(routes)) == (COMMANDS[release], 32 if release == "a00493f2" else 31)
     site.compare(commands)
     for route in routes:
         word, path = route.split()
@@ -109,6 +121,7 @@ def test_the_runs_and_notifications_that_waited_finish_once(due_site, release):
     sent = [f"{each}:email" for each in runs]
     sent += ["delayed-sms", "queued-mail", "queued-push", "shop:order-2"]
     sent += [f"winter:{line}" for line in range(3, 42)]
+    skipped = ["queued-unwanted", "portal:queued-erased", "portal:queued-closed"]
     cancelled = ["queued-cancelled", "portal:queued-labelled"]
     failed = ["queued-stopped"]
     if release != "f73721ff":
@@ -116,22 +129,24 @@ def test_the_runs_and_notifications_that_waited_finish_once(due_site, release):
         cancelled += ["portal:queued-flooded", "leaked:queued-leak"]
     if release not in ("f73721ff", "e0a0585f"):
         sent += ["planner:chosen-1:email"]
-    if release == "bf9d42e9":
+    if release in since("bf9d42e9"):
         sent += [f"courier:queued-{each}" for each in ("code", "incident", "offer", "text")]
         sent += ["courier:hurried-1:sms", given(release)["resent"]["courier:segments-1"]["id"]]
         sent += ["wiki:letter-queued", "wiki:letter-queued:2", "former:former-2"]
         sent += ["wiki:smtp-21d571309f73dfebf7568fc45db7ae02"]
         cancelled += ["wiki:letter-cancelled", "wiki:letter-cancelled:2", "portal:queued-concealed"]
         failed += ["courier:queued-stopped", "courier:queued-marketing"]
+    if release in since("a00493f2"):
+        sent += ["planner:series-queued:first:email", "tracker:queued-listed"]
+        failed += ["wiki:smtp-e51e9e0450ac8ae6a137cc6d1fdab189"]
+        skipped += ["courier:queued-promo"]
     until_received(site, sent)
     for id, state in {
         **dict.fromkeys(runs, "routed"),
         "queued-mail": "sent",
-        "queued-unwanted": "skipped",
+        **dict.fromkeys(skipped, "skipped"),
         **dict.fromkeys(failed, "failed"),
         **dict.fromkeys(cancelled, "cancelled"),
-        "portal:queued-erased": "skipped",
-        "portal:queued-closed": "skipped",
         "in-stream-1": "delivered",
     }.items():
         site.until_state(id, state)
@@ -165,9 +180,9 @@ def test_a_queued_a_scheduled_and_a_failed_broadcast_are_delivered(due_site, rel
         shown = {id: site.json(f"broadcast show {id}") for id in runs}
         return all((shown[id]["state"], shown[id]["runs"]) == ("routed", runs[id]) for id in runs)
 
-    eventually(lambda: len(site.received()) >= 4, "the emails have arrived", 60)
+    eventually(lambda: len(messages(site)) >= 4, "the emails have arrived", 60)
     eventually(finished, "all runs have finished", 60)
-    mails = site.deployment.sandbox.received()
+    mails = messages(site)
     assert sorted((each.subject, each.recipient) for each in mails) == [
         ("update: cast-dead", "gus@example.com"),
         ("update: cast-queued", "fay@example.com"),
@@ -202,14 +217,14 @@ def test_events_are_delivered_and_signed_with_the_secrets_of_the_release(due_sit
     sent = [*signed, "portal:event-chat:chat"]
     for id in sent:
         site.until_state(id, "sent")
-    assert len(site.deployment.sandbox.received()) == len(sent)
+    assert len(messages(site)) == len(sent)
     assert {id: signers(site.arrived(id), release) for id in signed} == signed
     for id in signed:
         assert site.arrived(id).recipient == f"/hook/acme.example/{id.rpartition(':')[2]}"
     event = json.loads(site.arrived("portal:event-queued:billing").body)
     assert (event["type"], event["data"]) == ("invoice.paid", {"invoice": 8, "to": "Söhne"})
     assert site.json(f"status {retried}")["ledger"]["attempt"] == 2
-    (post,) = (each for each in site.deployment.sandbox.received() if each.id not in signed)
+    (post,) = (each for each in messages(site) if each.id not in signed)
     assert "globex.example" in post.recipient
     assert json.loads(post.body)["text"] == "Queued post"
 
@@ -261,7 +276,7 @@ def test_a_tenants_link_changes_only_that_tenants_preferences_and_never_expires(
         assert site.call("GET", given(release)["links"][without_tenant]).status_code == 200
 
 
-@pytest.mark.parametrize("release", ["e0a0585f", "0d6b91f8", "5bfd6457", "bf9d42e9"])
+@pytest.mark.parametrize("release", since("e0a0585f"))
 def test_threads_digits_headers_and_missed_events_are_kept(due_site, release):
     site = due_site
     publish(site, "portal:queued-thread", "portal:event-digits")
@@ -278,7 +293,7 @@ def test_threads_digits_headers_and_missed_events_are_kept(due_site, release):
     assert site.arrived("portal:queued-thread").headers["in-reply-to"] == "<7@example.org>"
 
 
-@pytest.mark.parametrize("release", ["0d6b91f8", "5bfd6457", "bf9d42e9"])
+@pytest.mark.parametrize("release", since("0d6b91f8"))
 def test_conditions_chosen_channels_and_result_callbacks_are_kept(due_site, release):
     site, runs = due_site, ("planner:chosen-1", "planner:narrow-1")
     publish(site, *runs)
@@ -297,7 +312,7 @@ def test_conditions_chosen_channels_and_result_callbacks_are_kept(due_site, rele
     assert not site.redis.exists(site.key("n:planner:narrow-1:email"))
 
 
-@pytest.mark.parametrize("release", ["5bfd6457", "bf9d42e9"])
+@pytest.mark.parametrize("release", since("5bfd6457"))
 def test_an_exported_site_still_checks_a_fake_clients_requests(release):
     client = FakeClient(site=RELEASES / release / "application/notify-site.json")
     client.send("sms", "+491701230001", template="changed", variables={"seats": 2, "plan": "pro"})
@@ -306,7 +321,7 @@ def test_an_exported_site_still_checks_a_fake_clients_requests(release):
     assert len(client.sent) == 1
 
 
-@pytest.mark.parametrize("release", ["5bfd6457", "bf9d42e9"])
+@pytest.mark.parametrize("release", since("5bfd6457"))
 def test_a_kept_occurrence_is_sent_and_a_given_up_one_is_recorded(due_site, release):
     site = due_site
     site.deployment.archiver()
@@ -323,7 +338,7 @@ def test_a_kept_occurrence_is_sent_and_a_given_up_one_is_recorded(due_site, rele
     assert not site.deployment.sandbox.received("+491701230054")
 
 
-@pytest.mark.parametrize("release", ["bf9d42e9"])
+@pytest.mark.parametrize("release", since("bf9d42e9"))
 def test_kept_content_waits_usage_and_begun_occurrences_are_shown_as_before(site, release):
     site.deployment.api()
     month = f"{datetime.fromtimestamp(given(release)['day'] + site.shift, UTC):%Y-%m}"
@@ -353,7 +368,7 @@ def test_kept_content_waits_usage_and_begun_occurrences_are_shown_as_before(site
         if word in readers:
             assert not [*missing(shown, readers[word](*arguments), asked)]
             compared += 1
-    assert compared == 14
+    assert compared == {"bf9d42e9": 14, "a00493f2": 13}[release]
     resent = site.deployment.cli("resend", "courier:chat-code")
     assert resent.returncode == 2
     assert "authentication template" in resent.stdout + resent.stderr

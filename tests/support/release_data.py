@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, chdir, closing, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from hashlib import blake2b
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -89,6 +90,22 @@ class Site:
                 token if moved == plain else cipher.encrypt(moved.encode()).decode()
             )
         return self._tokens[token]
+
+    def acknowledge_link(self, link: str) -> str:
+        """A sequence's link, signed again for its shifted start, as the release signed it."""
+        sequence, step, _ = link.split("/")[2].split(".")
+        step = shifted(step, self.shift)
+        secret = (self.sample.parent / "config/secrets/links-secret").read_bytes().strip()
+        signed = f"link\nacknowledge\n{sequence}\n{step}".encode()
+        return (
+            f"/p/{sequence}.{step}.{hmac.digest(secret, signed, 'sha256')[:16].hex()}/acknowledge"
+        )
+
+    def acknowledge_code(self, id: str, link: str) -> str:
+        """A sequence's code for its shifted start, which its link has, as the release made it."""
+        start = int(link.split(".")[1].partition("-")[2]) / 1000 + self.shift
+        hashed = blake2b(f"{id} {start:.3f}".encode(), digest_size=8).digest()
+        return str(1000 + int.from_bytes(hashed) % 9000)
 
     def key(self, name: str) -> str:
         return f"{self.deployment.prefix}:{name}"
@@ -351,7 +368,8 @@ def load_into(
     *,
     now: float | None = None,
 ) -> Iterator[Site]:
-    """``now`` is the moment in the sample's own time that becomes the present."""
+    """``database`` names the folder with the stores' dumps. ``now`` is the moment in the sample's
+    own time that becomes the present."""
     shift = 0 if now is None else int(time.time()) - int(now)
     directory, url = deployment.directory, deployment.environ["NOTIFY_REDIS_URL"]
     with closing(Redis.from_url(url, decode_responses=True)) as redis:
@@ -385,7 +403,7 @@ def load_into(
 @contextmanager
 def _archive(request: pytest.FixtureRequest, site: Site, database: str) -> Iterator[str]:
     script = site.read("archive.sql")
-    if database == "sqlite":
+    if database != "postgresql":
         path = site.deployment.directory / "sample.sqlite3"
         path.touch(0o640)
         with closing(sqlite3.connect(path)) as connection:

@@ -182,6 +182,8 @@ NOTIFICATIONS: Final = Table(
     Column("country", Text),
     # Until when a failed receipt causes a second try.
     Column("second_try_until", BigInteger),
+    # True if a second try has opened this generation.
+    Column("is_second_try", Boolean),
     # Only a digest's item has these; see ``records.digest_items``. They are the digest's id, the
     # hashes of the labels of the digest's messages and of the item's broadcast, and the channels of
     # the messages that were rendered without the item.

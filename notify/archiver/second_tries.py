@@ -17,7 +17,7 @@ from notify.core.channels import has_phone_numbers
 from notify.core.clock import site_now
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
-from notify.core.second_tries import FIRST, SECOND, awaits_second_try, is_stopped_by
+from notify.core.second_tries import FIRST, awaits_second_try, is_second_try, is_stopped_by
 from notify.core.settlement import awaiting_run
 from notify.errors import ShardUnavailable
 from notify.ledger import Cancellation
@@ -50,13 +50,13 @@ class SecondTryRelay:
     def follow(self, record: NotificationRecord, generations: Sequence[NotificationRecord]) -> None:
         """Carries out what follows from a due receipt of ``record``. Raises ``PublishError``."""
         first, id = generations[0], record.id
-        if first.second_try_until is None:
-            return
-        if record.generation != FIRST:
+        if is_second_try(record, first):
             if record.state is State.DELIVERED and first.state is State.UNDELIVERED:
                 self._count(first, "delivered")
+        elif record.generation != FIRST or first.second_try_until is None:
+            return
         elif is_stopped_by(self._stores.records.receipts([id]).get(id, ())):
-            self._stop(id)
+            self._stop(first)
         elif awaits_second_try(generations[-1]) and (second := self._ledger.second_tries.get(id)):
             # The time with the first provider does not count as time for retries.
             now = site_now()
@@ -65,11 +65,12 @@ class SecondTryRelay:
             self._count(first, "queued")
             log.info("second try queued", extra=event(id=id, provider=first.provider))
 
-    def _stop(self, id: str) -> None:
+    def _stop(self, first: NotificationRecord) -> None:
         """Stops a second try that is queued, or that waits for a retry."""
+        id = first.id
         self._ledger.second_tries.drop(id)
         entry = self._ledger.record(id)
-        if entry and entry.generation == SECOND and entry.state in (State.SENDING, State.WAITING):
+        if entry and is_second_try(entry, first) and entry.state in (State.SENDING, State.WAITING):
             cancellation = Cancellation(
                 kind=ID, value=id, before=self._ledger.now(), by=_STOPPED_BY
             )

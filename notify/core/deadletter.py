@@ -65,6 +65,8 @@ class DeadLetter:
     trace: str | None = None
     moved: bool = False
     """The value of ``Envelope.moved``. The archive keeps it only in the letter's record."""
+    is_second_try: bool = False
+    """The value of ``Envelope.is_second_try``, which the archive keeps in the same way."""
 
     @property
     def kind(self) -> Kind:
@@ -123,6 +125,7 @@ def from_envelope(
         dead_at=_as_utc(now),
         trace=envelope.trace,
         moved=envelope.moved,
+        is_second_try=envelope.is_second_try,
     )
 
 
@@ -198,6 +201,7 @@ def encode(letter: DeadLetter, *, now: datetime) -> Message:
     values["v"] = VERSION
     values["digest"] = letter.content_hash
     values["moved"] = letter.moved or None
+    values["is_second_try"] = letter.is_second_try or None
     values["dead_at"] = letter.dead_at.isoformat()
     values["first_queued"] = letter.first_queued.isoformat() if letter.first_queued else None
     values["raw"] = None if letter.raw is None else base64.b64encode(letter.raw).decode()
@@ -292,7 +296,7 @@ _READERS: Final[dict[str, Callable[[Any], Any]]] = {
     "labels": lambda value: {name: _text(text) for name, text in _object(value or {}).items()},
     "first_queued": _optional(_time),
     "dead_at": _time,
-    "moved": lambda value: value is True,
+    **dict.fromkeys(("moved", "is_second_try"), lambda value: value is True),
     "raw": _optional(lambda value: base64.b64decode(value, validate=True)),
 }
 

@@ -112,6 +112,12 @@ class NotificationRecord:
     second_try_until: datetime | None = None
     """Until when a failed receipt causes a second try; see ``second_tries``. It is removed once
     it is certain that none follows such a receipt."""
+    is_second_try: bool = False
+    """Whether a second try has opened the generation. Read it with ``second_tries.is_second_try``,
+    which also knows the records of 0.9."""
+    is_unsent: bool = False
+    """Marks the entry of the ledger's stream that ends a second try which no provider took. That is
+    no record of its own: its attempts are added to those of the first try."""
     result: Result | None = field(default=None, compare=False)
     """A run's result, which the archiver adds a moment after each change; see ``results``."""
     result_cause: str | None = field(default=None, compare=False)

@@ -16,8 +16,7 @@ def needless_fallback(envelope: Envelope, runs: Runs) -> Skipped | None:
     that a provider may have accepted, whose status must not say that it was skipped.
     """
     labels = envelope.notification.labels
-    is_replay = envelope.generation > 1 and not envelope.undelivered_by
-    if is_replay or envelope.provider or envelope.redelivered:
+    if envelope.is_replay or envelope.provider or envelope.redelivered:
         return None
     if not (awaited := Conditions.unless_of(labels)) or not (run := InternalLabels(labels).run):
         return None

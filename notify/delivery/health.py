@@ -213,7 +213,7 @@ class ProviderHealth:
 
         A second try adds nothing, because a standby may get only those to dead numbers.
         """
-        if (route := reservation.route) is None or envelope.undelivered_by:
+        if (route := reservation.route) is None or envelope.is_second_try:
             return
         evidence, now = evidence_of(failure, overdue=overdue), self._limits.instant()
         of_any_route = _strikes_any_route(failure, evidence)

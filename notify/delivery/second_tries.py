@@ -45,7 +45,7 @@ class SecondTryRule:
 
     def excluded(self, envelope: Envelope) -> Collection[str]:
         """Returns the providers that must not get a message; only a second try has any."""
-        if not envelope.undelivered_by:
+        if not envelope.is_second_try:
             return ()
         return {envelope.undelivered_by, *self._guessing(envelope.notification)}
 

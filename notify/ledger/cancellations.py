@@ -133,7 +133,7 @@ class Cancellation:
     def covers(self, envelope: Envelope) -> bool:
         """Returns whether a queued message that has the selector is old enough to be cancelled."""
         own = envelope.notification
-        generation = 1 if envelope.undelivered_by else envelope.generation  # that is no replay
+        generation = envelope.generation if envelope.is_replay else 1
         return self.covers_accepted(
             AcceptedAs(own.id, own.labels, own.created_at, envelope.first_queued, generation)
         )

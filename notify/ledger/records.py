@@ -98,6 +98,8 @@ class LedgerEntry:
     first_queued: str = ""
     queue: str = ""
     unpublished: bool = False
+    is_second_try: bool = False
+    """As in ``NotificationRecord``. An entry keeps this only until its notification is sent."""
     ended_by_recovery: bool = False
     """Whether ``notify recover`` has written the state, and no worker has made a claim since."""
     repeated_at: datetime | None = None
@@ -213,6 +215,7 @@ def read_record(id: str, reply: Sequence[str]) -> LedgerEntry | None:
         first_queued=stored.get(RecordField.FIRST_QUEUED, ""),
         queue=stored.get(RecordField.QUEUE, ""),
         unpublished=RecordField.UNPUBLISHED in stored,
+        is_second_try=stored.get(RecordField.SECOND_TRY) == stored[RecordField.GENERATION],
         ended_by_recovery=RecordField.RECOVERED in stored and RecordField.OWNER not in stored,
         repeated_at=instant_from_ms(at) if (at := stored.get(RecordField.REPEATED_AT)) else None,
         lease_until=None if lease_until is None else instant_from_ms(lease_until),

@@ -185,5 +185,6 @@ def _stream_entry(record: NotificationRecord) -> str:
             "reason": record.reason,
             "copies": encode_copies(record.copies),
             "moved": record.moved,
+            "is_second_try": record.is_second_try,
         },
     )

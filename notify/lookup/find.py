@@ -460,7 +460,7 @@ def record_facts(record: NotificationRecord) -> dict[str, Any]:
         "attempts": without_quiet_waits(record.attempts, record.channel),
     }
     del facts["moved"], facts["route"], facts["segments"], facts["country"]
-    del facts["second_try_until"]
+    del facts["second_try_until"], facts["is_second_try"], facts["is_unsent"]
     for each in (facts, *facts["copies"]):
         del each["recipient_key"]
     return facts

@@ -29,15 +29,6 @@ def without_stopped_try(story: Story) -> Story:
     )
 
 
-def has_second_try(story: Story) -> bool:
-    """Whether a worker has claimed a second try of the message, whatever came of it."""
-    first = story.records[0] if story.records else None
-    if first is None or first.sent_at is None:
-        return False
-    has_attempts = any(each.get("generation") == SECOND for each in first.attempts)
-    return has_attempts or (first.second_try_until is not None and story.generation >= SECOND)
-
-
 def remark_on_tries(story: Story) -> str:
     """Returns what a headline adds about a second try, beginning with a semicolon, or ""."""
     if first := story.first_try:
@@ -46,6 +37,6 @@ def remark_on_tries(story: Story) -> str:
         return f"; this is its second try, after {first.provider} did not deliver it"
     if story.state is not State.UNDELIVERED or story.generation > SECOND:
         return ""
-    if has_second_try(story):
+    if story.has_second_try:
         return "; its second try was not sent"
     return "; a second try through another provider may follow" if story.awaits_second_try else ""

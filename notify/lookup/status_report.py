@@ -22,7 +22,7 @@ from notify.stores import Stores
 
 QueueFacts = Sequence[Mapping[str, Any]] | None
 
-_INTERNAL: Final = ("content_hash", "tags", "details")
+_INTERNAL: Final = ("content_hash", "tags", "details", "is_second_try")
 _SHOWN_ELSEWHERE: Final = (RUN_LABEL, PERSON_LABEL, UNTIL_LABEL)
 
 

@@ -19,7 +19,13 @@ from notify.core.record import NotificationRecord, Result, State
 from notify.core.results import Judgment
 from notify.core.runs import HistoryKind
 from notify.core.sandbox import went_to_sandbox
-from notify.core.second_tries import SECOND, awaits_second_try
+from notify.core.second_tries import (
+    FIRST,
+    Generation,
+    awaits_second_try,
+    has_unsent_try,
+    is_second_try,
+)
 from notify.core.settlement import settle_copy
 from notify.core.status import DEAD_STATES, FAILED_STATES, INTENDED_REASONS, PENDING_STATES
 from notify.ledger import Cancellation, LedgerEntry
@@ -255,8 +261,22 @@ class Story:
     @property
     def first_try(self) -> NotificationRecord | None:
         """The record of the first try, if the current generation is a second try."""
-        first = self.records[0] if self.records and self.generation == SECOND else None
-        return first if first and first.second_try_until else None
+        own: tuple[Generation | None, ...] = self.record, self.ledger
+        current = (each for each in own if each and each.generation == self.generation)
+        first = self._first_record
+        return first if any(is_second_try(each, first) for each in current) else None
+
+    @property
+    def has_second_try(self) -> bool:
+        """Whether a worker has claimed a second try of the message, whatever came of it."""
+        if (first := self._first_record) is None:
+            return False
+        archived = any(is_second_try(each, first) for each in self.records)
+        return archived or self.first_try is not None or has_unsent_try(first)
+
+    @property
+    def _first_record(self) -> NotificationRecord | None:
+        return next((each for each in self.records if each.generation == FIRST), None)
 
     @property
     def awaits_second_try(self) -> bool:

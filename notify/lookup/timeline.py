@@ -20,7 +20,6 @@ from notify.core.second_tries import SECOND
 from notify.core.status import DEAD_STATES
 from notify.core.times import read_time, utc
 from notify.lookup.replies import ReplyList
-from notify.lookup.second_tries import has_second_try
 from notify.lookup.story import RunEvent, Story
 from notify.lookup.waits import WaitReason
 from notify.providers.explanations import explain
@@ -79,7 +78,7 @@ def timeline(story: Story, replies: ReplyList | None = None) -> list[Event]:
         return []
     generations = {story.generation, *(each.generation for each in story.records)}
     generations |= {each["generation"] for each in story.letters}
-    events, second_try = [_beginning(story)], has_second_try(story)
+    events, second_try = [_beginning(story)], story.has_second_try
     for generation in sorted({*generations, SECOND} if second_try else generations):
         if second_try and generation == SECOND:
             title = f"second try, because {story.records[0].provider} did not deliver it"

@@ -49,6 +49,7 @@ def of_entry(entry: LedgerEntry, archived: NotificationRecord | None) -> Notific
     return replace(
         known,
         generation=entry.generation,
+        is_second_try=entry.is_second_try,
         channel=channel,
         priority=priority,
         recipient=entry.details.get("recipient", known.recipient),

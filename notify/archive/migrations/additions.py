@@ -313,6 +313,13 @@ ADDITIONS: Final = (
         name="unwanted",
         statement="ALTER TABLE receipts ADD COLUMN unwanted BOOLEAN DEFAULT {false} NOT NULL",
     ),
+    Addition(
+        number=37,
+        table="notifications",
+        kind="column",
+        name="is_second_try",
+        statement="ALTER TABLE notifications ADD COLUMN is_second_try BOOLEAN",
+    ),
 )
 
 

@@ -48,7 +48,8 @@ _get_plain: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _PLAIN))
 _get_encoded: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _ENCODED))
 _RESULT: Final = NOTIFICATIONS.c.keys().index("result")
 _MOVED: Final = NOTIFICATIONS.c.keys().index("moved")
-_SECOND_TRY: Final = NOTIFICATIONS.c.keys().index("second_try_until")
+_SECOND_TRY_UNTIL: Final = NOTIFICATIONS.c.keys().index("second_try_until")
+_IS_SECOND_TRY: Final = NOTIFICATIONS.c.keys().index("is_second_try")
 get_bookkeeping: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, ("seq", "change", "latest")))
 _OUTCOME: Final = ("state", "changed_at", "reason", "code")
 _get_rest: Final = attrgetter(
@@ -92,6 +93,7 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
         parts=record.parts,
         segments=record.segments,
         moved=record.moved or None,
+        is_second_try=record.is_second_try or None,
         copies=copies_column(record.copies),
         state=str(record.state),
         application=application if colon else None,
@@ -143,7 +145,8 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
         created_at=instant(created_at),
         changed_at=instant(changed_at),
         sent_at=instant(sent_at),
-        second_try_until=instant(row[_SECOND_TRY]),
+        second_try_until=instant(row[_SECOND_TRY_UNTIL]),
+        is_second_try=bool(row[_IS_SECOND_TRY]),
         labels={} if labels == "{}" else json.loads(labels),
         attempts=() if attempts == "[]" else tuple(json.loads(attempts)),
         copies=decode_copies(json.loads(copies)) if copies else (),
@@ -201,5 +204,6 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
         copies=stored_copies(content),
         trace=read_traceparent(letter.trace) if "callback" in valid else None,
         moved=letter.moved and "callback" in valid,
+        is_second_try=letter.is_second_try,
         **valid,
     )

@@ -70,7 +70,7 @@ from notify.core.partitions import partition_of
 from notify.core.receipts import DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import left_its_digest
-from notify.core.second_tries import is_unsent, with_first_delivery
+from notify.core.second_tries import with_first_delivery
 from notify.core.settlement import SharingProviders, no_sharing
 from notify.core.status import DEAD_STATES
 
@@ -132,9 +132,9 @@ def save_records(
     if not records:
         return []
     change = lock_records(connection)
-    if unsent := [*filter(is_unsent, records)]:
+    if unsent := [each for each in records if each.is_unsent]:
         add_unsent_attempts(connection, unsent)
-        records = [each for each in records if not is_unsent(each)]
+        records = [each for each in records if not each.is_unsent]
     stored = _StoredRecords(connection, {record.id for record in records})
     news = _merge(connection, records, stored, change, subscriptions)
     save_records(

@@ -328,7 +328,7 @@ class PersonalData:
         """
         records = [asdict(record) for record in report.records]
         for record in records:
-            del record["content_hash"]
+            del record["content_hash"], record["is_second_try"]
         theirs = {(each.id, each.generation) for each in report.notifications}
         receipts = [
             asdict(each.receipt)

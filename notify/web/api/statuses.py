@@ -5,7 +5,6 @@ from typing import Any
 
 from notify.core.record import State
 from notify.core.second_tries import SECOND
-from notify.lookup.second_tries import has_second_try
 from notify.lookup.status_report import outcome_facts
 from notify.lookup.story import Story
 from notify.providers.explanations import explain
@@ -73,7 +72,7 @@ def _attempts(story: Story, facts: dict[str, Any]) -> list[dict[str, Any]]:
     if sent_at := facts.get("sent_at"):
         sent = {"at": sent_at, "provider": facts["provider"], "outcome": "sent"}
         attempts.insert(_attempts_up_to(story, story.generation), sent)
-    if story.generation >= SECOND and has_second_try(story):
+    if story.generation >= SECOND and story.has_second_try:
         first = story.records[0]
         sent = {"at": first.sent_at, "provider": first.provider, "outcome": "sent"}
         attempts.insert(_attempts_up_to(story, first.generation), sent)

@@ -220,6 +220,7 @@ def test_the_status_of_a_replayed_second_try_has_all_three_sends(site):
     assert "not sent" not in site.until(id, "undelivered", 3)["headline"]
     outcomes = [each["outcome"] for each in site.over_http(id)["attempts"]]
     assert outcomes == ["sent", "unknown", "sent"]
+    assert [each.is_second_try for each in site.stores.records.get(id)] == [False, True, False]
 
 
 def test_lists_and_the_light_client_say_that_a_second_try_may_follow(site):

@@ -16,6 +16,7 @@ from notify.core.message import check_id
 from notify.core.notification import Notification
 from notify.core.receipts import decode_receipt, encode_receipt
 from notify.core.record import State
+from notify.core.second_tries import is_second_try
 from notify.core.settlement import generation_of, settle, suppresses, whom_to_suppress
 from notify.errors import InvalidNotification, MessageError
 from notify.intake import prepare
@@ -117,6 +118,22 @@ def test_a_provider_that_failed_cannot_deny_what_the_next_one_took() -> None:
 def test_a_receipt_finds_its_generation(said: dict[str, Any], generation: int | None) -> None:
     found = generation_of(receipt(**said), [sent(provider_id="first"), sent(day=1, generation=2)])
     assert (found and found.generation) == generation
+
+
+@pytest.mark.parametrize(
+    ("later", "first", "expected"),
+    [
+        ({"generation": 2, "is_second_try": True}, None, True),
+        ({"generation": 2, "is_second_try": True}, {}, True),
+        ({"generation": 2}, {"second_try_until": NOW}, True),  # as 0.9 has stored it
+        ({"generation": 2}, {"state": State.FAILED}, False),
+        ({"generation": 2}, None, False),
+        ({"generation": 3}, {"second_try_until": NOW}, False),
+        ({"generation": 1}, {"second_try_until": NOW}, False),
+    ],
+)
+def test_a_second_try_is_told_from_a_replay(later, first, expected) -> None:
+    assert is_second_try(sent(**later), None if first is None else sent(**first)) is expected
 
 
 def test_a_failure_at_a_shared_url_waits_for_the_record_of_the_second_try() -> None:

@@ -385,8 +385,7 @@ CALLBACKS: Final = Table(
     sqlite_autoincrement=True,
 )
 
-# The outbox for runs' results, which 0.5 could not read in ``callbacks`` after a rollback.
-# ``state`` is the result, and ``seq`` is the number of that change.
+# The outbox for runs' results. ``state`` is the result, and ``seq`` is the number of that change.
 RESULT_CALLBACKS: Final = Table(
     "result_callbacks",
     METADATA,

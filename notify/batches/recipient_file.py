@@ -47,7 +47,7 @@ class FileFormat:
     apostrophes: str = ""
 
     def to_dict(self) -> dict[str, Any]:
-        """The stored form. It omits unused options, for a rollback to any earlier release."""
+        """The stored form. It omits unused options."""
         return {key: value for key, value in asdict(self).items() if value or key in _ALWAYS_STORED}
 
 

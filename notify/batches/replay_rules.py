@@ -67,11 +67,6 @@ class LeftOutReason(StrEnum):
         text = note or self.explanation
         return f"{text} ({self.option})" if self.option else text
 
-    @property
-    def stored(self) -> "LeftOutReason":
-        """The result in the archive, which release 0.7 must know. The letter's note says more."""
-        return LeftOutReason.UNWANTED if self in _BY_SCHEDULE else self
-
     NOT_PARSED = "not parsed", "it could not be parsed, so there is nothing to send"
     INVALID = "invalid", "the notification is invalid"
     CONFLICT = "conflict", "its id belongs to other content; publish it under a new id"
@@ -117,14 +112,10 @@ class LeftOutReason(StrEnum):
     CANCELLED = "cancelled", "the replay was cancelled before its turn"
 
 
-_BY_SCHEDULE: Final = (
-    *(LeftOutReason.SCHEDULE_PAUSED, LeftOutReason.SCHEDULE_DELETED),
-    *(LeftOutReason.EXCLUDED, LeftOutReason.READDRESSED, LeftOutReason.RESCHEDULED),
-)
 STORED_EXPLANATIONS: Final = {
     str(LeftOutReason.UNWANTED): "it was cancelled, or its schedule no longer sends it"
 }
-"""These replace the explanations of ``stored`` results that stand for several reasons."""
+"""These replace the explanations of results that 0.9 and earlier stored for several reasons."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

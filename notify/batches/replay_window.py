@@ -43,7 +43,7 @@ class ReplayWindow:
         """Notes that a letter is not sent. Without a ``generation``, another replay may take it."""
         self.results[number] = replace(
             self.letters[number],
-            result=str(reason.stored),
+            result=str(reason),
             generation=generation,
             other=other,
             note=reason.for_commands(note),

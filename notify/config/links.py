@@ -32,8 +32,7 @@ LINKS_SECRET: Final = "links-secret"
 TEST_PERSON: Final = person_key("")
 """The person in a test key's links. Nobody has the empty id, and nothing is stored for it."""
 PersonPurpose = Literal["preferences", "inbox", "inbox with general"]
-"""The last shows a tenant's items and those without a tenant. After a rollback, 0.4 refuses its
-token."""
+"""The last shows a tenant's items and those without a tenant."""
 LinkPurpose = PersonPurpose | Literal["acknowledge"]
 
 _NO_CATEGORY: Final = "-"

@@ -167,8 +167,7 @@ class RedisSettings(Strict):
     noeviction. A policy that the server does report still counts."""
     compact_after: Duration | None = None
     """How long after its last change the entry of a finished notification is compacted to less
-    than a third of its size, such as "6h". Set this only when no process of 0.3 or earlier runs,
-    because its workers would send a compacted id again. By default nothing is compacted."""
+    than a third of its size, such as "6h". By default nothing is compacted."""
 
     @model_validator(mode="before")
     @classmethod

@@ -2,7 +2,7 @@
 
 A broadcast is a notification on the channel ``person`` whose field ``broadcast`` has its audience.
 The router evaluates it like a run, and publishes one page of runs each time. The broadcast, its
-runs and their messages have a ``via``, which 0.3 refuses after a rollback.
+runs and their messages have a ``via``.
 """
 
 import re
@@ -157,8 +157,8 @@ class BroadcastOrigin:
     def still_leads_to(self, person: Person, subscribed: Mapping[str, datetime]) -> bool:
         """Whether the person was listed, or has followed one of the topics ever since ``due``.
 
-        ``subscribed`` has the times of their subscriptions. An erasure by 0.3, after a rollback,
-        has left those in place.
+        ``subscribed`` has the times of their subscriptions. An erasure by 0.3 may have left those
+        in place.
         """
         times = (subscribed[each] for each in self.topics if each in subscribed)
         return not self.topics or any(

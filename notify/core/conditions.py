@@ -1,7 +1,7 @@
 """``Conditions``: the checks on a person that a worker repeats before sending a run's message.
 
-They travel in a label, so that they survive retries, dead letters and replays, also through a
-rollback to 0.3. A message that 0.3 or earlier has queued has none, and is not checked.
+They travel in a label, so that they survive retries, dead letters and replays. A message that
+0.3 or earlier has queued has none, and is not checked.
 """
 
 from collections.abc import Mapping

@@ -7,7 +7,7 @@ for the real URLs:
     https://endpoint.notify.invalid/TENANT/ENDPOINT   its delivery to one endpoint
 
 So no URL and no secret is ever queued or archived, and holds, streaks of failures and disabling
-concern one endpoint, whoever else has its URL. After a rollback, 0.3 refuses the field ``tenant``.
+concern one endpoint, whoever else has its URL.
 """
 
 import re

@@ -1,6 +1,6 @@
 """The events of a run's history as typed values. Decisions use their fields, never their sentences.
 
-A stored entry keeps the keys that 0.5 reads after a rollback: ``reason``, ``detail`` and ``code``.
+Every stored entry has the keys ``reason``, ``detail`` and ``code``.
 Releases up to 0.5.0 wrote no other fields, so ``read_event`` derives those from their sentences.
 """
 

@@ -16,7 +16,7 @@ from notify.core.outcomes import Reason
 from notify.core.times import instant, micros, read_time
 
 SEND_ATS: Final = f"{SCHEDULE_STOPS}send-at:"
-"""How the subjects begin. Release 0.8 takes them for schedules' stops, and so lets them expire."""
+"""How the subjects begin. They expire like those of schedules' stops."""
 OF_REQUEST: Final = "request_"
 """How the fields begin that identify the request. An edit keeps them."""
 

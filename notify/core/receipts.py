@@ -41,7 +41,7 @@ class DeliveryReceipt:
     ``recipient_key`` is the hash of the email address that the event names. ``part`` identifies
     the part of a long SMS that the event is about, and ``parts`` is their number, if it says so.
     ``unsubscribe`` marks an event that is clearly an unsubscribe, and so suppresses less. Without
-    ``suppress``, it is an opt-out of WhatsApp's marketing, which the archivers of 0.8 ignore.
+    ``suppress``, it is an opt-out of WhatsApp's marketing.
     ``unwanted`` marks an opt-out or a block of a phone's message, which rules out a second try.
     """
 

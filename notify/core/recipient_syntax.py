@@ -282,7 +282,7 @@ def person_id_problem(id: str) -> str | None:
             return "must be a person's id without control characters or line breaks"
         if _SURROGATE.search(id):
             return "must be a person's id in valid Unicode, without an unpaired surrogate"
-    # After a rollback, a worker of 0.3 would trim such an id, and notify another person.
+    # Such an id looks like that of another person, and becomes it wherever it is trimmed.
     if trim(id) != id and trim(stem := _MODIFIERS.sub("", id)) != stem:
         return "must be a person's id without a space or an invisible character at either end"
     return None

@@ -16,7 +16,7 @@ from notify.errors import MessageError
 
 VERSION: Final = 1
 _MARKETING_VERSION: Final = 2
-"""The archivers of 0.7 drop such a reply. They would take it for a STOP or a START."""
+"""The version of a reply that stops or resumes only marketing."""
 REPLY_TYPE: Final = "notify.reply"
 """The AMQP type that tells a reply from a receipt."""
 _TEXT_TYPE: Final = "notify.reply-text"
@@ -63,7 +63,7 @@ class ReplyText:
     """When Notify received the reply, by the site's clock, for comparison with an erasure."""
     identity: str
     """A hash that the vendor's repeats of this event share."""
-    # The messages of 0.6 lack the following fields, and its archivers ignore them.
+    # The messages of 0.6 lack the following fields.
     to: str | None = None
     has_media: bool = False
     part_reference: str | None = None
@@ -72,7 +72,7 @@ class ReplyText:
     routed_to: tuple[str, ...] = ()
     """The callbacks that get the reply instead of ``callback``, if it answers their own SMS."""
     button_payload: str | None = None
-    """None for a typed reply. The messages of 0.7 lack this field, and its archivers ignore it."""
+    """None for a typed reply. The messages of 0.7 lack this field."""
 
 
 _Value = TypeVar("_Value", Reply, ReplyText)

@@ -2,10 +2,10 @@
 
 Each cause is one field, whose name says what it is, and whose value has its times. The fields
 ``reason``, ``source``, ``by``, ``since`` and ``scope`` describe the widest cause, and ``locked`` is
-the time of the latest STOP or complaint. 0.7 and earlier releases read and write only those. So
+the time of the latest STOP or complaint. 0.7 and earlier releases stored only those. So
 whatever they say beyond the causes is a cause too.
 
-A cause has no comment, because an erasure by those releases would not remove it.
+A cause has no comment of its own: an erasure removes only ``by``.
 """
 
 import re
@@ -265,7 +265,7 @@ def _fields(
     widest = causes[0]
     fields = {"recipient": recipient, "reason": widest.reason, "source": widest.source}
     fields |= {"by": comment, "since": str(micros(widest.since))}
-    # 0.7 knows the scope only for email, so after a rollback it stops every message to a phone.
+    # The description of a phone number's entry has no scope.
     if widest.scope == "optional" and not has_phone_numbers(channel):
         fields["scope"] = widest.scope
     if opt_outs := [each.opted_out_at for each in causes if each.opted_out_at]:

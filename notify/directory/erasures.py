@@ -5,9 +5,7 @@
     PREFIX:erasure:of:PERSON     the hashes of an erased person's addresses
     PREFIX:erasure:checked       the number of the last dead letter that the archiver has checked
 
-A phone number can be worked out from its hash, so the first three expire, also in the archive. A
-mark is no field of the address's suppression, because 0.4 would take the hash for one after a
-rollback.
+A phone number can be worked out from its hash, so the first three expire, also in the archive.
 """
 
 from collections.abc import Collection, Iterable

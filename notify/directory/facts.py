@@ -1,7 +1,7 @@
 """Facts that stop a send: cancellations, erasure marks, providers' modes and schedules' stops.
 
-The keys that workers read cannot enter the change log, because after a rollback, 0.4 restores every
-subject as a hash without expiry. So each fact is also a subject of its own, whose field
+The keys that workers read cannot enter the change log, because every subject is restored as a hash
+without expiry. So each fact is also a subject of its own, whose field
 ``kept_until`` has its expiry in epoch seconds. A restored subject has no expiry until ``sync`` has
 applied it to the key that workers read.
 

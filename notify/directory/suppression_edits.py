@@ -66,7 +66,7 @@ class SuppressionEdit:
         self._require_restored()
         if not (names := [each.name for each in causes]):
             return False
-        # The change also has the new description, for 0.7's archiver after a rollback.
+        # The change also has the new description, because the former would count as a cause.
         rest = without_causes(self.channel, self.fields, names)
         changed = {name: v for name, v in rest.items() if self.fields.get(name) != v}
         unset = tuple(dict.fromkeys((*names, *(each for each in self.fields if each not in rest))))

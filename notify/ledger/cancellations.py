@@ -103,7 +103,6 @@ class Cancellation:
     """Whether the cancellation spares notifications that ``send_at`` has scheduled for later."""
     kept_until: int = 0
     """When Redis may forget the cancellation, in epoch seconds."""
-    # After a rollback, 0.5 ignores the remaining fields, and so cancels at least as much.
     made_at: datetime | None = None
     """When the cancellation was made, if ``before`` was in the future then."""
     scheduled_before: datetime | None = None

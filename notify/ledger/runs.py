@@ -118,8 +118,7 @@ class FixedStep:
     events: Sequence[Sequence[str]] = ()
     """The kind, detail and code of each event that led to this step."""
     event_fields: Sequence[Mapping[str, Any]] = ()
-    """The remaining fields of each event in ``events``. After a rollback, 0.5 expects exactly three
-    in ``events``."""
+    """The remaining fields of each event in ``events``."""
     answers: Mapping[str, bool] | None = None
     """The results of the conditions that were evaluated for this step, and for its fallback."""
 

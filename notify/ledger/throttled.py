@@ -79,7 +79,7 @@ class WaitNote:
     """The note of a notification that waits for its recipient's throttle, or for a provider.
 
     The wait began ``at`` a time, and the throttle holds the notification ``until`` another. Unless
-    the wait is ``by_throttle``, both times are equal, so that 0.7 shows no throttle.
+    the wait is ``by_throttle``, both times are equal.
     """
 
     at: datetime

@@ -40,8 +40,7 @@ def provider_health(
 def pending_changes(stores: Stores) -> dict[tuple[str, str], str]:
     """Says, by channel and provider, where running workers differ from the files.
 
-    Running workers of 0.5 or earlier do not tell what they have loaded. Raises
-    ``LedgerUnavailable``.
+    Raises ``LedgerUnavailable``.
     """
     found = {}
     configured = fingerprints(stores.settings.channels)

@@ -6,7 +6,7 @@ not know a copy's stamp, it was emptied or restored from an older state, and sch
 copy has count as lost, until the copy is applied.
 
 A scheduled run is preceded by a line with the files of its workflow's version, once for each
-version. That line has the key "copy", like the first, so 0.8 skips it after a rollback.
+version. That line has the key "copy", like the first.
 """
 
 import json

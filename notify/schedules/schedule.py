@@ -127,8 +127,7 @@ class Schedule(Recurrence):
     distributed over ``spread`` seconds. Notifications expire ``expires_after`` seconds after the
     planned instant. A schedule with the ``origin`` "once" is a single notification, whose id is the
     name. Its template is ``rendered`` when it is accepted; others render theirs for each firing.
-    The origin "api" marks an application's recurring schedule. A process of 0.5 or earlier that
-    runs side by side cannot read it.
+    The origin "api" marks an application's recurring schedule.
     """
 
     v: Literal[1] = 1

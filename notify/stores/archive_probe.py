@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 # Sending does not depend on the archive, so that delays a start by no more than this.
 _TIMEOUT: Final = 5.0
 _CHILD_TIMEOUT: Final = 30.0
-_CHILD: Final = f"from {__name__} import print_progress; print_progress(whole=True)"
+_CHILD: Final = f"from {__name__} import print_progress; print_progress()"
 _META: Final = "SELECT name, value FROM meta"
 # At most one page can be both in the archive and in Redis's log.
 _NEWEST: Final = (
@@ -126,18 +126,16 @@ def _open_read_only(file: Path) -> "sqlite3.Connection":
     return sqlite3.connect(f"{file.absolute().as_uri()}?{mode}", uri=True, timeout=1)
 
 
-def print_progress(*, whole: bool = False) -> None:
+def print_progress(**_: object) -> None:
     """The child's program. It reads the URL from standard input, because of the password.
 
-    After an upgrade in place, its parent may be a running worker of 0.7, which refuses unknown
-    fields.
+    After an upgrade in place, its parent may be a running worker of 0.9, which passes ``whole``
+    and refuses unknown fields.
     """
     _load_libraries()
     sys.stdout.write("loaded\n")
     sys.stdout.flush()
     values = asdict(_read_postgresql(sys.stdin.buffer.read().decode()))
-    if not whole:
-        values = {name: values[name] for name in ("meta", "changes", "problem", "is_missing")}
     sys.stdout.write(json.dumps(values) + "\n")
 
 

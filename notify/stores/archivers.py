@@ -22,8 +22,7 @@ _READ: Final = Script("""
 return {redis.call('TIME')[1], redis.call('HGETALL', KEYS[1]),
   redis.call('HMGET', KEYS[2], 'archive', 'location')}
 """)
-# An expired note is kept, for ``has_silent``. It must outlast the one in ``ProcessNotes``, which a
-# running archiver of 0.8 would otherwise take for that of a rival.
+# An expired note is kept, for ``has_silent``.
 # ARGV: the process, its note, and for a claim the processes that the caller has seen working
 _WRITE: Final = Script("""
 local time, own, KEPT = redis.call('TIME'), cjson.decode(ARGV[2]), 300

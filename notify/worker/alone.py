@@ -47,7 +47,7 @@ def deliver_alone(
         "redelivered": redelivered,
         "on_trial": on_trial,
         "moved": envelope.moved,
-        "not_attempted": _NOT_ATTEMPTED,
+        "not_attempted": _NOT_ATTEMPTED,  # After a rollback in place, the child is of 0.9.
     }
     code = in_thread(_run_child, pipeline.name, ascii_json(document), pipeline.pause)
     # The worker's SIGTERM kills the child only while that starts, before it has a handler.
@@ -106,8 +106,8 @@ def main(channel: str, document: dict[str, Any]) -> int:
         return _PAUSED
     except RequeueMarked:
         return _REQUEUED
-    except Requeue:  # A running worker of 0.6 or earlier would take the newer code for a crash.
-        return int(document.get("not_attempted", _REQUEUED))
+    except Requeue:
+        return _NOT_ATTEMPTED
     finally:
         pipeline.providers.close()
         factory.flush_content()

@@ -10,7 +10,6 @@ from dataclasses import replace
 import pytest
 import requests
 
-from notify.testing.sandbox import Answer
 from tests.support.release_data import given, load, missing
 from tests.support.waiting import eventually
 
@@ -191,3 +190,5 @@ def test_each_pending_second_try_arrives_once_through_the_other_provider(tries):
     site.deployment.until_depth("notify.sms.urgent", 0)
     assert site.received() == {f"twice:{each}": 1 for each in (*pending, "replayed")}
     assert site.arrived("twice:queued").body == "Code for queued"
+    marked = site.execute("SELECT id, generation FROM notifications WHERE is_second_try")
+    assert sorted(marked) == sorted((f"twice:{each}", 2) for each in pending)

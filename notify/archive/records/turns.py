@@ -4,8 +4,7 @@ Such a transaction is a ``WriteTurn``. It holds these locks, all of which end wi
 that dies leaves nothing to hand over:
 
 - the gate, shared. ``lock_records`` takes it exclusively, so an erasure or a dead letter excludes
-  all turns. A running process of 0.3 or earlier knows only the counter's row, so a turn shares that
-  too.
+  all turns.
 - its partitions. A record and its receipts meet under that lock.
 - a block of numbers above the counter, for its changes.
 
@@ -147,7 +146,6 @@ def _lock_partitions(connection: Connection, wanted: list[int], most: int) -> li
     It waits only while it holds no partition and no block, so turns cannot deadlock.
     """
     connection.execute(_SHARE_GATE)
-    connection.execute(_COUNTER.with_for_update(read=True, key_share=True))
     if free := [*connection.scalars(_TRY_PARTITIONS, {"numbers": wanted, "most": most})]:
         return free
     connection.execute(_AWAIT_PARTITION, {"number": wanted[0]})

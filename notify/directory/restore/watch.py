@@ -60,16 +60,12 @@ end
 -- Returns the position to remember, and 1 if notifications must wait, or else 0.
 local function watch_restore(state, known)
   local seen, durable = string.match(known, '(%d+):(%d+)')
-  local position, lost, ended, archiver, counter, snapshot, noticed, held = unpack(redis.call(
-    'HMGET', state, 'position', 'lost', 'ended', 'archiver', 'counter', 'snapshot', 'noticed',
-    'held'))
+  local position, lost, ended, archiver, counter, snapshot, noticed = unpack(redis.call(
+    'HMGET', state, 'position', 'lost', 'ended', 'archiver', 'counter', 'snapshot', 'noticed'))
   if (tonumber(counter) or 0) < tonumber(durable) or snapshot and snapshot ~= noticed then
     lost, ended = begin_hold(state), false
     raise_counter(state, durable)
     redis.call('HSET', state, 'restored', 1, 'noticed', snapshot or '', 'seen', seen)
-  elseif held and not lost then  -- An archiver of 0.5 or earlier has ended the wait.
-    lost = held
-    redis.call('HSET', state, 'lost', lost)
   end
   position = tonumber(position) or 0
   if position < tonumber(seen) and not lost then

@@ -131,8 +131,8 @@ def cancel(
     Raises ``NotFound`` for an unknown batch, and ``Unavailable`` without Redis or, for a batch, the
     archive. RabbitMQ is not needed.
 
-    Counting by label, template or schedule reads the whole ledger, and the index of schedules is
-    repaired first. Without ``search`` the work depends only on how much is cancelled.
+    Counting by label, template or schedule reads the whole ledger. Without ``search`` the work
+    depends only on how much is cancelled.
     """
     before = site_now() + timedelta(seconds=request.ahead)
     cancellation = Cancellation(
@@ -149,7 +149,7 @@ def cancel(
         return report
 
     report.earlier = stores.ledger.cancellation(cancellation.selector)
-    scheduled = _examine_schedules(schedules, request, report, search=search)
+    scheduled = _examine_schedules(schedules, request, report)
     report.cancellation = _dated(cancellation, request, scheduled, stores)
     if report.done:
         stores.ledger.cancel(report.cancellation)
@@ -179,17 +179,12 @@ def _note_skew(skew: float, report: CancelReport) -> None:
 
 
 def _examine_schedules(
-    schedules: Schedules, request: CancelRequest, report: CancelReport, *, search: bool
+    schedules: Schedules, request: CancelRequest, report: CancelReport
 ) -> list[Entry]:
     """Pauses the schedule that the request names, or returns the ``send_at``s that it covers."""
     if request.kind == SCHEDULE:
         _pause_schedule(schedules, report)
         return []
-    if search and request.kind in (LABEL, TEMPLATE, RECIPIENT, APPLICATION):
-        # Side by side: a process of 0.3 or earlier stores schedules without indexing them, and
-        # one of those may be due after the cancellation has expired.
-        with unless_full(report.notes):
-            schedules.by_recipient.add_missing()
     return _find_scheduled(schedules, report, revoked=request.revoked)
 
 

@@ -83,8 +83,8 @@ class Position:
     """The last planned instant that an error has kept from firing."""
     failures: tuple[FailedOccurrences, ...] = ()
     begun: tuple[BegunOccurrence, ...] | None = None
-    """A topic's recent occurrences that were published early, oldest first. Release 0.7 drops
-    this field, so read it through ``begun_under``."""
+    """A topic's recent occurrences that were published early, oldest first. 0.7 and earlier did
+    not store this field, so read it through ``begun_under``."""
     rescheduled: tuple[tuple[datetime, datetime], ...] = ()
     """Failed occurrences of a daily schedule that was then moved to later on their date. Each has
     its planned instant, and the one that takes its place."""
@@ -168,21 +168,14 @@ class Position:
         ]
         values = {"last_run_at": self.watermark.isoformat(), "total_run_count": self.runs}
         running = [each.isoformat() for each in self.running[-_HISTORY:]]
-        # Release 0.8 would send a replacement to every zone, so it must not find one in "kept".
-        stopped = {each.day for each in self.begun or () if each.stopped_at and each.is_daily}
-        waiting: dict[str, list[list[str]]] = {"kept": [], "replacing": []}
-        for planned, waited in self.kept:
-            name = "replacing" if planned.date() in stopped else "kept"
-            waiting[name].append([planned.isoformat(), waited.isoformat()])
         others = {
             "error": self.error,
             "running": running,
             "history": history,
-            **waiting,
+            "kept": [[time.isoformat() for time in each] for each in self.kept],
             "rescheduled": [[time.isoformat() for time in each] for each in self.rescheduled],
             "tried": self.tried and self.tried.isoformat(),
             "failures": [each.to_row() for each in self.failures],
-            # These are not in the rows, because release 0.7 could not read longer ones.
             "sources": [each.source for each in self.failures],
             "error_source": self.error and self.error_source,
         }
@@ -201,7 +194,7 @@ class Position:
         values = json.loads(text)
         read = datetime.fromisoformat
         rows, sources = values.get("failures", ()), chain(values.get("sources", ()), repeat(""))
-        kept = *values.get("kept", ()), *values.get("replacing", ())
+        kept = *values.get("kept", ()), *values.get("replacing", ())  # 0.9 stored two lists.
         return cls(
             watermark=read(values["last_run_at"]),
             runs=int(values["total_run_count"]),
@@ -378,8 +371,7 @@ def encode_definition(schedule: Schedule) -> str:
     """RedBeat's definition. The schedule is nested as text, because RedBeat's decoder would turn
     parts of it into objects.
 
-    The origin of rendered content is stored beside the schedule. So after a rollback, the beat of
-    0.2, which refuses unknown keys, can read the schedule, and send its content as it is.
+    The origin of rendered content is stored beside the schedule.
     """
     origin = {*once.ORIGIN_FIELDS} if schedule.rendered else set()
     kwargs = {"schedule": schedule.to_json(exclude=origin)}

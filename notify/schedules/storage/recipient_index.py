@@ -26,7 +26,6 @@ from notify.core.person import person_key
 from notify.ledger.cancellations import APPLICATION, LABEL, TEMPLATE, selectors
 from notify.recipients import hash_recipient
 from notify.redis_client.connection import Script, SharedRedis, translated
-from notify.schedules.names import application_of
 from notify.schedules.schedule import Schedule
 
 _PAGE: Final = 200
@@ -286,12 +285,6 @@ class RecipientIndex(Generic[_Entry]):
         """Makes a whole ``sweep``."""
         for _ in self.sweep():
             pass
-
-    def add_missing(self) -> None:
-        """Indexes the entries that 0.3 or earlier has stored, without a whole ``sweep``."""
-        for page in self._pages(self._due_key):
-            if keys := [e for e in page if not application_of(e.removeprefix(self._prefix))]:
-                self._repair(keys)
 
     def _fill(self) -> None:
         with translated(self._client):

@@ -76,7 +76,7 @@ def results(
     texts = readings(text)
     if keys := [*filter(None, map(person_meant, texts))]:
         known = (key for key in keys if _known_person(key, services))
-        return redirect(person_path(services, next(known, keys[0]) if keys[1:] else keys[0]))
+        return redirect(person_path(services.stores, next(known, keys[0]) if keys[1:] else keys[0]))
     found, errors = Found(page=RecordPage()), {}
     try:
         found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)
@@ -133,7 +133,11 @@ def _path_of_only_match(
         return None
     if person:
         others = [each for each in records if person_of(each) != person.key]
-        return None if others or found.unrecorded or schedule else person_path(services, person.key)
+        return (
+            None
+            if others or found.unrecorded or schedule
+            else person_path(services.stores, person.key)
+        )
     if schedule:
         return None if records or found.unrecorded else url("/schedules", schedule)
     is_one_id = len(found.ids) == 1 and all(each.id in found.ids for each in records)

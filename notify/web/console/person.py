@@ -153,7 +153,7 @@ def change_preference(
     detail = f"{form.category}, {channel}: {form.choice}"
     record_action(request, "person preference", person_name(key), detail)
     services.stores.people.update(update, by=user.name)
-    return redirect(person_path(services, key), f"The preference was changed ({detail}).")
+    return redirect(person_path(services.stores, key), f"The preference was changed ({detail}).")
 
 
 def is_known(found: Person, services: Services) -> bool:
@@ -166,7 +166,7 @@ def is_known(found: Person, services: Services) -> bool:
 
 def _find(services: Services, segment: str, after: str | None = None) -> tuple[Person, RecordPage]:
     """Returns the person and a page of their runs. Somebody who is not stored may have runs."""
-    key = key_in_path(services, segment)
+    key = key_in_path(services.stores, segment)
     found = services.stores.people.get_by_key(key)
     wanted = RecordFilter(recipient_key=key, channel=PERSON, limit=_RUNS_ON_A_PAGE, cursor=after)
     page = addressed_records(services.stores.records, wanted)

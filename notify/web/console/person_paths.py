@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from fastapi import Request
 
-from notify.errors import LedgerUnavailable
-from notify.web.services import Services
+from notify.errors import LedgerUnavailable, NotFound
+from notify.stores import Stores
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.ciphers import Cipher, modes
@@ -21,32 +21,31 @@ _HASH: Final = re.compile("[0-9a-f]{32}")
 _TOKEN: Final = re.compile("[A-Za-z0-9_-]{22}")
 
 
-def person_path(services: Services, key: str) -> str:
+def person_path(stores: Stores, key: str) -> str:
     """The page of the person with this hash. Raises ``LedgerUnavailable``."""
-    token = _cipher(services).encryptor().update(bytes.fromhex(key))
+    token = _cipher(stores).encryptor().update(bytes.fromhex(key))
     return f"/people/{urlsafe_b64encode(token).decode().rstrip('=')}"
 
 
 def person_link(request: Request, key: str | None) -> str | None:
     """Like ``person_path``, for templates. Without Redis there is no such page, and no link."""
+    stores = request.app.state.services.stores
     try:
-        return (
-            person_path(request.app.state.services, key) if key and _HASH.fullmatch(key) else None
-        )
+        return person_path(stores, key) if key and _HASH.fullmatch(key) else None
     except LedgerUnavailable:
         return None
 
 
-def key_in_path(services: Services, segment: str) -> str:
-    """Returns the person's hash. The links that 0.3 gave out have it in plain form."""
+def key_in_path(stores: Stores, segment: str) -> str:
+    """Returns the person's hash. Raises ``NotFound`` and ``LedgerUnavailable``."""
     if not _TOKEN.fullmatch(segment):
-        return segment
-    return _cipher(services).decryptor().update(urlsafe_b64decode(f"{segment}==")).hex()
+        raise NotFound("This is not the address of a person's page. Search for the person.")
+    return _cipher(stores).decryptor().update(urlsafe_b64decode(f"{segment}==")).hex()
 
 
-def _cipher(services: Services) -> "Cipher[modes.ECB]":
+def _cipher(stores: Stores) -> "Cipher[modes.ECB]":
     # The import is lazy, so that an API that shows no person saves the library's memory.
     from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
     # A hash is exactly one block, so ECB has no pattern to reveal.
-    return Cipher(algorithms.AES(services.stores.sessions.path_secret()), modes.ECB())
+    return Cipher(algorithms.AES(stores.sessions.path_secret()), modes.ECB())

@@ -20,6 +20,8 @@ from notify_client.testing import FakeClient
 
 from notify.archive import RecordStore
 from notify.core.person import person_key
+from notify.stores import Stores
+from notify.web.console.person_paths import person_path
 from tests.support.deployment import ROOT, Deployment
 from tests.support.waiting import eventually
 
@@ -225,7 +227,8 @@ def test_a_new_channel_works_for_people(deployment: Deployment, tmp_path: Path) 
             assert outcome(person, f"{person}-again") is None
 
     support = {"X-Forwarded-User": "ann", "X-Forwarded-Groups": "support"}
-    url = f"{deployment.console_url}/people/{person_key('file')}"
+    with Stores(deployment.settings) as stores:
+        url = deployment.console_url + person_path(stores, person_key("file"))
     assert "<dt>Pigeon</dt><dd>***</dd>" in requests.get(url, headers=support, timeout=30).text
     notify("person", "export", str(tmp_path / "export.csv"))
     with (tmp_path / "export.csv").open(encoding="utf-8-sig") as file:

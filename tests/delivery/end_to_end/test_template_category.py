@@ -98,10 +98,9 @@ def test_every_way_in_uses_the_provider_for_the_category(site, number, way):
     [
         ({"labels": {"notify.category": "account"}}, "texts"),
         ({"template": "code"}, "texts"),
-        ({"labels": {f"l{n}": "x" for n in range(19)}}, "campaigns"),
-        ({"labels": {f"l{n}": "x" for n in range(20)}}, "texts"),
+        ({"labels": {f"l{n}": "x" for n in range(20)}}, "campaigns"),
     ],
-    ids=["own category", "no workflow", "room for the label", "no room"],
+    ids=["own category", "no workflow", "the most labels"],
 )
 def test_a_senders_own_labels_come_first(site, number, fields, provider):
     post(site, number, **fields)

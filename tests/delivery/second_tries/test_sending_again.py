@@ -14,6 +14,7 @@ import pytest
 from notify import Notification
 from notify.core.person import person_key
 from notify.core.replies import Reply
+from notify.web.console.person_paths import person_path
 from tests.delivery.second_tries.keeping_site import CODE, keeping_site
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import Someone
@@ -280,13 +281,13 @@ def test_a_digest_is_resent_unless_it_carries_a_cancelled_item(site):
     site.cli("cancel", early, "--yes")
     id = site.kept(f"{joined.digest.id}:sms")
     new = resent(site, id)
-    assert new in site.page(person_page(who))
+    assert new in site.page(person_page(site, who))
     site.cli("cancel", late, "--withdraw", "--yes")
     assert "an item that was cancelled or withdrawn" in site.said("resend", id, "--again")
 
 
-def person_page(who):
-    return f"/people/{person_key(who.id)}"
+def person_page(site, who):
+    return person_path(site.stores, person_key(who.id))
 
 
 def test_the_person_s_page_and_find_list_a_resend_and_advise_no_other(site):
@@ -297,7 +298,7 @@ def test_the_person_s_page_and_find_list_a_resend_and_advise_no_other(site):
     id = site.kept(f"{who.run}:sms")
     site.tries.until(id, "undelivered")
     site.people.until_archived(who.run, "routed")
-    path = person_page(who)
+    path = person_page(site, who)
 
     def shown():
         return site.command("find", f"person:{who.id}"), site.page(path)

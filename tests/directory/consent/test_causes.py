@@ -93,7 +93,7 @@ def test_which_start_lifts_a_stop_after_the_providers_have_changed(
     assert stopped(site) == [not is_lifted] * 2
 
 
-def test_0_7_reads_the_widest_cause_and_stops_every_sms(site):
+def test_the_description_is_that_of_the_widest_cause(site):
     def described(channel, recipient):
         fields = site.redis.client.hgetall(key_of(site, channel, recipient))
         return fields["reason"], fields.get("scope"), "locked" in fields

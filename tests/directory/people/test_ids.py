@@ -177,9 +177,10 @@ def test_no_url_of_the_console_has_the_hash_of_an_id(site):
             console.get(f"/notifications/{run}"),
             console.get(f"/notifications/{run}:inbox"),
             console.get(f"{path}/preference", params=choice),
-            console.post(f"/people/{key}/preference", data=choice),
+            console.post(f"{path}/preference", data=choice),
         ]
-        assert "Asia/Tokyo" in found.text and "Asia/Tokyo" in console.get(f"/people/{key}").text
+        assert "Asia/Tokyo" in found.text
+        assert console.get(f"/people/{key}").status_code == 404
         assert console.get(f"/people/{'A' * 22}").status_code == 404
     for page in (found, *linking):
         urls = " ".join((str(page.url), *re.findall('(?:href|action)="([^"]*)"', page.text)))

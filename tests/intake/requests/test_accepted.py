@@ -211,9 +211,9 @@ def test_a_send_at_is_sent_as_it_was_accepted(site, shop, schedules):
     eventually(lambda: shop.get("visit").json()["template"] == "visit", "its template's name")
 
 
-def test_the_beat_of_an_earlier_release_can_send_a_rendered_schedule(site, schedules):
-    schedules.add_once("old-beat", ADA | {"template": "fixed", "variables": {}, "at": LATER})
-    stored = json.loads(json.loads(schedules.get("old-beat").definition)["kwargs"]["schedule"])
+def test_a_rendered_schedule_is_stored_with_its_content_and_without_its_origin(site, schedules):
+    schedules.add_once("rendered", ADA | {"template": "fixed", "variables": {}, "at": LATER})
+    stored = json.loads(json.loads(schedules.get("rendered").definition)["kwargs"]["schedule"])
     assert stored.keys() == {"name", "origin", "at", "channel", "recipient", "body"}
     assert stored["body"] == "Wake up"
 

@@ -21,6 +21,7 @@ from notify.schedules.editing import after_edit
 from notify.schedules.failed.giving_up import after_invalid
 from notify.schedules.schedule import occurrence_id
 from notify.schedules.storage.entry import Occurrence, Position
+from notify.web.console.person_paths import person_path
 from tests.support.intake.schedule_rig import HOUR, Rig
 from tests.support.workflows.families_site import families_site
 from tests.support.workflows.people_site import write_workflow
@@ -223,7 +224,7 @@ def test_a_replay_leaves_out_what_the_schedule_would_not_send(late, change, reas
     late.write_template()
     assert run(late, change).returncode == 0
     assert f"left out: 1, {reason}" in run(late, REPLAY).stdout
-    assert "its schedule no longer sends it" in run(late, REPLAY, "--yes").stdout
+    assert f"left out: 1, {reason}" in run(late, REPLAY, "--yes").stdout
     assert late.fire().returncode and not late.arrived
     run(late, "dead replay {id} --yes")
     assert late.arrived.total() == (reason == "schedule deleted")
@@ -392,7 +393,7 @@ def test_a_persons_next_due_time_is_that_of_their_waiting_run(late):
         late.notify.deliver(late.notify.queues.waiting.pop(0)[1])
     late.notify.archive()
     due = late.planned + 26 * HOUR
-    page = late.console("GET", f"/people/{person_key(late.who.id)}")
+    page = late.console("GET", person_path(late.notify.stores, person_key(late.who.id)))
     assert f"the next is due on {due.day} {due:%B %Y at %H:%M}" in page
     late.run()
 
@@ -682,13 +683,6 @@ def test_a_stopped_occurrence_is_remembered_until_its_failed_replacement_is_reco
     failed = after_invalid(entry.position, entry.schedule, planned, planned)
     assert failed.past(entry.schedule, planned + 72 * HOUR).begun == entry.position.begun
     assert not replace(failed, failures=()).past(entry.schedule, planned + 72 * HOUR).begun
-
-
-def test_a_beat_of_0_8_does_not_see_a_replacement_which_it_would_send_to_every_zone(late):
-    edit_after_the_first_zone(late, "exclude move undo")
-    entry = late.schedules.get(late.name)
-    assert entry.position.pending(entry.schedule)
-    assert "kept" not in json.loads(entry.position.encode())
 
 
 def test_a_time_that_is_still_ahead_is_planned_after_a_pause(late):

@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 def test_a_label_cancels_what_the_index_lacks(deployment):
     with Schedules(deployment.settings) as schedules:
         schedules.send_at(sms(id="far", labels={"trial": "7"}), datetime.now(UTC) + timedelta(60))
-        schedules.by_recipient.repair_all()
+        schedules.redis.delete(f"{schedules.prefix}:recipients")
         schedules.redis.hdel(schedules.prefix + "far", "recipients", "indexed")
         deployment.cli("cancel", "--label", "trial=7", "--yes")
         assert schedules.read(["far"])[0].state == "cancelled"

@@ -18,6 +18,7 @@ from notify.lookup.status import look_up
 from notify.lookup.status_report import explained_facts, format_status
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device
+from notify.web.console.person_paths import person_path
 from tests.support.deployment import ROOT
 from tests.support.waiting import eventually
 from tests.support.web.api_client import Application
@@ -109,7 +110,7 @@ def cli(site, *arguments):
 
 def someone(site, **fields):
     who = site.someone(**fields)
-    who.run, who.page = f"shop:{who.run}", f"/people/{person_key(who.id)}"
+    who.run, who.page = f"shop:{who.run}", person_path(site.stores, person_key(who.id))
     return who
 
 
@@ -474,4 +475,4 @@ def test_an_impossible_preference_is_refused_with_its_cause(site, fields, proble
     answer = site.console.post(f"{who.page}/preference", data=form | fields)
     assert answer.status_code == 400 and problem in answer.text.lower()
     assert site.people.get(who.id).preferences == ()
-    assert site.console.post(f"/people/{'0' * 32}/preference", data=form).status_code == 404
+    assert site.console.post(f"/people/{'A' * 22}/preference", data=form).status_code == 404

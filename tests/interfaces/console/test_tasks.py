@@ -22,7 +22,9 @@ from notify.lookup.status import look_up
 from notify.operations.api_keys import create_key
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Schedules
+from notify.stores import Stores
 from notify.testing.sandbox import Answer
+from notify.web.console.person_paths import person_path
 from tests.interfaces.console.operating import actions, press, says
 from tests.support.deployment import PROVIDERS
 from tests.support.redis.ledger_values import cancellation
@@ -469,5 +471,6 @@ def test_a_persons_page_says_that_it_omits_schedules(site, page):
     fields = {"channel": "person", "recipient": "busy", "cron": "@daily", "paused": True}
     with Schedules(site.settings) as schedules:
         schedules.put(Schedule(name=f"busy-{n}", **fields) for n in range(51))
-    page.goto(f"/people/{person_key('busy')}")
+    with Stores(site.settings) as stores:
+        page.goto(person_path(stores, person_key("busy")))
     says(page, "Only the first 50 of 51 schedules")

@@ -200,8 +200,6 @@ def test_only_its_own_recovery_ends_a_hold(site):
     mark(site)  # of a backup that was taken after that
     snapshot = site.snapshot()
     assert watch.state().waiting and watch.check()
-    site.redis.client.hdel(watch.key, "lost", "seen", "ended")  # as the archiver of 0.5 does
-    assert watch.state().waiting and watch.check()
 
     site.records.add([record("sent", "sms", NUMBER)])
     evidence = gather(site, lost_before=None, redis_restored=False)

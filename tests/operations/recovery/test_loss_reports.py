@@ -88,12 +88,12 @@ def test_a_slow_look_at_the_archive_lets_its_caller_renew_a_lock(tmp_path, monke
     assert ArchiveProbe(f"sqlite:///{tmp_path}/archive", meanwhile=renewed.set).result == found
 
 
-def test_the_probes_child_gives_a_worker_of_0_7_only_the_fields_that_it_knows(postgres):
-    program = "from notify.stores.archive_probe import print_progress; print_progress()"
+def test_the_probes_child_gives_a_worker_of_0_9_only_the_fields_that_it_knows(postgres):
+    program = "from notify.stores.archive_probe import print_progress; print_progress(whole=True)"
     with postgres.database() as url:
         output = subprocess.check_output([sys.executable, "-P", "-c", program], input=url.encode())
     values = json.loads(output.partition(b"\n")[2])
-    assert [*values] == ["meta", "changes", "problem", "is_missing"]
+    assert [*values] == ["meta", "changes", "problem", "is_missing", "has_schedules", "identity"]
     assert values["meta"] and not values["problem"]
 
 

@@ -23,8 +23,6 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.promise
 
 NOW = datetime.now(UTC)
-# How earlier releases take the lock.
-OLD_LOCK = "SELECT value FROM meta WHERE name = 'changes' FOR UPDATE"
 
 
 @pytest.fixture(params=["postgresql"])
@@ -141,14 +139,10 @@ def test_a_receipt_finds_the_record_that_is_being_written(archive, pool, named):
     assert (adding.result(60), archive.get("n1")[0].state) == (1, State.DELIVERED)
 
 
-@pytest.mark.parametrize("earlier_release", [False, True])
-def test_an_erasure_waits_for_a_turn_and_deletes_what_it_wrote(archive, pool, earlier_release):
+def test_an_erasure_waits_for_a_turn_and_deletes_what_it_wrote(archive, pool):
     def erase():
         with archive.writing() as connection:
-            if not earlier_release:
-                return delete_records(connection, ["n1"])
-            connection.exec_driver_sql(OLD_LOCK)
-            return connection.exec_driver_sql("DELETE FROM notifications").rowcount
+            return delete_records(connection, ["n1"])
 
     with held(archive, pool, "n1"):
         erasing = pool.submit(erase)

@@ -223,7 +223,6 @@ def test_the_letters_in_redis_stay_as_older_workers_know_them(driver: LedgerDriv
     driver.arrange("expired", 2, 3)
     driver.claim(2, 3, resend=True)
     stored = driver.dump()
-    # Older workers do not read "m", which has the details for lookups.
     assert stored.keys() == {*"sgadpkqctunm", "h1", "hn", "wd"}
     assert [stored[letter] for letter in "sgapku"] == [
         "waiting",

@@ -27,7 +27,7 @@ const TEXTS = {
   retry: "Try again",
   preferences: "Notification settings",
 };
-// Texts that were added after 0.8 are optional, so that a complete translation still compiles.
+// A translation needs `preferences` only if the inbox links to the preference page.
 /** @typedef {Omit<typeof TEXTS, "preferences"> & {preferences?: string}} InboxTexts */
 /** @typedef {{element: HTMLElement, sizes: ResizeObserver, update: (item: InboxItem, language?: string) => void}} Row */
 

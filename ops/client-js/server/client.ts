@@ -287,8 +287,7 @@ export class Client {
   async unsuppress(channel: Channel, recipient: Id, { reason }: { reason?: string } = {}): Promise<boolean> {
     for (let existed = false; ; existed = true) {
       const found = await this.suppression(channel, recipient);
-      // A server of 0.7 lists no causes.
-      if (!found || (reason !== undefined && !(found.causes ?? [found]).some((each) => each.reason === reason))) return existed;
+      if (!found || (reason !== undefined && !found.causes.some((each) => each.reason === reason))) return existed;
       try {
         await this.#transport.call("DELETE", `/suppressions/${segment(found.id)}`, { query: { reason } });
         return true;

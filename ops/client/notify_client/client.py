@@ -96,7 +96,7 @@ class Client:
         """Sends a finished MIME message to each of the ``recipients``, which are bare addresses.
 
         Its To, Cc and Bcc add no recipient. Notify accepts all recipients or none, and then sends
-        to each separately. A server of release 0.7 or earlier causes ``NotFound``.
+        to each separately.
         """
         encoded = encode_email(message, recipients, fields)
         return AcceptedEmail.from_json(self._post_encoded("/emails", encoded))

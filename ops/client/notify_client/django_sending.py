@@ -13,7 +13,7 @@ from notify_client.django_fields import notifications_of, with_defaults
 from notify_client.django_mime import HEADER_FIELDS, mime_of
 from notify_client.email_rules import exceeds_default_sizes, refused_fields, refused_headers
 from notify_client.emails import MAX_TOTAL_BYTES, EmailFields, distinct
-from notify_client.errors import InvalidRequest, NotFound, NotifyError, Unavailable
+from notify_client.errors import InvalidRequest, NotifyError
 from notify_client.outbox.django import DjangoOutbox
 from notify_client.request import Notification
 from notify_client.results import Accepted
@@ -80,20 +80,10 @@ def _send_either(
             message.notify_ids += _send_mime(mime, addresses, own | {"id": id}, target)
             done += 1
     except NotifyError as error:
-        is_old = isinstance(error, NotFound) or error.type == "old-workers"
         # Only the API can tell at the call whether it accepts doubtful fields.
-        may_work = (are_valid or is_old) and notifications[done:]
-        if may_work and (is_old or _is_about_mime(error)):
-            try:
-                _send_fields(message, notifications[done:], target)
-                return
-            except InvalidRequest as refusal:
-                if refusal.type == "id-reused" or not is_old:
-                    raise
-        if isinstance(error, NotFound):
-            problem = "This email needs a newer release of Notify, with POST /v1/emails"
-            raise Unavailable(problem, id=error.id) from error
-        raise
+        if not (are_valid and notifications[done:] and _is_about_mime(error)):
+            raise
+        _send_fields(message, notifications[done:], target)
 
 
 def _requests(envelope: Envelope, id: object, most: int) -> list[tuple[object, list[str]]]:

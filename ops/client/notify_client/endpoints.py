@@ -103,7 +103,7 @@ class Endpoints:
         ``success_codes`` can have 302 and 303, if it responds so once it has handled an event.
         """
         new = {"url": url, "events": as_list(events), "profile": profile}
-        new |= _later_fields(headers, success_codes)
+        new |= _optional_fields(headers, success_codes)
         new["id"] = f"ep_{secrets.token_hex(10)}" if id is None else id
         new["secret"] = _new_secret() if secret is None and profile is None else secret
         return Endpoint.from_json(self._transport.call("POST", _path(tenant), new))
@@ -133,7 +133,7 @@ class Endpoints:
         port drops both.
         """
         changes = {"url": url, "events": events and as_list(events), "enabled": enabled}
-        changes |= _later_fields(headers, success_codes)
+        changes |= _optional_fields(headers, success_codes)
         return Endpoint.from_json(self._transport.call("PATCH", _path(tenant, id), changes))
 
     def delete(self, tenant: str | int | UUID, id: str) -> None:
@@ -186,8 +186,10 @@ class Endpoints:
         return self._transport.call("POST", f"{_path(tenant, id)}/{action}", content)
 
 
-def _later_fields(headers: Mapping[str, str] | None, codes: Sequence[int] | None) -> dict[str, Any]:
-    """An earlier server refuses these fields, even as null."""
+def _optional_fields(
+    headers: Mapping[str, str] | None, codes: Sequence[int] | None
+) -> dict[str, Any]:
+    """Returns those that are given."""
     fields: dict[str, Any] = {} if headers is None else {"headers": dict(headers)}
     return fields if codes is None else fields | {"success_codes": codes}
 

@@ -170,5 +170,5 @@ def _page(reply: Reply) -> InboxPage:
 
 
 def inbox_part(tenant: str | int | UUID | None, with_general: bool) -> dict[str, Any]:
-    """The query for a part of an inbox. An earlier server would refuse ``with_general=false``."""
+    """The query for a part of an inbox."""
     return {"tenant": tenant, "with_general": with_general or None}

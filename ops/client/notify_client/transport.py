@@ -139,8 +139,7 @@ def _read(response: requests.Response) -> Reply:
 
 
 def _may_pass_soon(error: BaseException) -> bool:
-    """An upgrade of the workers outlasts a call's retries."""
-    return isinstance(error, NotifyError) and error.retryable and error.type != "old-workers"
+    return isinstance(error, NotifyError) and error.retryable
 
 
 def _delay(state: tenacity.RetryCallState) -> float:

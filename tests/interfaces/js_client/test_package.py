@@ -183,7 +183,7 @@ def test_a_lock_names_no_registry(folder):
     assert [name for name, each in packages.items() if "resolved" in each] == []
 
 
-def test_a_complete_translation_of_the_element_of_0_8_still_compiles(project):
+def test_a_translation_of_the_element_needs_no_text_for_the_preference_link(project):
     keys = (
         "title unreadCount all unread archived markAllRead markRead archive more loading empty"
         " emptyUnread emptyArchived loadFailed changeFailed retry"

@@ -13,7 +13,7 @@ from django.core import mail
 from django.core.exceptions import ImproperlyConfigured
 from django.test import override_settings
 from django.utils.translation import gettext_lazy
-from notify_client import InvalidRequest, NotFound, Unavailable
+from notify_client import InvalidRequest, Unavailable
 from notify_client.django import EmailBackend, ErrorMailHandler, notifications_of
 from notify_client.email_rules import refused_fields, refused_headers
 from notify_client.testing import FakeClient
@@ -27,7 +27,6 @@ from tests.support.outbox_applications import configure_django
 pytestmark = pytest.mark.unit
 
 ADA, BO, LINK = "ada@example.com", "bo@example.com", f"https://example.com/off/{'7' * 200}"
-OLD = [NotFound("No route", type="not-found"), Unavailable("Upgrading", type="old-workers")]
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -148,7 +147,7 @@ def test_a_large_email_for_many_is_split_and_a_refused_part_is_reported(fake, mo
 
     def only_the_first(mime, addresses, id):
         if id != "7":
-            raise OLD[1]
+            raise Unavailable("Timeout")
         return SimpleNamespace(ids=[id])
 
     monkeypatch.setattr(fake, "send_email", only_the_first)
@@ -188,17 +187,6 @@ def test_a_finished_email_gets_the_fields_that_are_headers(fake):
     expected["List-Unsubscribe"] = f"<{LINK}>"
     assert {name: ",".join(found.get_all(name)) for name in expected} == expected
     assert message.extra_headers == {"x-b": "2"}
-
-
-@pytest.mark.parametrize("error", OLD)
-def test_an_earlier_release_gets_fields_or_the_call_can_be_retried(fake, error):
-    fake.fail_next(error)
-    assert send(email({"id": "7"}, to=[ADA, BO])) == ["test:7"]
-    assert (forms(fake), fake.sent[0]["cc"]) == (["fields"], [BO])
-    for parts in ({"headers": {"Message-ID": "<1@a>"}}, {"reply_to": [ADA, BO]}):
-        fake.fail_next(error)
-        with pytest.raises(Unavailable):
-            send(email(**parts))
 
 
 def test_after_an_outage_no_other_form_is_tried(fake):

@@ -93,13 +93,7 @@ def test_each_problem_of_the_api_has_its_verdict():
         *("broker-unavailable", "ledger-unavailable"),
     }
     assert with_verdict("POSTPONE") == {"archive-unavailable"}
-    assert with_verdict("RETRY") == {
-        "internal",
-        "misconfigured",
-        "not-declared",
-        "queue-full",
-        "old-workers",
-    }
+    assert with_verdict("RETRY") == {"internal", "misconfigured", "not-declared", "queue-full"}
     assert with_verdict("DONE") == set()
     assert with_verdict("DONE", "cancellation") == {"not-found", "too-late"}
     assert with_verdict("DONE", "acknowledgement") == {"not-found", "sequence-cancelled"}

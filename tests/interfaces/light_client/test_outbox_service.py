@@ -115,9 +115,8 @@ def test_a_finished_email_is_one_row_that_only_a_new_relay_reads(shop, client):
     assert client.ids == ["plain", "two", "two:2", "large"]
 
 
-@pytest.mark.parametrize("name", ["not-found", "old-workers"])
-def test_a_finished_email_waits_an_hour_for_an_upgrade_and_lets_others_pass(shop, client, name):
-    client.problems = dict.fromkeys(["soon", "later"], name)
+def test_a_finished_email_is_retried_for_an_hour_and_lets_others_pass(shop, client):
+    client.problems = dict.fromkeys(["soon", "later"], "queue-full")
     with shop.transaction() as outbox:
         for id in client.problems:
             outbox.send_email(EMAIL, "a@example.com", id=id)
@@ -128,7 +127,6 @@ def test_a_finished_email_waits_an_hour_for_an_upgrade_and_lets_others_pass(shop
     del client.problems["soon"]
     shop.drain(client, after=HOUR)
     assert (shop.pending(), shop.reasons()) == ([], {"later": "retries_exhausted"})
-    assert ("newer Notify" in next(shop.aside.list()).error) == (name == "not-found")
     client.problems.clear()
     shop.aside.retry_all()
     shop.drain(client)
@@ -165,10 +163,10 @@ def test_a_retried_change_is_never_sent_without_its_time(shop, client):
     client.problems.clear()
     shop.aside.retry_all()
     assert shop.sql("SELECT version FROM notify_outbox") == [(2,)]
-    bodies = refusing(client, "unchanged_since")  # as Notify 0.7 does
+    bodies = refusing(client, "unchanged_since")
     shop.drain(client)
     assert [[*each] for each in bodies] == [["unchanged_since"]]
-    assert "newer Notify" in next(shop.aside.list()).error
+    assert next(shop.aside.list()).reason == "refused"
 
 
 def test_a_retried_change_supersedes_no_later_one(shop, client):

@@ -5,10 +5,9 @@ from uuid import uuid4
 
 import pytest
 from notify_client import Client, InvalidRequest, NotFound, Unavailable
-from notify_client.errors import from_problem
 from notify_client.testing import FakeClient
 
-from tests.interfaces.light_client.scripted import SMS, Scripted, problem, write
+from tests.interfaces.light_client.scripted import SMS, Scripted, write
 from tests.support.outbox_applications import on, shop, shops
 
 __all__ = ["shop", "shops"]
@@ -192,24 +191,3 @@ def test_an_urgent_row_passes_starts_but_takes_none_past_a_change_to_its_role(sh
         outbox.send(**SMS, id="code", priority="urgent")
     shop.drain(client)
     assert client.requests == ["code", "backlog", "PUT", "role", "PATCH", "held"]
-
-
-@pytest.mark.parametrize("method", ["acknowledge", "cancel_sequence", "start_sequence"])
-def test_a_row_waits_an_hour_for_an_api_that_has_sequences(shop, client, method):
-    request = client._transport.request
-
-    def without_sequences(method, path, **options):
-        if path.startswith("/sequences"):
-            raise from_problem(problem("not-found"))
-        return request(method, path, **options)
-
-    client._transport.request = without_sequences
-    with shop.transaction() as outbox:
-        getattr(outbox, method)(*(("series", 7) if method == "start_sequence" else ("a",)))
-        outbox.send_event("acme", "paid", id="event")
-    client.tenants.put("acme")
-    shop.drain(client)
-    assert (len(shop.pending()), len(client.events)) == (1, 1)
-    shop.drain(client, after=HOUR)
-    (row,) = shop.aside.list()
-    assert (row.reason, row.error) == ("retries_exhausted", "A sequence needs a newer Notify")

@@ -12,8 +12,6 @@ from notify_client.outbox.rows import PendingRow, RowKind, StoredRequest
 _NO_ADDRESSES: Final = ("name", "properties", "language", "zone", "quiet")
 _GUARD_FIELD: Final = "unchanged_since"
 _GUARD_PARAMETER: Final = "before"
-GUARDS: Final = frozenset((_GUARD_FIELD, _GUARD_PARAMETER))
-"""Notify 0.7 refuses both, so it never takes a retried row unchecked."""
 _INDISPENSABLE: Final = (_GUARD_FIELD, "preferences")
 
 

@@ -7,11 +7,8 @@ from datetime import datetime
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
-from notify_client.errors import InvalidRequest, NotFound, NotifyError, Unavailable, from_problem
-from notify_client.outbox.changes import GUARDS
+from notify_client.errors import InvalidRequest, NotFound, NotifyError, from_problem
 from notify_client.outbox.rows import (
-    PERSON_CHANGES,
-    SEQUENCES_PATH,
     PendingRow,
     RowKind,
     StoredRequest,
@@ -43,20 +40,8 @@ def exchange(
         _confirm(kind, reply.json)
         at = reply.changed_at
         return RowResults([None], datetime.fromisoformat(at).timestamp() if at else time.time())
-    except NotFound as error:
-        needs_sequences = only.path.startswith(SEQUENCES_PATH) and not error.foreign
-        if needs_sequences and kind != RowKind.SEQUENCE and _has_route(transport, SEQUENCES_PATH):
-            raise
+    except NotFound:
         _check_url(transport)
-        if needs_sequences:
-            raise Unavailable("A sequence needs a newer Notify", type="old-api") from None
-        if kind == RowKind.EMAIL and not error.foreign:
-            raise NotFound("A finished email needs a newer Notify", type=error.type) from None
-        raise
-    except InvalidRequest as error:
-        if kind in PERSON_CHANGES and not GUARDS.isdisjoint(error.fields):
-            message = "Retrying this row needs a newer Notify; write it again instead"
-            raise InvalidRequest(message, type=error.type) from None
         raise
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         message = "The response is not from Notify; check the URL and the proxy"
@@ -75,22 +60,18 @@ def _read_query(request: StoredRequest) -> Any:
 
 
 def _check_url(transport: Transport) -> None:
-    """Raises unless the API is at the URL. Notify answers an unknown route like an unknown id."""
-    if not _has_route(transport, "/notifications"):
+    """Raises unless the API is at the URL. Notify answers an unknown route like an unknown id.
+
+    Any other refusal than a 404 shows the route.
+    """
+    try:
+        transport.request("GET", "/notifications", query={"limit": 1})
+    except NotFound:
         message = "Notify's API is not at this URL; check its path and the proxy"
         raise NotifyError(message, type="not-found", foreign=True) from None
-
-
-def _has_route(transport: Transport, path: str) -> bool:
-    """Any other refusal than a 404 shows the route, also that of the method."""
-    try:
-        transport.request("GET", path, query={"limit": 1})
-    except NotFound:
-        return False
     except NotifyError as error:
         if error.foreign or error.type is None:
             raise
-    return True
 
 
 def _send_batch(

@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 
 import requests
 
-from notify_client.errors import NotFound, NotifyError
+from notify_client.errors import NotifyError
 from notify_client.outbox.rows import AsideReason, PendingRow, RowKind
 
 # In seconds.
@@ -18,7 +18,7 @@ _RETRY_FOR: Final = 3600.0
 _SHORTEST_DELAY: Final = 5.0
 _LONGEST_DELAY: Final = 300.0
 _LAST_ZONE: Final = timezone(timedelta(hours=-12))
-_NOT_QUEUED: Final = ("queue-full", "not-declared", "misconfigured", "old-workers", "old-api")
+_NOT_QUEUED: Final = ("queue-full", "not-declared", "misconfigured")
 _NOT_CONNECTED: Final = (
     ConnectionRefusedError,
     requests.ConnectTimeout,
@@ -53,8 +53,6 @@ def judge(kind: str, error: NotifyError | None) -> RowVerdict:
         return RowVerdict.DONE
     if kind == RowKind.ACKNOWLEDGEMENT and error.type in ("not-found", "sequence-cancelled"):
         return RowVerdict.DONE
-    if kind == RowKind.EMAIL and isinstance(error, NotFound):  # Notify may be upgraded soon.
-        return RowVerdict.RETRY
     return RowVerdict.REFUSED
 
 

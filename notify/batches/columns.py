@@ -63,9 +63,10 @@ _NEVER_TEXT: Final = (
     "channels",
 )
 # An export may use these headings for something else: Mailchimp's CC is a country code.
-_SKIPPABLE: Final = ("cc", "bcc", "sender", "reply_to", "language", "link", "priority", "id")
-# 0.5 and earlier skipped these with ``ignore_extra_columns``, so a file may use them otherwise.
-_ONLY_IF_CHOSEN: Final = ("channels",)
+_SKIPPABLE: Final = (
+    *("cc", "bcc", "sender", "reply_to"),
+    *("language", "link", "priority", "id", "channels"),
+)
 _OTHER_RECIPIENTS: Final = {f"to.{channel}": channel for channel in ADDRESS_CHANNELS}
 _OTHER_RECIPIENTS.update(dict.fromkeys(("cc", "bcc", "reply_to"), "email"))
 _CONVERSIONS: Final = {
@@ -79,14 +80,12 @@ _CONVERSIONS: Final = {
 
 def file_columns(defaults: Mapping[str, str]) -> Columns:
     """The columns of a file in which ``defaults`` fill the empty cells."""
-    by_heading = (name for name in COLUMNS if name not in _ONLY_IF_CHOSEN)
     return Columns(
         name_of=_column_name,
         key="recipient",
         likely_keys=likely_headings(defaults.get("channel", "")),
-        known=", ".join((*by_heading, *(f"{prefix}.NAME" for prefix in _MAPPINGS))),
+        known=", ".join((*COLUMNS, *(f"{prefix}.NAME" for prefix in _MAPPINGS))),
         required={} if "channel" in defaults else {"channel": "add it, or use --channel"},
-        only_if_chosen=_ONLY_IF_CHOSEN,
         json_keys=_JSON_ONLY,
         optional=_SKIPPABLE,
     )

@@ -183,7 +183,7 @@ def _block(form: Form, name: str | None, answers: dict[str, Any]) -> str:
     for key in filter(is_secret, values):
         if not re.fullmatch(r"env:[A-Z][A-Z0-9_]*", values[key]):
             values[key] = secret_name(name, key)
-    return table_text(nested(values, form.start(name) | form.recommended)).rstrip()
+    return table_text(nested(values, form.start(name))).rstrip()
 
 
 def _checked(file: ChannelFile, form: Form, name: str, answers: dict[str, Any]) -> NewProvider:

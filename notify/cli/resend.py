@@ -15,17 +15,11 @@ from notify.schedules.store import Schedules
 @click.command()
 @click.argument("id")
 @click.option("--again", is_flag=True, help="Send it although it has been resent before.")
-@click.option(
-    "--queue-anyway",
-    "anyway",
-    is_flag=True,
-    help="Only warn if a worker would stop it. The worker still does.",
-)
 @yes_option
 @json_option
 @by_option
 @pass_context
-def resend(context: Context, id: str, again: bool, anyway: bool, yes: bool, as_json: bool) -> None:
+def resend(context: Context, id: str, again: bool, yes: bool, as_json: bool) -> None:
     """Send a message that was sent once more, to the same address.
 
     Its channel must keep content. The copy is a new notification. It is refused after an opt-out, a
@@ -41,7 +35,7 @@ def resend(context: Context, id: str, again: bool, anyway: bool, yes: bool, as_j
         raise NotFound("no notification has this id")
     if len(stories) > 1:
         raise UsageError(f"several applications use this id: {', '.join(e.id for e in stories)}")
-    plan = plan_resend(sent_content(story := stories[0], stores), stores, anyway=anyway)
+    plan = plan_resend(sent_content(story := stories[0], stores), stores)
     if (new := plan.notification) is None:
         raise UsageError(f"{story.id} cannot be sent again: {plan.refusal}")
     if plan.earlier and not again:

@@ -60,12 +60,6 @@ def _smtp_warnings(settings: Settings) -> Iterator[str]:
             " forwarded messages arrive as files, signatures break, and encrypted email becomes a"
             " dead letter; add the vendor's SMTP server as a provider"
         )
-    if "add_one_click" not in settings.smtp.model_fields_set:
-        yield (
-            "notify.toml: smtp.add_one_click is true by default, so Notify promises one-click"
-            " unsubscribing for other programs' links; set it to false, or to true if all those"
-            " links take a POST"
-        )
 
 
 def _keys_of_other_channels(channel: str, provider: AnyProvider) -> Iterator[str]:

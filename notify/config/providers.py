@@ -283,7 +283,7 @@ class ProfileProvider(AnyProvider):
     named it, and replies_callback gets only the others."""
     only_own_replies: bool = False
     """For SMS and WhatsApp: a reply to a number that no provider of the channel has is not passed
-    to a callback. An opt-out in it still applies."""
+    to a callback. An opt-out in it still applies. With Meta's Cloud API, this always holds."""
     mexican_mobile_prefix: bool = False
     """For SMS and WhatsApp: requests have a Mexican number as +521 and ten digits, not as +52."""
     click_tracking: bool = True

@@ -283,14 +283,6 @@ def _read_keyword(text: str) -> str:
 _Keyword = Annotated[str, AfterValidator(_read_keyword)]
 
 
-class PeopleSettings(Strict):
-    """Stored people."""
-
-    one_phone: bool = False
-    """Whether the same number for SMS and WhatsApp is one phone. Another number for SMS then
-    removes that for WhatsApp, and a run with another number in to.sms does not use it."""
-
-
 class SuppressionSettings(Strict):
     """Opt-outs."""
 
@@ -299,13 +291,13 @@ class SuppressionSettings(Strict):
     and that of required categories. With "all" it gets nothing, also after earlier events."""
     stop_words: tuple[_Keyword, ...] = (
         *("STOP", "STOPALL", "STOP ALL", "UNSUBSCRIBE", "CANCEL", "END"),
-        *("QUIT", "REVOKE", "OPTOUT", "OPT OUT", "ARRET"),
+        *("QUIT", "REVOKE", "OPTOUT", "OPT OUT", "ARRET", "UNSUBSCRIBE FROM ALL"),
     )
     """A reply that is one of these suppresses its sender. Case, accents and punctuation do not
     matter. Except for CANCEL and END, neither do courtesy, repetition and a signature."""
     start_words: tuple[_Keyword, ...] = ("START", "UNSTOP")
     """A reply that is one of these removes its sender's earlier opt-out."""
-    marketing_stop_words: tuple[_Keyword, ...] = ("STOP PROMOTIONS",)
+    marketing_stop_words: tuple[_Keyword, ...] = ("STOP PROMOTIONS", "UNSUBSCRIBE FROM PROMOS")
     """A WhatsApp reply or button that is one of these stops only its sender's optional messages."""
     marketing_resume_words: tuple[_Keyword, ...] = ("RESUME PROMOTIONS",)
     """A WhatsApp reply or button that is one of these ends that opt-out."""
@@ -385,7 +377,6 @@ class Settings(Strict):
     smtp: SmtpSettings = SmtpSettings()
     console: ConsoleSettings = ConsoleSettings()
     receipts: ReceiptSettings = ReceiptSettings()
-    people: PeopleSettings = PeopleSettings()
     suppressions: SuppressionSettings = SuppressionSettings()
     allowlist: AllowlistSettings = AllowlistSettings()
     links: LinkSettings = LinkSettings()

@@ -71,9 +71,6 @@ class SmtpSettings(Strict):
     without_tls: bool = False
     """Whether a login without TLS is allowed although listen is not on loopback, or although there
     is a certificate. Keys then travel in clear text, so use it only on a container network."""
-    add_one_click: bool = True
-    """Whether an email with an https URL in List-Unsubscribe gains List-Unsubscribe-Post, which
-    promises that a POST to that URL unsubscribes. Few programs' URLs do, so set it to false."""
 
     @property
     def is_on(self) -> bool:

@@ -7,6 +7,9 @@ IN_MAIN_FILE: Final = {
     "archive.batch_size": "the archiver stores up to 500 dead letters at a time",
     "archive.batch_wait": "the archiver waits up to 0.2 s",
     "care": "notify-replay.timer replays dead letters, if you enable it",
+    "people": "the same number for SMS and WhatsApp is always one phone",
+    "people.one_phone": "the same number for SMS and WhatsApp is always one phone",
+    "smtp.add_one_click": "another program's email never gains List-Unsubscribe-Post",
     "schedules": "schedules are stored in Redis, and notify-schedules.timer backs them up",
 }
 """The keys of ``notify.toml``, each with what holds in its place."""

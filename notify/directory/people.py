@@ -81,8 +81,7 @@ class PersonStore:
     """The stored people. Thread-safe. Methods raise ``LedgerUnavailable``.
 
     ``by`` is the author of a change. ``clock`` (epoch seconds) replaces the clocks of this process
-    and of Redis, so that tests can let months pass. Without ``one_phone``, no change of ``sms``
-    removes ``whatsapp``.
+    and of Redis, so that tests can let months pass.
     """
 
     def __init__(
@@ -92,13 +91,11 @@ class PersonStore:
         prefix: str = "notify",
         replicas: int | None = None,
         clock: Callable[[], float] | None = None,
-        one_phone: bool = False,
     ) -> None:
         self._redis = redis
         self._replication = Replication(redis, replicas)
         self._prefix = prefix
         self._clock = clock
-        self._one_phone = one_phone
         self.index = AddressIndex(redis, prefix=prefix)
 
     # Reading. Devices that were not renewed in time are left out; suppressed ones are not.
@@ -232,7 +229,7 @@ class PersonStore:
         self, update: PersonUpdate, by: str, opt_outs: str = ""
     ) -> Command[list[int]]:
         limits = DEVICE_LIFETIME // timedelta(microseconds=1), MAX_DEVICES
-        arguments = update.action, *limits, _encode(update, opt_outs, self._one_phone)
+        arguments = update.action, *limits, _encode(update, opt_outs)
         command = self._command(scripts.UPDATE, update.key, by, *arguments)
         command.parse = _unless_refused
         return command
@@ -302,7 +299,7 @@ def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str
     )
 
 
-def _encode(update: PersonUpdate, opt_outs: str, one_phone: bool) -> str:
+def _encode(update: PersonUpdate, opt_outs: str) -> str:
     """The argument of the script ``UPDATE``."""
     fields = {
         name: value if isinstance(value, str) else _QUIET_SEPARATOR.join(value or ())
@@ -340,7 +337,6 @@ def _encode(update: PersonUpdate, opt_outs: str, one_phone: bool) -> str:
         "replace_properties": update.replace_properties,
         "preferences": [*known, *chosen],
         "opt_outs": opt_outs,
-        "keep_whatsapp": not one_phone,
         "register": devices,
         "unregister": [*map(_device_field, update.unregister)],
     }

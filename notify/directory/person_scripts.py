@@ -101,7 +101,7 @@ local function write(name, value)
   end
 end
 local old_zone, fields, whatsapp_removed = stored.zone, update.fields or {}, 0
-if (fields.sms or '') ~= '' and not fields.whatsapp and not update.keep_whatsapp then
+if (fields.sms or '') ~= '' and not fields.whatsapp then
   if leaves_whatsapp(fields.sms) then
     fields.whatsapp, update.addresses.whatsapp, whatsapp_removed = '', '', 1
   elseif fields.sms ~= stored.sms and redis.call('HEXISTS', prefix .. ':consent', 'lost') == 1 then

@@ -99,7 +99,7 @@ def requests_of(email: FinishedEmail, settings: Settings, *, keeps_from: bool) -
             problem = f"is too long to number its recipients; an id has at most {MAX_ID} characters"
             raise InvalidNotification("id", problem)
         labels[FIRST_ID_LABEL] = email.id
-    elif not settings.smtp.add_one_click and mime.first_value(headers, "list-unsubscribe"):
+    if mime.first_value(headers, "list-unsubscribe"):
         labels[ONE_CLICK_LABEL] = "false"
 
     def id_of(number: int, identity: str) -> str:

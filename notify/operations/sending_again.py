@@ -51,13 +51,8 @@ class ResendPlan:
     warnings: tuple[str, ...] = ()
 
 
-def plan_resend(
-    sent: SentContent, stores: Stores, number: int | None = None, *, anyway: bool = False
-) -> ResendPlan:
-    """Prepares the resend with this ``number``; by default the first that has not been used.
-
-    With ``anyway``, it is only a warning that a worker would stop the resend.
-    """
+def plan_resend(sent: SentContent, stores: Stores, number: int | None = None) -> ResendPlan:
+    """Prepares the resend with this ``number``; by default the first that has not been used."""
     record = sent.story.record
     if sent.content is None or record is None:
         return ResendPlan(refusal=sent.missing)
@@ -77,7 +72,7 @@ def plan_resend(
     except (ConfigError, InvalidNotification, UsageError) as error:
         return ResendPlan(earlier=earlier, number=number, refusal=str(error))
     (forecast,) = forecasts([again], stores)
-    if forecast.reason and not anyway:
+    if forecast.reason:
         return ResendPlan(earlier=earlier, number=number, refusal=forecast.remarks[0])
     warnings = forecast.remarks + ((_READDRESSED,) if _is_readdressed(record, stores) else ())
     return ResendPlan(earlier=earlier, number=number, notification=again, warnings=warnings)

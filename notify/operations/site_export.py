@@ -33,7 +33,7 @@ def export_site(settings: Settings, templates: Templates) -> dict[str, Any]:
         "address_channels": sorted(ADDRESS_CHANNELS),
         "preference_channels": sorted(PREFERENCE_CHANNELS),
         "to_fields": sorted(TO_FIELDS),
-        "one_phone": settings.people.one_phone,
+        "one_phone": True,  # for the fake client of 0.9.0
         "callbacks": sorted(settings.callbacks),
         "categories": categories_with_defaults(settings, templates, None),
         "templates": {name: _template(templates.get(name)) for name in templates.names()},

@@ -165,10 +165,8 @@ class Stores:
 
     @_Once
     def people(self) -> PersonStore:
-        redis, one_phone = self.settings.redis, self.settings.people.one_phone
-        return PersonStore(
-            self.redis, prefix=redis.prefix, replicas=redis.replicas, one_phone=one_phone
-        )
+        redis = self.settings.redis
+        return PersonStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def tenants(self) -> TenantStore:

@@ -163,7 +163,7 @@ class Grid:
             raise self._error(
                 number,
                 f"unknown {noun} {names}; rename or remove {pronoun}, {IGNORE_REMEDY}"
-                f"{self._columns.choice_remedy(extra)}; known: {self._columns.known}",
+                f"; known: {self._columns.known}",
             )
         for column, remedy in self._columns.required.items():
             if not any(column in names for names in self._header if names):

@@ -151,14 +151,6 @@ class Columns:
         likely = [present[each] for each in self.likely_keys if each in present]
         return f"choose it with {_column_options(self.key, likely or ['HEADING'])}"
 
-    def choice_remedy(self, headings: Iterable[str]) -> str:
-        """Continues the error for unknown headings, if ``--column`` would read one of them."""
-        return "".join(
-            f"; to read {name}, add {_column_options(name, [each])}"
-            for each in headings
-            if (name := _compared(each)) in self.only_if_chosen and name not in self.chosen
-        )
-
     def repeat_remedy(self, name: str, headings: Sequence[str]) -> str:
         """Continues the error for a column with several headings, if an option can help."""
         if len({*map(_compared, headings)}) > 1:

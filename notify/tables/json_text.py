@@ -125,7 +125,7 @@ def json_row(number: int, text: str, columns: Columns, layout: Layout, undecoded
         if not names:
             shown = key if names == () or _NAME.fullmatch(key) else "of another name"
             if names is None and not columns.ignore_extra:
-                remedy = f"rename or remove it, {IGNORE_REMEDY}{columns.choice_remedy([key])}"
+                remedy = f"rename or remove it, {IGNORE_REMEDY}"
                 return invalid(f"is not a known field; {remedy}", shown)
             if shown not in layout.ignored and len(layout.ignored) < _LISTED_KEYS:
                 layout.ignored.append(shown)

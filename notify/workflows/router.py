@@ -300,10 +300,8 @@ class Router:
         person, has_other_phone = reads.person, False
         if run.to:  # a program in another language may have published it unchecked
             to = read_to(run.to, self.settings.texts.default_region)
-            has_other_phone = (
-                self.settings.people.one_phone
-                and "whatsapp" not in to
-                and leaves_whatsapp(person.addresses, to.get("sms"))
+            has_other_phone = "whatsapp" not in to and leaves_whatsapp(
+                person.addresses, to.get("sms")
             )
             person = person.overlaid(to)
         evaluation = Evaluation(

@@ -33,10 +33,6 @@ def test_the_shipped_configuration_loads_without_any_environment() -> None:
 def test_the_shipped_files_say_what_holds_without_them_in_few_lines() -> None:
     shipped = load_settings(SHIPPED, {})
     common = Settings().model_dump()
-    common["people"]["one_phone"] = True
-    common["smtp"]["add_one_click"] = False
-    common["suppressions"]["stop_words"] += ("UNSUBSCRIBE FROM ALL",)
-    common["suppressions"]["marketing_stop_words"] += ("UNSUBSCRIBE FROM PROMOS",)
     assert shipped.model_copy(update={"channels": {}, "categories": {}}).model_dump() == common
     for channel in shipped.channels.values():
         left = type(channel)(providers=channel.providers)
@@ -339,3 +335,12 @@ def test_derived_values_follow_a_copy_and_are_no_part_of_the_settings(tmp_path: 
     assert used == fresh
     assert used.model_dump() == fresh.model_dump()
     assert used.model_dump_json() == fresh.model_dump_json()
+
+
+def test_a_setting_for_an_unsafe_result_is_ignored(tmp_path) -> None:
+    text = "[people]\none_phone = false\n[smtp]\nadd_one_click = true\n"
+    (tmp_path / "notify.toml").write_text(text)
+    (tmp_path / "channels").symlink_to(SHIPPED / "channels")
+    variables = {"NOTIFY_PEOPLE_ONE_PHONE": "false", "NOTIFY_SMTP_ADD_ONE_CLICK": "true"}
+    notes = load_settings(tmp_path, variables).withdrawn
+    assert len(notes) == 4 and all("is ignored" in each for each in notes)

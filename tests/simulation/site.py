@@ -53,7 +53,6 @@ class Site(ExitStack):
             "NOTIFY_RECEIPTS_URL": f"{self.http_url}/receipts",
             "NOTIFY_RECEIPTS_SECRET_FILE": links["NOTIFY_LINKS_SECRET_FILE"],
             "NOTIFY_CONFIG": str(self.config),
-            "NOTIFY_PEOPLE_ONE_PHONE": "true",
             "NOTIFY_REDIS_URL": f"redis://127.0.0.1:{redis_port}/0",
             "NOTIFY_REDIS_TIMEOUT": "60s",
             "NOTIFY_BROKER_URLS": f"amqp://none:none@127.0.0.1:{port}/",

@@ -127,7 +127,7 @@ class ChannelFile:
         places = [n for n, each in enumerate(old) if each.get("name") == name]
         places += [n for n, each in enumerate(old) if self._gives_way(each, form)]
         inherited = _inherited(old[places[0]], form) if places else {}
-        table = nested(values, form.start(name) | form.recommended | inherited)
+        table = nested(values, form.start(name) | inherited)
         tables: list[ProviderTable | None] = [None if n in places else e for n, e in enumerate(old)]
         if places:
             tables[places[0]] = table

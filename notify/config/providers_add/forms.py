@@ -65,14 +65,6 @@ class Form:
         kind = {"type": "profile", "profile": self.kind} if self.profile else {"type": SMTP}
         return {"name": name, **kind}
 
-    @property
-    def recommended(self) -> dict[str, Any]:
-        """The settings that a new provider gets, although they are not the defaults."""
-        replies = self.profile and self.profile.replies
-        # An app at Meta gets the events of all its numbers, and each names its number exactly.
-        names_number = replies and "phone_number_id" in replies.receiver
-        return {"only_own_replies": True} if names_number else {}
-
     def missing(self, given: Collection[str]) -> list[str]:
         """The keys that are still needed. A choice that is not begun takes its usual option."""
         needed = {each.key for each in self.questions if each.required}
@@ -112,9 +104,7 @@ class Form:
 
     def _example_lines(self) -> Iterator[str]:
         yield HEADER
-        yield from (
-            assignment(*each) for each in (self.start(self.kind) | self.recommended).items()
-        )
+        yield from (assignment(*each) for each in self.start(self.kind).items())
         defaults = self.defaults({})
         needed = [*self.missing(()), *defaults]
         if not self.profile:

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from typing import Final
 
 from notify.core import mime
-from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.recipients.addressees import ADDRESSEE_HEADERS
 
@@ -15,10 +14,9 @@ WITH_MAILBOXES: Final = (*ADDRESSEE_HEADERS, "reply-to")
 
 
 def one_click_link(finished: Notification) -> str | None:
-    """Returns the first https URL in List-Unsubscribe, unless it may not take a POST."""
+    """Returns the first https URL in List-Unsubscribe, if the email says that it takes a POST."""
     headers = mime.read_headers(finished.mime or "")[0]
-    is_promised = mime.first_value(headers, "list-unsubscribe-post")
-    if not (is_promised or InternalLabels(finished.labels).adds_one_click):
+    if not mime.first_value(headers, "list-unsubscribe-post"):
         return None
     found = _HTTPS_LINK.search(mime.first_value(headers, "list-unsubscribe"))
     return found and "".join(found[1].split())

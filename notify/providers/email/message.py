@@ -26,7 +26,7 @@ from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.core.thread_ids import message_id_prefix, newest_ids
 from notify.errors import ConfigError
-from notify.providers.email.finished import ONE_CLICK, completed, one_click_link
+from notify.providers.email.finished import ONE_CLICK, completed
 from notify.providers.email.header_values import (
     ascii_address,
     encode_header,
@@ -251,7 +251,6 @@ class MailComposer:
             "Reply-To": mailbox_header("Reply-To", [email.reply_to] if email.reply_to else []),
             "Date": format_datetime(now),
             "Message-ID": email.message_id,
-            **(ONE_CLICK if one_click_link(email.notification) else {}),
         }
         message = message if eight_bit else in_seven_bits(message)
         return completed(message, own, defaults, keeps_addressees=self._obeys_envelope)

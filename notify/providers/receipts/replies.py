@@ -99,8 +99,9 @@ def _written_to(
 def _is_for_others(
     event: Any, provider: ProfileProvider, spec: ReplySpec, scope: ReceiptScope, settings: Settings
 ) -> bool:
-    """Whether ``only_own_replies`` withholds a reply: it names a number that no provider has."""
-    if not provider.only_own_replies:
+    """Whether a reply is withheld because it names a number that no provider has."""
+    # An app at Meta gets the events of all its numbers, and each names its number exactly.
+    if not (provider.only_own_replies or "phone_number_id" in spec.receiver):
         return False
     region = settings.texts.default_region
     siblings = settings.channel(scope.channel).providers

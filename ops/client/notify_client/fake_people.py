@@ -23,9 +23,8 @@ _OPTIONAL_DIGIT: Final = re.compile(
 class FakePeople:
     """Responds to requests below ``/people``. It neither checks nor masks addresses."""
 
-    def __init__(self, author: str, *, one_phone: bool = False) -> None:
+    def __init__(self, author: str) -> None:
         self._author = author
-        self._one_phone = one_phone
         self.channels: set[str] = set()
         """Further channels with addresses, which a real server would know from its own table."""
         self._fields: dict[str, dict[str, Any]] = {}
@@ -45,7 +44,7 @@ class FakePeople:
                 content = {k: v for k, v in content.items() if k != "unchanged_since"}
                 check_fields(content, {*_FIELDS, *self.channels})
                 check_profile(content)
-                removed = self._one_phone and _leaves_whatsapp(self._fields.get(id, {}), content)
+                removed = _leaves_whatsapp(self._fields.get(id, {}), content)
                 content |= {"whatsapp": None} if removed else {}
                 self._store(id, content, replace=method == "PUT")
                 return self._person(id) | {"whatsapp_removed": removed}

@@ -33,7 +33,6 @@ class ExportedSite:
         try:
             self.categories = [*map(Category.from_json, self._site["categories"])]
             self.address_channels: list[str] = self._site["address_channels"]
-            self.one_phone: bool = self._site.get("one_phone", False)
         except (AttributeError, KeyError, TypeError) as error:
             raise ValueError(
                 f"{path} is incomplete ({error}); run 'notify config export'"

@@ -237,7 +237,7 @@ class _FakeServer(Transport):
         self._prefix = f"{application}:"
         self._statuses: dict[str, dict[str, Any]] = {}
         self._sequence = 0
-        self.people = FakePeople(f"api:{application}", one_phone=bool(site and site.one_phone))
+        self.people = FakePeople(f"api:{application}")
         self.people.channels.update(site.address_channels if site else ())
         self.site = site
         self._schedules = FakeSchedules()

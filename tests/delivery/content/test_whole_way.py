@@ -124,10 +124,6 @@ def test_a_runs_email_is_revealed_without_its_link_and_resent_with_it(site):
     site.people.set_preferences(who.id, {"news": {"email": True}})
     site.people.put(who.id, email=f"new-{who.email}")
     assert "would be stopped as unreachable" in refusal(site, id)
-    dry_run = site.cli("resend", id, "--again", "--queue-anyway")
-    assert (dry_run.returncode, "Warning: it would be stopped" in dry_run.stdout) == (0, True)
-    moved = site.until_archived(resend(site, id, "--again", "--queue-anyway"), "failed")
-    assert moved.reason == "unreachable"
     assert len(site.accepted(who.email)) == 2
 
 

@@ -12,7 +12,6 @@ from tests.directory.consent.site import Site
 @pytest.fixture
 def site(redis_url, archive_url):
     values = {"redis": {"url": redis_url, "prefix": uuid4().hex}, "archive": {"url": archive_url}}
-    values["people"] = {"one_phone": True}
     with closing(Site(Settings.model_validate(values))) as opened:
         yield opened
         opened.flush()

@@ -16,7 +16,7 @@ __all__ = ["offline", "stored"]
 def run(offline, stored, tmp_path, monkeypatch):
     """Runs a command in the configuration's directory."""
     shutil.copy(ROOT / "config" / "categories.toml", tmp_path)
-    (tmp_path / "notify.toml").write_text('[redis]\ntimeout = "30s"\n[people]\none_phone = true\n')
+    (tmp_path / "notify.toml").write_text('[redis]\ntimeout = "30s"\n')
     monkeypatch.chdir(tmp_path)
     return offline
 

@@ -48,8 +48,6 @@ def site(servers, tmp_path_factory):
 def apps(site):
     config = site.directory / "config"
     shutil.copy(ROOT / "config" / "categories.toml", config)
-    with (config / "notify.toml").open("a") as main:
-        main.write("\n[people]\none_phone = true\n")
     keys = {name: create_key(config, name=name, **values)[1] for name, values in KEYS.items()}
     process = site.api()
     yield {name: Application(site.api_url, key) for name, key in keys.items()}

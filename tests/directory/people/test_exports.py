@@ -161,7 +161,7 @@ def test_a_chosen_heading_in_another_encoding_leads_to_that_option(run):
 
 def test_an_import_names_the_encoding_that_it_has_detected(run, people):
     write("id;name\nu1;Jürgen Weiß\n".encode("cp1252"))
-    assert "encoding: cp1252 (detected)" in run(*PEOPLE).out
+    assert "encoding: cp1252 (detected)" in run(*PEOPLE, "--yes").out
     assert people.get("u1").name == "Jürgen Weiß"
 
 

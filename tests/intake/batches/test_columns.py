@@ -184,8 +184,7 @@ NOT_IN_ROWS = {*TIMING, "template_version", "broadcast"}
 def test_null_is_the_same_as_leaving_a_key_out(read, key):
     values = {"channel": "sms", "recipient": PHONE, "body": "x"}
     plain = read(json.dumps(values)).notification
-    column = ["channels=channels"] if key == "channels" else []
-    row = read(json.dumps(values | {key: None}), column=column)
+    row = read(json.dumps(values | {key: None}))
     assert row.problem == ""
     assert (row.notification.id, row.notification.content_hash) == ("b:1", plain.content_hash)
 

@@ -8,7 +8,6 @@ from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from notify import Notification, load_settings
-from notify.config.web import SmtpSettings
 from notify.core.required_email import is_required_email
 from notify.errors import InvalidNotification
 from notify.intake import build
@@ -86,13 +85,10 @@ def test_a_raw_name_and_subject_are_read_in_the_charset_of_the_text(site):
     assert (email.sender, email.subject) == ("Иван <a@example.org>", "Привет")
 
 
-def test_only_email_by_smtp_is_kept_from_gaining_one_click(site):
-    message = b"List-Unsubscribe: <https://example.org/issues/7>\n" + DATED
-    default = site.model_copy(update={"smtp": SmtpSettings()})
-    by_smtp, as_before = built(site, message), built(default, message)
-    assert one_click_link(by_smtp) is None
-    assert one_click_link(as_before) and one_click_link(built(site, message, id="by-http"))
-    assert (by_smtp.id, by_smtp.request_hash) == (as_before.id, as_before.request_hash)
+@pytest.mark.parametrize("id", [None, "by-http"])
+def test_no_worker_adds_one_click_not_even_one_of_0_9(site, id):
+    email = built(site, b"List-Unsubscribe: <https://example.org/issues/7>\n" + DATED, id=id)
+    assert (one_click_link(email), email.labels["notify.one_click"]) == (None, "false")
 
 
 @pytest.mark.parametrize("id", [None, "shop:7"])

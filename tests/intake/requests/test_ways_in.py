@@ -183,7 +183,7 @@ def by_command_later(site, shop, requests):
 def by_json_lines(site, shop, requests):
     path = site.directory / "rows.jsonl"
     path.write_text("".join(json.dumps(each) + "\n" for each in as_json(requests)))
-    run(site, "send", "--file", str(path), "--column", "channels=channels", "--yes")
+    run(site, "send", "--file", str(path), "--yes")
 
 
 def by_csv(site, shop, requests):
@@ -203,7 +203,7 @@ def by_csv(site, shop, requests):
         writer = csv.DictWriter(file, sorted({name for row in rows for name in row}))
         writer.writeheader()
         writer.writerows(rows)
-    run(site, "send", "--file", str(path), "--column", "channels=channels", "--yes")
+    run(site, "send", "--file", str(path), "--yes")
 
 
 def by_schedule(site, shop, requests):

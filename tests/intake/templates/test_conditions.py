@@ -6,7 +6,6 @@ import pytest
 
 from notify import InvalidNotification, Notification
 from notify.batches.recipient_file import FileFormat, open_recipient_file
-from notify.errors import InvalidInput
 from notify.intake import SendRequest, build
 from notify.templates import Templates, check_templates
 from notify.templates.directory import condition_warnings
@@ -344,7 +343,7 @@ def test_channels_must_name_channels(channels):
 @pytest.mark.parametrize(
     "content", [b"recipient,Channels\nu1,sms\n", b'{"recipient": "u1", "Channels": "sms"}\n']
 )
-def test_a_files_column_channels_is_read_only_on_request(tmp_path, content):
+def test_a_files_column_channels_is_read_unless_it_is_skipped(tmp_path, content):
     templates = templates_with(tmp_path, EMAIL, {})
     defaults = {"channel": "person", "template": "w", "var.code": "7", "channels": "email"}
     path = tmp_path / "people"
@@ -361,8 +360,7 @@ def test_a_files_column_channels_is_read_only_on_request(tmp_path, content):
                 raise file.error(row)
         return row.notification.data["code"], *row.notification.channels
 
-    assert read(ignore_extra_columns=True) == read(skip_column=["channels"]) == ("7", "email")
+    assert read() == read(ignore_extra_columns=True) == ("7", "sms")
+    assert read(skip_column=["channels"]) == ("7", "email")
     assert read(column=["var.code=channels"]) == ("sms", "email")
     assert read(column=["channels=channels"], ignore_extra_columns=True) == ("7", "sms")
-    with pytest.raises(InvalidInput, match="to read channels, add --column channels=Channels"):
-        read()

@@ -455,17 +455,6 @@ def test_no_test_is_offered_that_would_need_a_template(add):
     assert "--provider-template" in screen
 
 
-def test_a_number_at_meta_gets_only_its_own_replies(add):
-    arguments = "whatsapp-cloud", *WHATSAPP[1:]
-    assert "only_own_replies = true" in add(*arguments, "--print")
-    add(*arguments)
-    path = Path("config/channels/whatsapp.toml")
-    assert "only_own_replies = true" in path.read_text()
-    path.write_text(path.read_text().replace("only_own_replies = true", "only_own_replies = false"))
-    add(*arguments, "--replace")
-    assert "only_own_replies = false" in path.read_text()
-
-
 @pytest.mark.needs_terminal
 def test_no_slip_loses_the_answers_and_a_failed_test_is_not_forgotten(add, server):
     first = [("host", "a,b"), ("host", '"127.0.0.1"'), ("port", "x"), ("port", server.port)]

@@ -97,7 +97,6 @@ def test_headers_are_passed_on_where_the_api_allows_them():
         "X-Notification-Id": "shop:7",
         "References": "<1@a> <2@a>",
         "List-Unsubscribe": "<mailto:off@a.org>, <https://a.org/off>",
-        "List-Unsubscribe-Post": "List-Unsubscribe=One-Click",
         "Auto-Submitted": "auto-replied",
     }
 
@@ -317,7 +316,7 @@ def test_sendgrid_gets_an_empty_file_with_a_line_break():
 @pytest.mark.parametrize(
     ("labels", "own", "is_promised"),
     [
-        ({}, "", True),
+        ({}, "", False),
         ({"notify.one_click": "false"}, "", False),
         (
             {"notify.one_click": "false"},
@@ -326,7 +325,7 @@ def test_sendgrid_gets_an_empty_file_with_a_line_break():
         ),
     ],
 )
-def test_one_click_is_promised_only_if_allowed(labels, own, is_promised):
+def test_one_click_is_promised_only_by_the_email_itself(labels, own, is_promised):
     message = f"List-Unsubscribe: <https://a.org/\n off>\n{own}\nHi\n"
     headers = {e["Name"]: e["Value"] for e in request(message, labels=labels)["Headers"]}
     assert headers["List-Unsubscribe"] == "<https://a.org/off>"

@@ -138,7 +138,7 @@ def test_given_headers_stay_as_they_are():
 @pytest.mark.parametrize(
     ("head", "count"),
     [
-        ("List-Unsubscribe: <mailto:off@example.org>,\n <HTTPS://example.org/off>\n", 1),
+        ("List-Unsubscribe: <mailto:off@example.org>,\n <HTTPS://example.org/off>\n", 0),
         (
             "List-Unsubscribe: <https://e>\nlist-unsubscribe-post: List-Unsubscribe=One-Click\n",
             1,
@@ -147,7 +147,7 @@ def test_given_headers_stay_as_they_are():
         ("List-Unsubscribe: <mailto:off@example.org?body=https://example.org>\n", 0),
     ],
 )
-def test_only_an_https_link_has_the_one_click_header(head, count):
+def test_the_one_click_header_is_passed_on_but_never_added(head, count):
     assert delivered(finished(f"{head}\nHi\n"))[1].count(b"List-Unsubscribe=One-Click") == count
 
 
@@ -260,11 +260,3 @@ def test_config_check_warns_if_no_provider_takes_what_smtp_brings(listen, profil
     values = {"channels": {"email": email}, "smtp": SmtpSettings(listen=listen)}
     found = provider_warnings(Settings().model_copy(update=values), {})
     assert any("no provider takes MIME" in each for each in found) is warns
-
-
-@pytest.mark.parametrize("values", [{}, {"add_one_click": True}, {"add_one_click": False}])
-def test_config_check_warns_until_the_site_has_decided_on_one_click(values):
-    email = EmailSettings.model_construct(providers=[mail_settings(587)])
-    changes = {"channels": {"email": email}, "smtp": SmtpSettings(listen="[::1]:2587", **values)}
-    found = provider_warnings(Settings().model_copy(update=changes), {})
-    assert any("smtp.add_one_click" in each for each in found) is not bool(values)

@@ -7,7 +7,6 @@ from uuid import uuid4
 import pytest
 
 from notify import Notification
-from notify.config.settings import PeopleSettings
 from notify.core.replies import Reply
 from tests.support.deployment import ROOT
 from tests.support.workflows import stepping
@@ -32,8 +31,6 @@ def site(tmp_path_factory, servers):
     with people_site(tmp_path_factory.mktemp("phones"), servers, channels, **options) as site:
         shipped = (ROOT / "config/categories.toml").read_text()
         (site.config / "categories.toml").write_text(f'{shipped}[unmarked]\ntitle = "Other"\n')
-        with (site.config / "notify.toml").open("a") as main:
-            main.write("\n[people]\none_phone = true\n")
         site.reload()
         yield site
 
@@ -122,16 +119,6 @@ def test_another_number_in_to(site, notify, who, steps, to, channels, expected):
     if expected == "sms=new":
         notify.archive()
         assert "to.sms is another number" in str(events(site.stores.records.get(who.run)[-1]))
-
-
-def test_a_site_that_keeps_the_numbers_apart_uses_the_stored_one(site, who, monkeypatch):
-    new = Someone().sms
-    monkeypatch.setattr(stepping, "CHANNELS", ("person", "sms", "whatsapp"))
-    apart = site.settings.model_copy(update={"people": PeopleSettings(one_phone=False)})
-    monkeypatch.setattr(site, "settings", apart)
-    with stepping.stepped_notify(site) as notify:
-        send(notify, who, THEN_SMS, to={"sms": new})
-        assert work(notify) == [("whatsapp", who.sms), ("sms", new)]
 
 
 def test_a_second_phone_for_whatsapp_is_used_whatever_to_has(site, notify, who):

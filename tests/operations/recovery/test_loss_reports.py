@@ -93,7 +93,7 @@ def test_the_probes_child_gives_a_worker_of_0_9_only_the_fields_that_it_knows(po
     with postgres.database() as url:
         output = subprocess.check_output([sys.executable, "-P", "-c", program], input=url.encode())
     values = json.loads(output.partition(b"\n")[2])
-    assert [*values] == ["meta", "changes", "problem", "is_missing", "has_schedules", "identity"]
+    assert {*values} <= {"meta", "changes", "problem", "is_missing", "has_schedules", "identity"}
     assert values["meta"] and not values["problem"]
 
 

@@ -191,7 +191,7 @@ SECOND_TRY_MUTANTS = {
     ),
     "a-delivery-stops-no-retry": Mutant(
         "notify.archiver.second_tries",
-        "if entry and entry.generation == SECOND and",
+        "if entry and is_second_try(entry, first) and",
         "if False and",
     ),
     "a-receipt-is-finished-before-its-effects": Mutant(

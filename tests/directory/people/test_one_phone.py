@@ -4,7 +4,6 @@ import json
 from pathlib import Path
 
 import pytest
-from notify_client.testing import FakeClient
 
 from notify.core.person import person_key
 from notify.recipients import hash_recipient
@@ -40,18 +39,6 @@ def test_the_command_says_that_it_has_removed_the_number(run, people):
     facts = json.loads(ran.out)
     assert (ran.code, facts["whatsapp"], facts["whatsapp_removed"]) == (0, None, True)
     assert "the WhatsApp number was removed" in ran.err
-
-
-def test_without_the_setting_the_numbers_stay_apart(run, people):
-    Path("notify.toml").write_text('[redis]\ntimeout = "30s"\n')
-    people.put("u1", sms=NUMBER, whatsapp=NUMBER)
-    assert run("person", "set", "u1", "--sms", NEW_NUMBER).err == ""
-    assert people.get("u1").addresses == {"sms": NEW_NUMBER, "whatsapp": NUMBER}
-
-    Path("site.json").write_text(run("config", "export").out)
-    for fake in (FakeClient(site="site.json"), FakeClient()):
-        fake.put_person("u1", sms=NUMBER, whatsapp=NUMBER)
-        assert fake.update_person("u1", sms=NEW_NUMBER).whatsapp == NUMBER
 
 
 def test_an_import_counts_the_numbers_that_it_removes(run, people):

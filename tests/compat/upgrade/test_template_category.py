@@ -28,7 +28,11 @@ def test_repeats_are_duplicates_and_are_sent_once(deploy):
     TODAY.api(site, site.api_url)
     assert [post("now"), post("later", **later)] == [200, 200]
 
-    site.worker()
-    assert site.until_sent("shop:now").provider == "texts"
+    # The repeat is queued too. Only it has the label, so either provider may send.
+    site.until_depth("notify.sms.normal", 2)
+    worker = site.worker()
+    site.until_sent("shop:now")
+    site.until_depth("notify.sms.normal", 0)
+    assert worker.stop() == 0
     assert [each.id for each in site.sandbox.received()] == ["shop:now"]
     assert logged_errors(site) == []

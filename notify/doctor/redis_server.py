@@ -32,7 +32,7 @@ from notify.redis_client.connection import (
     open_redis,
     translated,
 )
-from notify.redis_client.durability import WITHOUT_FILE, WITHOUT_POLICY
+from notify.redis_client.durability import FSYNC_SETTINGS, SKIPS_FSYNC, WITHOUT_FILE, WITHOUT_POLICY
 from notify.schedules.beat.rewinding import is_ahead
 from notify.schedules.files import count_lost
 from notify.schedules.store import Schedules
@@ -98,7 +98,7 @@ def gather_server(settings: Settings, url: str, health: LedgerHealth) -> RedisFa
             info |= client.info()
         try:
             with translated(client):
-                config: Mapping[Any, Any] | None = client.config_get("appendfsync")
+                config: Mapping[Any, Any] | None = client.config_get(FSYNC_SETTINGS)
                 if info.get("cluster_enabled"):
                     config = {**(config or {}), **client.config_get(FULL_COVERAGE)}
         except LedgerUnavailable:
@@ -219,6 +219,9 @@ def _check_persistence(facts: RedisFacts) -> Iterator[Finding]:
             "appendfsync is no: a power failure loses up to 30 s of writes; use everysec or always"
         )
         yield warning("redis-persistence", message)
+    elif facts.config.get(SKIPS_FSYNC) == "yes":
+        message = f"{SKIPS_FSYNC} is yes: a power failure loses all writes since a save began"
+        yield warning("redis-persistence", f"{message}; set it to no")
 
 
 def _check_memory(facts: RedisFacts) -> Iterator[Finding]:

@@ -18,6 +18,8 @@ WITHOUT_FILE: Final = 'for a managed server with replicas, set redis.durability 
 WITHOUT_POLICY: Final = (
     "if your service hides it, choose noeviction there and set redis.assume_noeviction = true"
 )
+SKIPS_FSYNC: Final = "no-appendfsync-on-rewrite"
+FSYNC_SETTINGS: Final = "*appendfsync*"
 
 # By default Redis calls fsync once a second, and a second later if the disk is slow.
 _UNCONFIRMED: Final = "cannot confirm that Redis has written to disk"
@@ -44,10 +46,10 @@ def wait_until_durable(redis: SharedRedis, settings: RedisSettings, *, marker: s
 
 
 def wait_for_fsync(redis: SharedRedis, *, marker: str) -> None:
-    """Returns once all earlier writes are on disk. Raises ``LedgerUnavailable``.
+    """Returns once all earlier writes are on disk, unless the server calls no fsync at all.
 
     WAITAOF covers only the writes of its own connection, so this sets the key ``marker`` there
-    first: Redis appends commands to its file in order.
+    first: Redis appends commands to its file in order. Raises ``LedgerUnavailable``.
     """
     deadline = time.monotonic() + _TIMEOUT
     with translated(redis.client), redis.client.client() as connection:
@@ -55,6 +57,7 @@ def wait_for_fsync(redis: SharedRedis, *, marker: str) -> None:
         try:
             # Half of the socket's timeout, so that the reply arrives in time.
             synced = _wait_with_waitaof(connection, int(redis.timeout * 500), deadline)
+            synced = synced or _is_skipping_fsync(connection)
         except ResponseError:  # Redis is older than 7.2, or an ACL denies the command.
             synced = _wait_with_info(connection, deadline)
     if not synced:
@@ -68,6 +71,20 @@ def _wait_with_waitaof(connection: Any, timeout_ms: int, deadline: float) -> boo
         if int(local):
             return True
     return False
+
+
+def _is_skipping_fsync(connection: Any) -> bool:
+    """Whether WAITAOF stayed unconfirmed because the server does not try, and not for a slow disk.
+
+    Waiting would then never end, so this logs a warning instead.
+    """
+    if fsync_policy(connection) in ("always", "everysec"):
+        return False
+    info = connection.info("persistence")
+    if info.get("aof_pending_bio_fsync") or info.get("aof_last_write_status", "ok") != "ok":
+        return False
+    log.warning(_UNCONFIRMED, extra=recurring(why="it does not call fsync; check appendfsync"))
+    return True
 
 
 def _wait_with_info(connection: Any, deadline: float) -> bool:
@@ -106,11 +123,16 @@ def _wait_with_info(connection: Any, deadline: float) -> bool:
 
 
 def fsync_policy(connection: Any) -> str:
-    """Returns ``appendfsync``, or its default if the server refuses CONFIG, as hosted ones do."""
+    """Returns ``appendfsync``, or "unknown" if it says nothing about the next write.
+
+    That is so if the server refuses CONFIG, as hosted ones do, or skips fsync while it saves.
+    """
     try:
-        return str(connection.config_get("appendfsync").get("appendfsync", "everysec"))
+        config = connection.config_get(FSYNC_SETTINGS)
     except ResponseError:
-        return "everysec"
+        return "unknown"
+    policy = str(config.get("appendfsync", "unknown"))
+    return "unknown" if policy != "no" and config.get(SKIPS_FSYNC) == "yes" else policy
 
 
 def _fsync_due(info: Mapping[str, Any]) -> int:

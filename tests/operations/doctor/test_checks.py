@@ -207,6 +207,7 @@ def test_redis(info: dict[str, Any], expected: dict[str, str]) -> None:
     [
         ({"version": (6, 0, 16)}, {"redis-version": "critical"}),
         ({"config": {"appendfsync": "no"}}, {"redis-persistence": "warning"}),
+        ({"config": {"no-appendfsync-on-rewrite": "yes"}}, {"redis-persistence": "warning"}),
         ({"config": None}, {}),
         ({"wanted_replicas": 1}, {"redis-replicas": "critical"}),
         ({"at_risk": 12}, {"redis-keys-lost": "warning"}),

@@ -1,4 +1,4 @@
-"""Waiting for Redis's disk where WAITAOF is unknown or denied."""
+"""Waiting for Redis's disk where WAITAOF is unknown or denied, or is never confirmed."""
 
 from contextlib import closing
 
@@ -77,3 +77,40 @@ def test_a_server_that_never_calls_fsync_is_reported(own, caplog):
     own.client.config_set("appendonly", "no")
     with pytest.raises(LedgerUnavailable, match="appendonly is off"):
         wait(own)
+
+
+@pytest.fixture
+def unconfirmed(tmp_path, monkeypatch):
+    """A server that never confirms WAITAOF. That is scripted, unless it knows the command."""
+    execute = redis.Redis.execute_command
+
+    def without_fsync(client, *command, **options):
+        return [0, 0] if command[0] == "WAITAOF" else execute(client, *command, **options)
+
+    with server(tmp_path / "redis", "--appendonly", "yes", "--appendfsync", "no") as started:
+        if not started.client.execute_command("COMMAND LIST FILTERBY PATTERN waitaof"):
+            monkeypatch.setattr(redis.Redis, "execute_command", without_fsync)
+        monkeypatch.setattr(durability, "_TIMEOUT", 0.1)
+        yield started
+
+
+@pytest.mark.parametrize("denied", [[], ["-config"]], ids=["visible", "hidden"])
+def test_a_server_that_does_not_try_to_confirm_is_reported_and_used(unconfirmed, denied, caplog):
+    unconfirmed.client.execute_command("ACL SETUSER default", *denied)
+    wait(unconfirmed)
+    assert "cannot confirm that Redis has written to disk" in caplog.text
+
+
+@pytest.mark.parametrize("fields", [{"aof_pending_bio_fsync": 1}, {"aof_last_write_status": "err"}])
+def test_a_hidden_policy_does_not_excuse_a_slow_or_full_disk(unconfirmed, fields, monkeypatch):
+    unconfirmed.client.execute_command("ACL SETUSER default -config")
+    script_info(monkeypatch, lambda: fields)
+    with pytest.raises(LedgerUnavailable, match="did not reach its disk"):
+        wait(unconfirmed)
+
+
+def test_a_server_that_skips_fsync_while_it_saves_is_not_trusted_to_write_each_claim(own):
+    own.client.config_set("appendfsync", "always")
+    assert durability.fsync_policy(own.client) == "always"
+    own.client.config_set("no-appendfsync-on-rewrite", "yes")
+    assert durability.fsync_policy(own.client) == "unknown"

@@ -297,17 +297,21 @@ def test_a_worker_claims_nothing_without_a_durable_note(site):
     assert isinstance(claim(worker, envelope), Claimed)
 
 
-def test_a_server_that_never_calls_fsync_does_not_stop_the_workers(site, monkeypatch):
+@pytest.mark.parametrize("is_hidden", [False, True], ids=["visible", "hidden"])
+def test_a_server_that_never_calls_fsync_does_not_stop_the_workers(site, monkeypatch, is_hidden):
     """Such a server never confirms WAITAOF. That is scripted, because it needs Redis 7.2."""
     execute = redis.Redis.execute_command
 
     def without_fsync(client, *command, **options):
+        if is_hidden and command[0] == "CONFIG GET":
+            raise redis.ResponseError("unknown command 'CONFIG'")
         return [0, 0] if command[0] == "WAITAOF" else execute(client, *command, **options)
 
     with redis.Redis.from_url(site.url) as server:
         policy = server.config_get("appendfsync")["appendfsync"]
         server.config_set("appendfsync", "no")
         monkeypatch.setattr(redis.Redis, "execute_command", without_fsync)
+        monkeypatch.setattr("notify.redis_client.durability._TIMEOUT", 0.1)
         try:
             assert isinstance(claim(site.worker(), queued()), Claimed)
         finally:

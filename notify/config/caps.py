@@ -6,7 +6,8 @@ from typing import Annotated, Final, Literal
 
 from pydantic import AfterValidator, Field
 
-from notify.config.types import Duration, Strict, Whole
+from notify.config.limits import URGENT_SHARE, without_share
+from notify.config.types import Duration, Number, Strict, Whole
 from notify.core.notification import PRIORITIES
 
 _PREFIX: Final = re.compile(r"\+[1-9][0-9]{0,9}")
@@ -44,6 +45,15 @@ class DestinationCap(Strict):
         default=PRIORITIES, min_length=1
     )
     """The priorities that are counted, together, and capped."""
+    urgent_share: Number = Field(default=URGENT_SHARE, ge=0.0, le=0.9)
+    """The share of messages that is reserved for urgent ones, if the cap counts those too."""
+
+    def allowed(self, priority: str) -> int:
+        """How far messages of this priority may fill the window."""
+        if priority == "urgent" or "urgent" not in self.priorities:
+            return self.messages
+        is_stated = "urgent_share" in self.model_fields_set
+        return without_share(self.messages, self.urgent_share, is_stated)
 
     def groups(self, number: str, country: str, priority: str) -> Iterator[str]:
         """Yields the country or prefix of each count to which a message belongs."""

@@ -16,6 +16,7 @@ _RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*/\s*([smhd])")
 _QUOTA = re.compile(r"([0-9]{1,15})\s*/\s*([0-9]{0,8})\s*([smhd])")
 # A worker holds a message while it waits for its turn; RabbitMQ takes it back after 30 minutes.
 MAX_RESERVATION_WAIT = 600.0
+URGENT_SHARE = 0.2
 
 
 def parse_rate(value: Any) -> float:
@@ -93,15 +94,16 @@ class LimitSettings(Strict):
     """A rolling quota such as "100/h" or "500/3h", or a list of them: at most so many in any period
     of that length. Nothing waits below the quota. Above it, notifications go to the next provider,
     or wait without using up a retry."""
-    quota_urgent_share: Number = Field(default=0.0, ge=0.0, le=0.9)
-    """The share of each quota that is reserved for urgent notifications."""
+    quota_urgent_share: Number | None = Field(default=None, ge=0.0, le=0.9)
+    """The share of each quota that is reserved for urgent notifications. The default is
+    urgent_share."""
     daily: Whole | None = Field(default=None, ge=1)
     """The daily cap."""
     daily_zone: Zone = "UTC"
     """The time zone in which the daily cap resets at midnight."""
-    urgent_share: Number = Field(default=0.2, ge=0.0, le=0.9)
-    """The share of concurrency and daily that is reserved for urgent notifications. They always get
-    the next slot in the rate limit."""
+    urgent_share: Number = Field(default=URGENT_SHARE, ge=0.0, le=0.9)
+    """The share of concurrency, quota and daily that is reserved for urgent notifications. They
+    always get the next slot in the rate limit."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -119,11 +121,15 @@ class LimitSettings(Strict):
 
     def for_normal(self, cap: int) -> int:
         """What normal notifications may use of a cap; the rest is kept for urgent ones."""
-        return _without_share(cap, self.urgent_share)
+        return without_share(cap, self.urgent_share, "urgent_share" in self.model_fields_set)
 
     def allowed_by(self, quota: Quota, *, urgent: bool) -> int:
         """How far notifications of this priority may fill a quota."""
-        return quota.amount if urgent else _without_share(quota.amount, self.quota_urgent_share)
+        if urgent:
+            return quota.amount
+        if self.quota_urgent_share is None:
+            return without_share(quota.amount, self.urgent_share, is_stated=False)
+        return without_share(quota.amount, self.quota_urgent_share, is_stated=True)
 
     def reached_quotas(self, used: Mapping[Quota, int], *, urgent: bool = False) -> list[Quota]:
         """The quotas that have no room for notifications of this priority."""
@@ -141,8 +147,10 @@ class LimitSettings(Strict):
         return any((self.rate, self.concurrency, self.quota, self.daily))
 
 
-def _without_share(cap: int, share: float) -> int:
-    return math.floor(cap * (1 - share) + 1e-9)
+def without_share(cap: int, share: float, is_stated: bool) -> int:
+    """What a share for urgent messages leaves of a cap. A default share leaves at least one."""
+    left = math.floor(cap * (1 - share) + 1e-9)
+    return left if is_stated else max(left, min(cap, 1))
 
 
 class BreakerSettings(Strict):

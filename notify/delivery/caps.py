@@ -23,7 +23,8 @@ class Capped(PermanentFailure):
     def __init__(self, cap: DestinationCap, window: CapWindow, country: str) -> None:
         where = f"a block of numbers in {country}" if cap.digits else window.group
         limit = f"{cap.messages} {channel_title(window.channel)} per {duration_text(cap.per)}"
-        super().__init__(Reason.CAPPED, f"the cap of {limit} for {where} is reached")
+        rest = ", except for the share of urgent ones" if window.messages < cap.messages else ""
+        super().__init__(Reason.CAPPED, f"the cap of {limit} for {where} is reached{rest}")
         self.country = country
 
 
@@ -73,12 +74,14 @@ class DestinationCaps:
 
     def _windows(self, notification: Notification) -> tuple[str, dict[CapWindow, DestinationCap]]:
         """Returns a message's country, and the windows in which it counts, each with its cap."""
-        channel = notification.channel
+        channel, priority = notification.channel, notification.priority
         number = canonical(channel, notification.recipient)
         country = country_of(number)
         caps = {
-            CapWindow(group, frozenset(cap.priorities), cap.per, cap.messages, channel): cap
+            CapWindow(
+                group, frozenset(cap.priorities), cap.per, cap.allowed(priority), channel
+            ): cap
             for cap in self._caps
-            for group in cap.groups(number, country, notification.priority)
+            for group in cap.groups(number, country, priority)
         }
         return country, caps

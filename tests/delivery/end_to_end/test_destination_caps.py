@@ -13,7 +13,7 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise]
 
 NIGERIA = [f"+234803123{n:04}" for n in range(12)]
-CAP = '[[caps]]\nmessages = 3\nper = "1h"\n'
+CAP = '[[caps]]\nmessages = 3\nper = "1h"\nurgent_share = 0\n'
 
 
 def outcomes(deployment, *notifications):
@@ -58,6 +58,21 @@ def test_an_attack_neither_uses_the_daily_cap_nor_stops_other_countries(deploy, 
     eventually(lambda: len(sandbox.received()) == 6, "the two for which there is room")
 
 
+def test_a_campaign_leaves_a_fifth_of_a_cap_to_urgent_messages(deploy):
+    caps = '[[caps]]\nmessages = 5\nper = "1h"\nto = ["NG"]\n'
+    caps += '[[caps]]\nmessages = 2\nper = "1h"\nto = ["FR"]\npriorities = ["bulk"]\n'
+    deployment = deploy(throttle=caps)
+    for priority in ("normal", "urgent"):
+        deployment.worker(priority=priority)
+    campaign = [sms(recipient=number, priority="bulk") for number in NIGERIA[:5]]
+    codes = [sms(recipient=number, priority="urgent") for number in NIGERIA[5:7]]
+    assert outcomes(deployment, *campaign, *codes) == [*["sent"] * 4, "capped", "sent", "capped"]
+    detail = deployment.until_settled(campaign[-1].id).step.detail
+    assert detail.endswith("is reached, except for the share of urgent ones")
+    french = [sms(recipient=f"+3361234567{n}", priority="bulk") for n in range(3)]
+    assert outcomes(deployment, *french) == ["sent", "sent", "capped"]
+
+
 def test_what_each_kind_of_cap_counts(deploy, sandbox):
     caps = """
         [[caps]]
@@ -67,6 +82,7 @@ def test_what_each_kind_of_cap_counts(deploy, sandbox):
         [[caps]]
         to = ["NG"]
         digits = 9
+        urgent_share = 0
         messages = 2
         per = "1h"
         [[caps]]

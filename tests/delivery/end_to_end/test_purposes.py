@@ -57,7 +57,8 @@ def site(tmp_path_factory, servers):
             "templates/letter/text.txt": "News",
             "templates/letter/template.toml": 'description = "News"\n',
             "channels/person.toml": eager,
-            "channels/email.toml": f'{eager}{streams}categories = ["news"]\nlimits.quota = "2/d"\n',
+            "channels/email.toml": f'{eager}{streams}categories = ["news"]\n'
+            'limits = { quota = "2/d", urgent_share = 0 }\n',
             "channels/sms.toml": f'{eager}{numbers}applications = ["clinic"]\n',
             "callbacks.toml": "".join(
                 f'[{name}]\nurl = "{sandbox.http_url}/hook/{name}"\nsecret_file = "secret"\n'

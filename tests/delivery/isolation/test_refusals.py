@@ -160,7 +160,7 @@ def test_the_operators_choice_holds_for_urgent_messages(refusing, mode):
 
 
 def test_a_refusing_provider_is_the_last_resort(site):
-    site.start(provider("a"), provider("b", 'limits.quota = "11/d"'))
+    site.start(provider("a"), provider("b", 'limits = { quota = "11/d", urgent_share = 0 }'))
     assert {site.send(fails=NO_CREDIT) for _ in range(10)} == {"sent"}
     site.send("urgent", fails={"a": NO_CREDIT, "b": CLOSED_PORT})
     assert site.calls == ["b", "a"]

@@ -28,7 +28,7 @@ def used(driver):
 
 
 def test_twelve_go_at_once_and_the_thirteenth_a_minute_after_the_first(driver):
-    driver.settings = limited(quota="12/m")
+    driver.settings = limited(quota="12/m", urgent_share=0)
     driver.release(driver.granted())
     driver.clock.pass_(20)
     assert send_all(driver) == 11
@@ -43,7 +43,7 @@ def test_twelve_go_at_once_and_the_thirteenth_a_minute_after_the_first(driver):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_no_period_has_more_wherever_in_a_send_the_provider_counts_it(driver, seed):
-    driver.settings = limited(quota=["10/m", "25/5m"], unit="segments")
+    driver.settings = limited(quota=["10/m", "25/5m"], unit="segments", urgent_share=0)
     chance, sends = random.Random(seed), []
 
     def within(seconds):
@@ -73,7 +73,7 @@ def test_an_unused_reservation_is_given_back_and_that_of_a_dead_worker_expires(d
 
 
 def test_a_full_redis_takes_an_unused_reservation_back(restartable_redis, driver):
-    driver.settings = limited(quota="2/h")
+    driver.settings = limited(quota="2/h", urgent_share=0)
     first, _ = driver.granted(), driver.granted()
     driver.raw.config_set("maxmemory", 1)
     try:
@@ -106,20 +106,33 @@ def test_freed_room_goes_to_the_highest_priority_that_waits(driver):
     driver.granted()
 
 
-def test_a_share_can_be_reserved_for_urgent_notifications(driver):
-    driver.settings = limited(quota="10/d", quota_urgent_share=0.2)
-    assert (send_all(driver), send_all(driver, urgent=True)) == (8, 2)
+@pytest.mark.parametrize(
+    ("limits", "sent"),
+    [
+        ({"quota": "10/d"}, (8, 2)),
+        ({"quota": "10/d", "urgent_share": 0.5}, (5, 5)),
+        ({"quota": "10/d", "urgent_share": 0.5, "quota_urgent_share": 0.1}, (9, 1)),
+        ({"quota": "10/d", "quota_urgent_share": 0}, (10, 0)),
+        ({"quota": "2/d"}, (1, 1)),
+        ({"quota": "1/d"}, (1, 0)),
+        ({"daily": 1}, (1, 0)),
+    ],
+    ids=str,
+)
+def test_a_campaign_leaves_room_for_urgent_notifications_and_gets_some(driver, limits, sent):
+    driver.settings = limited(**limits)
+    assert (send_all(driver), send_all(driver, urgent=True)) == sent
 
 
 def test_a_changed_amount_keeps_the_count(driver):
-    driver.settings = limited(quota="3/h")
+    driver.settings = limited(quota="3/h", urgent_share=0)
     send_all(driver)
-    driver.settings = limited(quota="5/60m")
+    driver.settings = limited(quota="5/60m", urgent_share=0)
     assert send_all(driver) == 2
 
 
 def test_memory_does_not_grow_with_the_amount_and_expires(driver):
-    driver.settings = limited(quota="500/d")
+    driver.settings = limited(quota="500/d", urgent_share=0)
     assert send_all(driver) == 500
     for key, value in driver.dump().items():
         assert len(value) <= 2
@@ -127,7 +140,7 @@ def test_memory_does_not_grow_with_the_amount_and_expires(driver):
 
 
 def test_a_clock_that_was_years_ahead_blocks_nothing(driver):
-    driver.settings = limited(quota="2/h")
+    driver.settings = limited(quota="2/h", urgent_share=0)
     send_all(driver)
     driver.clock.pass_(-1e8)
     assert send_all(driver) == 2
@@ -143,7 +156,7 @@ def test_an_invalid_quota_is_refused(quota):
 
 @pytest.mark.broker
 def test_waiting_for_a_quota_uses_up_no_attempt_and_no_delivery(deploy):
-    limit = PROVIDERS["sms"] + 'limits.quota = "2/s"\n'
+    limit = PROVIDERS["sms"] + 'limits = { quota = "2/s", urgent_share = 0 }\n'
     deployment = deploy(providers={"sms": limit}, delivery_limit=1)
     workers, texts = [deployment.worker() for _ in range(2)], [sms() for _ in range(8)]
     deployment.send(*texts)
@@ -159,7 +172,7 @@ def test_the_excess_goes_to_a_standby_or_waits_without_holding_up_other_provider
     def provider(name, more):
         return PROVIDERS["sms"].replace("texts", name) + more
 
-    german = 'countries = ["+49"]\nlimits.quota = "2/h"\n'
+    german = 'countries = ["+49"]\nlimits = { quota = "2/h", urgent_share = 0 }\n'
     providers = provider("a", german) + provider("b", german) + provider("c", 'countries = ["+33"]')
     deployment = deploy(providers={"sms": providers}, concurrency=1)
     texts, french = [sms() for _ in range(6)], sms(recipient="+33612345678")

@@ -136,7 +136,7 @@ def test_a_replaced_providers_limits_override_the_suggested_ones(add):
     add(*GRAPH, "--set=limits={ concurrency = 2 }")
     add(*GRAPH, "--set=sender_name=Shop", "--replace")
     limits = providers()[GRAPH[0]].limits
-    assert (limits.concurrency, limits.quota_urgent_share) == (2, 0.2)
+    assert (limits.concurrency, str(*limits.quota)) == (2, "10000/d")
 
 
 def test_an_existing_provider_without_limits_is_only_warned(add, offline):

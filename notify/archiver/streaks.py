@@ -13,7 +13,11 @@ from functools import cache
 from typing import Any, Final, NamedTuple
 
 from notify.archive.database import Database
-from notify.archive.records.settled import read_settled, with_interim_receipts
+from notify.archive.records.settled import (
+    read_settled,
+    with_interim_receipts,
+    with_unwanted_receipts,
+)
 from notify.archiver.poller import Poll
 from notify.core.archive_meta import LAST_RECORD
 from notify.core.channels import has_phone_numbers
@@ -73,7 +77,10 @@ class ReceiptResults:
         successes = cache(self._limits.successes)
         waiting = [e.id for e in records if is_review and e.state == State.SENT and _is_urgent(e)]
         heard_of = with_interim_receipts(self._archive, waiting)
-        for each in records:
+        failed = [each.id for each in records if each.state == State.UNDELIVERED]
+        # A provider that stops fraud works. Leaving it would hand the attack to the standby.
+        unwanted = with_unwanted_receipts(self._archive, failed)
+        for each in (each for each in records if (each.id, each.generation) not in unwanted):
             if each.state == (State.DELIVERED if is_review else State.SENT):
                 continue
             account = ProviderAccount(channel=each.channel, provider=each.provider)

@@ -114,6 +114,7 @@ SignatureScheme = Literal[
 _SIGNED_FORMATS = {"plivo": "form", "twilio": "form", "vonage": "any"}
 Action = Literal[
     "suppress",
+    "block",
     "slow_down",
     "back_off",
     "check_clock",
@@ -418,7 +419,7 @@ class CodeRule(OutcomeRule):
             raise ValueError("needs code or status, or a prefix")
         if self.code is not None and self.prefix is not None:
             raise ValueError("code and prefix exclude each other")
-        wanted = "permanent" if self.action == "suppress" else "temporary"
+        wanted = "permanent" if self.action in ("suppress", "block") else "temporary"
         if self.action is not None and self.outcome != wanted:
             raise ValueError(f"action: {self.action} goes with outcome {wanted} only")
         for key in ("wait", "min_wait", "fault"):

@@ -173,6 +173,9 @@ class DeliveryFailure(Exception):
     back_off = False
     """Whether this is a rate limit even without ``slow_down``, such as one on a single recipient.
     It uses up no retry, and delays only this notification."""
+    is_blocked = False
+    """Whether the provider withheld the message on purpose, as for suspected fraud. That says
+    nothing against the provider, and no other may get around it."""
     offered = True
     """False if the message was certainly not handed to the provider, as after a refused login."""
     unlisted_status: int | None = None

@@ -211,9 +211,10 @@ class ProviderHealth:
     ) -> None:
         """Adds a failed attempt to the provider's streaks, once its next step is decided.
 
-        A second try adds nothing, because a standby may get only those to dead numbers.
+        A second try adds nothing, because a standby may get only those to dead numbers. Nor does
+        a block, or an attack would move to the standby.
         """
-        if (route := reservation.route) is None or envelope.is_second_try:
+        if (route := reservation.route) is None or envelope.is_second_try or failure.is_blocked:
             return
         evidence, now = evidence_of(failure, overdue=overdue), self._limits.instant()
         of_any_route = _strikes_any_route(failure, evidence)

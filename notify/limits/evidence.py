@@ -1,6 +1,7 @@
 """What a failed attempt or an ``undelivered`` receipt says about its provider. Pure.
 
-A listed code only changes how many failures are needed. Every failure counts somewhere.
+A listed code only changes how many failures are needed. Every failure counts somewhere, except an
+opt-out or a block.
 """
 
 from enum import StrEnum

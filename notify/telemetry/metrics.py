@@ -358,6 +358,12 @@ class ArchiverMetrics(ProcessMetrics):
             "provider",
             "state",
         )
+        self.blocked_receipts = self._counter(
+            "notify_blocked_receipts",
+            "Receipts of messages that were blocked, as for suspected fraud, including duplicates",
+            "channel",
+            "provider",
+        )
         self.complaints = self._counter(
             "notify_complaints",
             "Receipts that report a spam complaint, including duplicates",

@@ -198,6 +198,27 @@ groups:
             a loop. The excess becomes dead letters, including messages that the recipient wants.
           runbook_url: "{{ $externalURL }}/user/notify/capped.md"
 
+      # At least 10, and more than a twentieth of the provider's SMS, so that a large campaign's few
+      # blocks raise nothing. "unless ... offset" counts a new series in full.
+      - alert: NotifyCapped
+        expr: >-
+          sum by (channel, provider) (
+            (notify_blocked_receipts_total{channel="sms"} unless last_over_time(notify_blocked_receipts_total{channel="sms"}[1h] offset 15m))
+            or increase(notify_blocked_receipts_total{channel="sms"}[15m])
+          ) >= 10
+          unless sum by (channel, provider) (increase(notify_attempts_total{outcome="sent"}[15m])) / 20
+          > sum by (channel, provider) (
+            (notify_blocked_receipts_total{channel="sms"} unless last_over_time(notify_blocked_receipts_total{channel="sms"}[1h] offset 15m))
+            or increase(notify_blocked_receipts_total{channel="sms"}[15m])
+          )
+        labels: {severity: ticket, problem: blocked}
+        annotations:
+          summary: "{{ $labels.provider }} blocks many SMS, which may be SMS pumping"
+          description: >-
+            The provider has blocked {{ $value | printf "%.0f" }} SMS in 15 minutes. They go to no other
+            provider, so check whether they are an attack or real users' login codes.
+          runbook_url: "{{ $externalURL }}/user/notify/capped.md"
+
       # A template's series begins with its first failure, in which increase() sees nothing.
       - alert: NotifyTemplateUnreadable
         expr: >-

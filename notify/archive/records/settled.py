@@ -1,4 +1,7 @@
-"""Reads the records that receipts settle, in the order of their changes."""
+"""Reads the records that receipts settle, in the order of their changes.
+
+Functions raise ``StoreUnavailable``.
+"""
 
 from collections.abc import Collection, Sequence
 from typing import Any, Final, NamedTuple
@@ -30,7 +33,7 @@ class SettledPage(NamedTuple):
 
 
 def read_settled(archive: Database, after: int | None, changes: int) -> SettledPage:
-    """Reads so many ``changes``; without a cursor, none. Raises ``StoreUnavailable``."""
+    """Reads so many ``changes``; without a cursor, none."""
     with archive.reading() as connection:
         counter = connection.scalar(_COUNTER) or 0
         if after is None or after >= counter:
@@ -42,14 +45,19 @@ def read_settled(archive: Database, after: int | None, changes: int) -> SettledP
 
 
 def with_interim_receipts(archive: Database, ids: Collection[str]) -> set[tuple[str, int]]:
-    """Returns those of these ids that have an interim receipt, each with its generation.
+    """Returns those of these ids that have an interim receipt, each with its generation."""
+    found = _receipts_of(archive, ids)
+    return {(each.id, each.generation) for each in found if each.state == ReceiptState.PENDING}
 
-    Raises ``StoreUnavailable``.
-    """
+
+def with_unwanted_receipts(archive: Database, ids: Collection[str]) -> set[tuple[str, int]]:
+    """The same for receipts that report an opt-out or a block."""
+    return {(each.id, each.generation) for each in _receipts_of(archive, ids) if each.unwanted}
+
+
+def _receipts_of(archive: Database, ids: Collection[str]) -> Sequence[Row[Any]]:
     if not ids:
-        return set()
-    columns = RECEIPTS.c
+        return ()
     with archive.reading() as connection:
-        query = select(columns.id, columns.generation, columns.state)
-        rows = connection.execute(query.where(among(connection, columns.id, ids))).all()
-    return {(each.id, each.generation) for each in rows if each.state == ReceiptState.PENDING}
+        query = select(*RECEIPTS.c["id", "generation", "state", "unwanted"])
+        return connection.execute(query.where(among(connection, RECEIPTS.c.id, ids))).all()

@@ -231,8 +231,8 @@ def _not_tried(code: str, is_unsubscribe: bool) -> DeliveryFailure:
 
 def _is_unwanted(event: Any, word: Any, spec: ReceiptSpec, failure: DeliveryFailure) -> bool:
     if spec.unwanted is None:
-        return failure.reason is Reason.RECIPIENT_REFUSED
-    return is_listed(event, word, spec.unwanted)
+        return failure.is_blocked or failure.reason is Reason.RECIPIENT_REFUSED
+    return failure.is_blocked or is_listed(event, word, spec.unwanted)
 
 
 def bare_address(text: str) -> str:
@@ -272,7 +272,9 @@ def _read_failure(event: Any, spec: ReceiptSpec, reply: DeliveryFailure | None) 
         return DeliveryFailure(Reason.REFUSED, code=code if _CODE.fullmatch(code) else "")
     usual = next(iter(REASONS[rule.outcome]), Reason.REFUSED)
     reason = rule.receipt_reason or rule.reason or usual
-    return DeliveryFailure(reason, rule.means, code=code, suppress=rule.action == "suppress")
+    failure = DeliveryFailure(reason, rule.means, code=code, suppress=rule.action == "suppress")
+    failure.is_blocked = rule.action == "block"
+    return failure
 
 
 def read_time(value: Any, zone_name: str, now: datetime) -> datetime:

@@ -113,6 +113,21 @@ def test_failed_receipts_of_new_countries_move_only_new_countries(start):
     assert (send(site, 1, ABROAD), send(site, 1, CHINA)) == (["standby"], ["main"])
 
 
+@pytest.mark.parametrize("to_where", [HOME, ABROAD])
+@pytest.mark.parametrize(
+    ("behavior", "moves"),
+    [(Accept(30450), False), (Http(400, 30450), False), (Accept(30008), True)],
+    ids=["blocked by a receipt", "blocked by the response", "failed"],
+)
+def test_an_attack_that_the_provider_blocks_does_not_move_to_the_standby(
+    start, behavior, moves, to_where
+):
+    site = start(main="", standby="")
+    send(site)
+    fail(site, behavior)
+    assert ("standby" in send(site, 40, to_where)) is moves
+
+
 def test_a_probe_that_may_be_lost_is_one_normal_message_in_twenty(start):
     site = start(main="", standby="")
     fail(site, BLAMED)

@@ -34,11 +34,14 @@ EVENTS = {
 }
 # For each profile, the codes that rule out a second try, and some that allow it.
 CODES = {
-    "twilio": ([21610, 30004, 30450, 30453], [30003, 30005, 30006, 30007, 30008, 39999]),
+    "twilio": (
+        [21610, 30004, 30450, 30453, 30485, 30610, 30630, 30640],
+        [30003, 30005, 30006, 30007, 30008, 39999],
+    ),
     "twilio-whatsapp": ([21610, 30004, 63014, 63033, 63049, 63050], [63003, 63024, 63051, 63112]),
     "whatsapp-cloud": ([130403, 131049, 131050], [131026, 131047, 1]),
     "whatsapp": ([130403, 131049, 131050], [131026]),
-    "vonage": ([4, 9, 13, 14], [2, 6, 12, 99]),
+    "vonage": ([4, 9, 13, 14, 20, 21, 22], [2, 6, 12, 99]),
     "plivo": ([200, 451, 452], [30, 50, 70, 80]),
     "aliyun": (["MOBILE_IN_BLACK", "USER_REJECT"], ["INVALID_NUMBER", "OTHER"]),
     "tencent": ([], ["UNDELIV", "REJECTD"]),
@@ -47,11 +50,12 @@ CODES = {
     "infobip": (
         [
             *("EC_BLACKLISTED_DESTINATIONADDRESS", "EC_DEST_ADDRESS_BLACKLISTED", "REJECTED_DND"),
-            *("REJECTED_DESTINATION_BLOCKLISTED", "EC_SIGNALS_BLOCKED"),
+            *("REJECTED_DESTINATION_BLOCKLISTED", "EC_SIGNALS_BLOCKED", "EC_CONTENT_BLOCKED"),
+            *("EC_SC_BLOCKED_BY_END_USER", "EC_DESTINATION_FLOODING", "REJECTED_FLOODING_FILTER"),
         ],
         ["EC_UNKNOWN_SUBSCRIBER", "EC_ABSENT_SUBSCRIBER"],
     ),
-    "telnyx": (["40300"], ["40001", "40002", "40012"]),
+    "telnyx": (["40020", "40300"], ["40001", "40002", "40012"]),
 }
 
 

@@ -86,6 +86,7 @@ def _ticket(**labels: str) -> dict[str, str]:
 LAGGING = _ticket(job="notify", instance="h:9464", process="worker-sms-urgent", loop="worker")
 FLOOD = f'notify_flood_capped_total{{{TARGET},channel="sms"}}'
 CAPPED = f'notify_sms_capped_total{{{TARGET},country="NG"}}'
+BLOCKED = f'notify_blocked_receipts_total{{{TARGET},channel="sms",provider="texts"}}'
 UNREADABLE = f'notify_unreadable_templates_total{{{TARGET},template="shipped"}}'
 
 
@@ -108,6 +109,12 @@ _PAIRS: dict[str, Pair] = {
     ),
     "NotifyCapped/country": Pair(
         series=CAPPED, fires="1x10 2x9", silent="3x20", labels=_ticket(country="NG")
+    ),
+    "NotifyCapped/blocked": Pair(
+        series=BLOCKED,
+        fires="1x10 30x9",
+        silent="30x10 35x9",
+        labels=_ticket(channel="sms", provider="texts"),
     ),
     "NotifyWorkerPaused": Pair(
         series=f"notify_paused{{{SMS}}}", fires="1x20", silent="1x3 0x16", labels=URGENT_PAGE
@@ -598,6 +605,20 @@ def _more() -> list[Case]:
         case("NotifyLoopLag", "fires for constant lag", _lag("0x20", "0+20x20"), LAGGING),
         case("NotifyLoopLag", "is silent for one long stall", _lag("0x16 1x3", "0x16 5x3")),
         case("NotifyLoopLag", "is silent for a busy loop", _lag("0x20", "0+6x20")),
+        case(
+            "NotifyCapped/blocked",
+            "fires for a new series",
+            {BLOCKED: "_x15 20x5"},
+            _ticket(channel="sms", provider="texts"),
+        ),
+        case(
+            "NotifyCapped/blocked",
+            "is silent for a small part of a campaign",
+            {
+                BLOCKED: "1x10 30x9",
+                f'notify_attempts_total{{{SMS},provider="texts",outcome="sent"}}': "0+500x20",
+            },
+        ),
         case("NotifyCapped/flood", "fires at once", {FLOOD: "_x15 1x5"}, _ticket(channel="sms")),
         case(
             "NotifyCapped/country",

@@ -23,6 +23,7 @@ from notify.errors import ConfigError, InvalidNotification, NotifyError
 from notify.intake import SendRequest, build, prepare
 from notify.intake.broadcasts import addressed_to
 from notify.intake.building import may_have_senders
+from notify.intake.codes import urgent_if_code
 from notify.intake.events import as_event
 from notify.intake.finished import FinishedEmail, requests_of
 from notify.intake.request import TIMING
@@ -251,7 +252,7 @@ class Client:
         return encode(envelope, now=at)
 
     def _prepare(self, notification: Notification, now: datetime) -> Notification:
-        return prepare(notification, self._settings, now)
+        return prepare(urgent_if_code(notification, self._templates), self._settings, now)
 
     def _files_due(self, run: Notification, moved: bool) -> str:
         """Returns the workflow's files if this run should take them to its queue's workers.

@@ -34,6 +34,7 @@ from notify.archive.columns import clean, indexed
 from notify.archive.letters import OPEN, label_pair
 from notify.archive.schema import DEAD_LETTERS, FACETS, LABELS
 from notify.core.channels import CHANNELS
+from notify.core.labels import SECRET_LABEL
 from notify.core.status import INTENDED_REASONS
 from notify.core.times import EPOCH, micros
 from notify.errors import NotFound
@@ -67,6 +68,27 @@ _SPARSE: Final = ("code", "template", "batch", "schedule")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class SecretLetters:
+    """The secret letters, besides the urgent ones and those that are labelled as secret."""
+
+    templates: tuple[str, ...]
+    channels: tuple[str, ...]
+    finished_email: bool
+
+    def condition(self) -> ColumnElement[bool]:
+        letters = DEAD_LETTERS.c
+        # A key of this name elsewhere in the notification only hides a letter too many.
+        keys = SECRET_LABEL, "urgent", *(["mime"] if self.finished_email else [])
+        stored = func.coalesce(letters.notification, "")
+        return or_(
+            func.coalesce(letters.priority, "") == "urgent",
+            func.coalesce(letters.template, "").in_([*map(indexed, self.templates)]),
+            func.coalesce(letters.channel, "").in_(self.channels),
+            *(_Position(stored, literal(f'"{key}":', Text)) > 0 for key in keys),
+        )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class DeadLetterFilter:
     """Selects the dead letters that match all given fields, with ``since <= dead_at < until``.
 
@@ -75,7 +97,8 @@ class DeadLetterFilter:
     detail; it has no index, so every letter that matches the rest is read. ``up_to`` is a letter's
     number, and leaves out those archived after it. ``needs_attention`` selects the open letters
     except cancelled and suppressed ones. ``except_codes`` leaves out the letters with one of these
-    codes from that time on, which is in epoch seconds.
+    codes from that time on, which is in epoch seconds. Of the ``secrets``, ``text`` finds only the
+    detail.
 
     The remaining fields are for paging: ``limit`` with either ``offset`` or ``after``, the number
     of the previous page's last letter. The newest letters come first unless ``oldest`` is set.
@@ -102,6 +125,7 @@ class DeadLetterFilter:
     after: int | None = None
     oldest: bool = False
     except_codes: tuple[tuple[str, ...], float] | None = None
+    secrets: SecretLetters | None = None
 
 
 class Search:
@@ -215,6 +239,9 @@ class Search:
         if wanted.text:
             text = clean(wanted.text.casefold())
             found.append(_Position(letters.words, literal(text, Text)) > 0)
+            if wanted.secrets:
+                in_detail = _Position(func.lower(letters.detail), literal(text, Text)) > 0
+                found.append(in_detail | ~wanted.secrets.condition())
         return found
 
     def _choose_index(self, connection: Connection) -> tuple[str, bool]:

@@ -29,7 +29,7 @@ from notify.archive import ArchivedLetter, DeadLetterFilter, DeadLetterStore, Re
 from notify.archive.ids import latest_states
 from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labelled
 from notify.batches.cancelled_letters import letter_cancellations
-from notify.batches.engine import TEMPORARY, Options, run
+from notify.batches.engine import TEMPORARY, Options, SendRows, run
 from notify.batches.occurrences import OccurrenceSource
 from notify.batches.preview import ChannelLoad, DuplicateDetector, estimate
 from notify.batches.replay_rules import (
@@ -46,7 +46,7 @@ from notify.batches.replay_rules import (
 from notify.batches.replay_window import ReplayWindow
 from notify.batches.store import FAILED, SENT, BatchStore, ReplayLetter, TakeResult
 from notify.broker import Outgoing, Publisher
-from notify.broker.topology import encode_for_queue
+from notify.broker.topology import encode_for_queue, work_queue
 from notify.config import Settings
 from notify.core.clock import site_now
 from notify.core.deadletter import DeadLetter
@@ -61,6 +61,11 @@ from notify.limits import Limits
 from notify.stores import Stores
 
 _PAGE: Final = 500
+# So many letters of a large urgent replay are published at a time. Before each window, it waits at
+# most so many seconds for the urgent queues.
+_URGENT_WINDOW: Final = 25
+_URGENT_PATIENCE: Final = 10.0
+_URGENT_POLL: Final = 0.05
 _NOTHING_TO_SAY: Final = Forecast()
 # Why the ledger refused to open a generation, by the state that it found.
 _REFUSALS: Final = {
@@ -85,8 +90,6 @@ class ReplayPlan:
     """Ready letters that are rendered from their current schedules."""
     lowered: int = 0
     """Ready letters that were urgent, and would no longer be."""
-    need_own_priority: int = 0
-    """Letters that reach their recipients only if they keep their priority."""
     obstacles: Counter[str] = field(default_factory=Counter)
     """Ready letters that a worker would stop, by the reason."""
     warnings: Counter[str] = field(default_factory=Counter)
@@ -179,6 +182,7 @@ class Replays:
     cancellations: Callable[[Sequence[DeadLetter]], list[Cancellation | None]]
     occurrences: OccurrenceSource
     forecasts: Callable[[Sequence[Notification]], list[Forecast]]
+    depths: Callable[[Sequence[str]], list[int]]
 
     @classmethod
     def using(cls, stores: Stores, occurrences: OccurrenceSource) -> Self:
@@ -195,6 +199,7 @@ class Replays:
             cancellations=partial(letter_cancellations, stores=stores),
             occurrences=occurrences,
             forecasts=partial(forecasts, stores=stores),
+            depths=stores.queue_depths.ready,
         )
 
     def plan(self, request: ReplayRequest, *, listed: int = 0) -> ReplayPlan:
@@ -214,7 +219,6 @@ class Replays:
                 ready = [each for each in verdicts if each.left_out is None]
                 found = self.forecasts([each.notification for each in ready])
                 ahead = {each.facts.row.seq: own for each, own in zip(ready, found, strict=True)}
-                plan.need_own_priority += self._count_needing_urgency(verdicts, request)
                 for verdict in verdicts:
                     named = plan.matching < listed or not isinstance(
                         request.wanted, DeadLetterFilter
@@ -244,7 +248,7 @@ class Replays:
         check_name(name)
         existing = self.batches.find(name)
         if existing is not None:
-            if not existing.is_replay or existing.fingerprint != request.fingerprint:
+            if not request.has_begun(existing):
                 message = f"batch {name} exists with another request; use another name"
             elif existing.running:
                 message = f"replay {name} is already running {existing.running}"
@@ -275,7 +279,15 @@ class Replays:
         def rows(after: int) -> Iterator[Row]:
             return (Row(number=number) for number in range(after + 1, (batch.total or 0) + 1))
 
-        run(self.batches, name, rows, partial(self._send, name, ReplayRequest.of(batch)), options)
+        request, options = ReplayRequest.of(batch), options or Options()
+        send: SendRows = partial(self._send, name, request)
+        may_be_urgent = request.priority == "urgent" or (
+            request.priority == OWN and self.batches.has_urgent_letters(name)
+        )
+        if may_be_urgent and (batch.total or 0) > _URGENT_WINDOW:
+            options = replace(options, window=min(options.window, _URGENT_WINDOW))
+            send = partial(self._send_behind_urgent, send, options)
+        run(self.batches, name, rows, send, options)
         if not self.batches.results(name).keys() & {"", FAILED}:
             self.batches.end_replay(name)
         return self.result(name)
@@ -304,9 +316,8 @@ class Replays:
 
     def interrupted(self, request: ReplayRequest) -> str:
         """The name of a killed or stopped replay of the same request; empty if there is none."""
-        wanted = request.fingerprint
         for batch in self.batches.unfinished():
-            if batch.is_replay and batch.fingerprint == wanted and not batch.running:
+            if request.has_begun(batch) and not batch.running:
                 return batch.name
         return ""
 
@@ -421,15 +432,6 @@ class Replays:
             is_reused=not all(is_own(each.at) for each in replayed),
         )
 
-    def _count_needing_urgency(
-        self, verdicts: Sequence[LetterVerdict], request: ReplayRequest
-    ) -> int:
-        """Counts the letters that are left out only because the replay lowers their priority."""
-        rows = [each.facts.row for each in verdicts if each.left_out and each.facts.is_lowered]
-        kept = self._examine(rows, replace(request, priority=OWN)) if rows else []
-        ready = [each.notification for each in kept if each.left_out is None]
-        return sum(not each.reason for each in self.forecasts(ready))
-
     def _is_same_use(self, letter: DeadLetter, at: datetime | None) -> bool:
         """False if what happened to the letter's id at that time concerned an earlier use of it."""
         accepted, retention = letter.first_queued, self.settings.retention(letter.channel)
@@ -444,6 +446,16 @@ class Replays:
             used = {n: state for n, state in states.items() if state.mode == "enabled"}
             down[name] = {n: state.breaker == "open" for n, state in used.items()}
         return down
+
+    def _send_behind_urgent(
+        self, send: SendRows, options: Options, rows: Sequence[Row]
+    ) -> Iterator[RowResult]:
+        """Lets the urgent queues empty first, so that few letters are ahead of a fresh code."""
+        queues = [work_queue(channel, "urgent") for channel in self.settings.channels]
+        until = options.clock() + _URGENT_PATIENCE
+        while any(self.depths(queues)) and options.clock() < until and not options.stop.is_set():
+            options.sleep(_URGENT_POLL)
+        return send(rows)
 
     def _send(
         self, name: str, request: ReplayRequest, rows: Sequence[Row], *, ending: bool = False

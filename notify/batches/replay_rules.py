@@ -234,7 +234,8 @@ class ReplayRequest:
     """Also sends letters that may have arrived."""
     cancelled: bool | None = None
     """Also sends cancelled letters. None: only if they are selected by number or by that reason."""
-    priority: str = "normal"
+    priority: str | None = None
+    """A priority for all letters. With None or ``OWN``, each keeps its own."""
     rate: float = 0.0
     """Letters per second; 0 for no limit."""
     at_most: int | None = None
@@ -264,16 +265,21 @@ class ReplayRequest:
         if (self.name or self.times) and isinstance(self.wanted, DeadLetterFilter):
             wanted = replace(self.wanted, since=None, until=None)
             timeless = replace(self, wanted=wanted, times=() if self.name else self.times)
-        values = asdict(timeless)
+        values = asdict(timeless) | {"priority": self.priority or OWN}
         if isinstance(self.wanted, DeadLetterFilter):
             # Stored fingerprints include this former field of the filter.
             values["wanted"]["begin"] = None
             # They lack these later ones.
-            for name in ("up_to", "needs_attention", "except_codes"):
+            for name in ("up_to", "needs_attention", "except_codes", "secrets"):
                 if values["wanted"][name] is None:
                     del values["wanted"][name]
         text = json.dumps(values, sort_keys=True, default=str)
         return hashlib.sha256(text.encode()).hexdigest()
+
+    def has_begun(self, batch: Batch) -> bool:
+        """Whether a stored batch is a replay of this request. Until 0.9, no priority was normal."""
+        earlier = replace(self, priority=self.priority or "normal")
+        return batch.is_replay and batch.fingerprint in (self.fingerprint, earlier.fingerprint)
 
     @property
     def takes_cancelled(self) -> bool:
@@ -286,9 +292,9 @@ class ReplayRequest:
     @property
     def terms(self) -> dict[str, Any]:
         """What is stored so that the replay can resume; no personal data."""
-        names = ("unknown", "priority", "rate", "most_generations", "breaker_closed")
+        names = ("unknown", "rate", "most_generations", "breaker_closed")
         edits = {"provider": self.edits.provider, "expires_in": self.edits.expires_in}
-        own = {name: getattr(self, name) for name in names}
+        own = {name: getattr(self, name) for name in names} | {"priority": self.priority or OWN}
         return own | {"cancelled": self.takes_cancelled, "edits": edits}
 
     @classmethod
@@ -300,7 +306,7 @@ class ReplayRequest:
 
     def check(self, settings: Settings) -> None:
         """Raises ``UsageError`` for options with which no letter could be sent."""
-        if self.priority not in (*PRIORITIES, OWN):
+        if self.priority not in (*PRIORITIES, OWN, None):
             raise UsageError(f"priority: must be one of {', '.join((*PRIORITIES, OWN))}")
         if self.edits.expires_in is not None and not 0 < self.edits.expires_in <= _MAX_EXPIRES_IN:
             raise UsageError("expires-in: must be a time of at most a year")
@@ -324,7 +330,7 @@ class ReplayRequest:
             return {"letters": len(selection)}
         shown: dict[str, Any] = {}
         for name, value in asdict(selection).items():
-            if value in (None, ()) or name in _PAGING_FIELDS:
+            if value in (None, ()) or name in (*_PAGING_FIELDS, "secrets"):
                 continue
             if name == "recipient":
                 value = mask(value)
@@ -490,7 +496,7 @@ def read_letter(
         if any(each.get("code") in (COPIES_SENT, SOME_COPIES_SENT) for each in letter.attempts):
             changed = changed.evolve(cc=(), bcc=())
         was_urgent = changed.is_urgent
-        if request.priority != OWN:
+        if request.priority and request.priority != OWN:
             changed = _with_priority(changed, request.priority)
     except InvalidNotification as error:
         return LetterFacts(row=row, problem=str(error))

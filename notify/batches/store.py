@@ -307,6 +307,14 @@ class BatchStore(Database):
         with self.reading() as connection:
             return _generations(connection, ids)
 
+    def has_urgent_letters(self, name: str) -> bool:
+        """Whether any of a replay's letters has the priority urgent."""
+        own, dead = REPLAY_LETTERS.c, DEAD_LETTERS.c
+        query = select(own.number).join(DEAD_LETTERS, dead.seq == own.dead_seq)
+        query = query.where(own.batch == name, dead.priority == "urgent").limit(1)
+        with self.reading() as connection:
+            return connection.execute(query).first() is not None
+
     def archived(self, seqs: Collection[int]) -> dict[int, ArchivedLetter]:
         """The dead letters with these numbers, by number, the oldest first."""
         columns = DEAD_LETTERS.c

@@ -14,7 +14,7 @@ from notify.archive import DeadLetterFilter
 from notify.batches import Batch, Row
 from notify.batches.outcomes import RowOutcome, count_outcomes, reconcile
 from notify.batches.recipient_file import STDIN, RecipientFile, open_recipient_file
-from notify.batches.replay_rules import OWN, ReplayRequest
+from notify.batches.replay_rules import ReplayRequest
 from notify.batches.store import BatchStore
 from notify.cli.caller import Caller
 from notify.cli.context import (
@@ -313,9 +313,7 @@ def retry_failed(
         facts = {"batch": name, "done": yes, "results": {}}
         show(facts, f"{name} has no open dead letters", as_json=as_json)
         return
-    request = ReplayRequest(
-        wanted=wanted, actor=context.by, priority=OWN, rate=rate or 0.0, unknown=unknown
-    )
+    request = ReplayRequest(wanted=wanted, actor=context.by, rate=rate or 0.0, unknown=unknown)
     command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
 
 

@@ -103,9 +103,7 @@ class EditOptions:
 @click.option(
     "--priority",
     type=click.Choice([*PRIORITIES, OWN]),
-    default="normal",
-    show_default=True,
-    help=f"Send with this priority; {OWN} keeps that of each letter.",
+    help=f"Send all with this priority. By default, or with {OWN}, each keeps its priority.",
 )
 @option_group(
     "edits",
@@ -143,7 +141,7 @@ def replay(
     most_times: int | None,
     breaker_closed: bool,
     unknown: bool,
-    priority: str,
+    priority: str | None,
     edits: EditOptions,
     name: str,
     yes: bool,
@@ -220,7 +218,6 @@ def _plan_facts(plan: ReplayPlan, request: ReplayRequest) -> dict[str, Any]:
         "would_be_stopped": dict(plan.obstacles.most_common()),
         "warnings": dict(plan.warnings.most_common()),
         "lowered": plan.lowered,
-        "need_own_priority": plan.need_own_priority,
         "renewed": plan.renewed,
         "rendered_from_schedules": plan.rendered,
         "waiting_in_other_replays": dict(plan.others.most_common()),
@@ -241,8 +238,6 @@ def _plan_lines(plan: ReplayPlan, request: ReplayRequest) -> Iterator[str]:
         for value, number in counts.most_common():
             yield f"  {number} with {name} {value}"
     yield from _left_out_lines(plan.left_out.most_common())
-    if plan.need_own_priority:
-        yield f"  {plan.need_own_priority} of those left out would be sent with --priority {OWN}"
     for reason, number in plan.obstacles.most_common():
         yield f"  {number} would be queued, but then stopped as {reason}"
     for warning, number in plan.warnings.most_common():
@@ -250,7 +245,6 @@ def _plan_lines(plan: ReplayPlan, request: ReplayRequest) -> Iterator[str]:
     if plan.lowered:
         yield (
             f"  {plan.lowered} would no longer be urgent, so unsubscribes and quiet hours may apply"
-            f" (--priority {OWN} avoids that)"
         )
     if plan.doubtful:
         yield f"  {plan.doubtful} may have arrived already: their recipients may get a second copy"

@@ -67,6 +67,7 @@ from notify.errors import (
 from notify.intake import SendRequest, build
 from notify.intake.attachments import attach
 from notify.intake.building import check_sender, configured_channel
+from notify.intake.codes import urgent_if_code
 from notify.intake.sms import preview_sms
 from notify.providers.routing import candidates
 
@@ -191,7 +192,8 @@ def send_request(
         raise UsageError("--zone: is for --at")
     else:
         context.use_site_clock()
-        _send_now(context, _build(context, request), as_json=as_json)
+        templates = context.templates if request.needs_rendering else None
+        _send_now(context, urgent_if_code(_build(context, request), templates), as_json=as_json)
 
 
 def _read_request(context: Context, given: dict[str, Any], content: ContentOptions) -> SendRequest:

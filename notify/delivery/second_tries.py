@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection
 from datetime import datetime
 
 from notify.config import ChannelSettings
-from notify.config.channels import PhoneSettings, SecondTrySettings
+from notify.config.channels import PhoneSettings
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.second_tries import deadline, is_eligible, second_envelope
@@ -20,9 +20,9 @@ class SecondTryRule:
     """Applies a channel's ``[second_try]``. Thread-safe; a reload replaces the whole rule."""
 
     def __init__(self, settings: ChannelSettings, providers: Providers) -> None:
-        rule = settings.second_try if isinstance(settings, PhoneSettings) else SecondTrySettings()
-        self._within = rule.within or 0.0
-        self._priorities = rule.priorities if rule.within and len(settings.providers) > 1 else ()
+        rule = settings.second_try if isinstance(settings, PhoneSettings) else None
+        self._within = rule.within if rule else 0.0
+        self._priorities = rule.priorities if rule and len(settings.providers) > 1 else ()
         self._configured = settings.providers
         self._providers = providers
 

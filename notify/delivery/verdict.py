@@ -61,7 +61,7 @@ class ClaimFacts:
     retentions: Retentions
     recipient: RecipientStatus
     unreserved: PermanentFailure | None = None
-    """Why no provider was reserved."""
+    """Why no provider was reserved, or the reserved one must not get a second try."""
     allowed: bool = True
     """Whether the address is on the site's allowlist; True if the site has none."""
     cancelled: str = ""

@@ -36,6 +36,7 @@ from notify.errors import (
 )
 from notify.intake.broadcasts import accepted_from
 from notify.intake.building import build, prepare
+from notify.intake.codes import urgent_if_code
 from notify.intake.permissions import authorize
 from notify.intake.request import SendRequest
 from notify.intake.runs import mark_application
@@ -227,7 +228,11 @@ def submit_authorized(
         callback=notification.callback,
         kept=_TEST_RETENTION if key and key.test else seconds,
     )
-    submission = Submission(admission=admission, notification=notification)
+    is_for_later = request.send_at is not None and request.send_at > now
+    published = notification if is_for_later else urgent_if_code(notification, templates)
+    if published is not notification:
+        admission = replace(admission, priority=published.priority)
+    submission = Submission(admission=admission, notification=published)
     submission.timed = request if request.send_at else None
     if request.send_at and request.zone and not request.local_time:
         submission.zone = request.zone
@@ -237,7 +242,7 @@ def submit_authorized(
         submission.error = InvalidNotification("expires_at", _IN_THE_PAST)
     elif request.has_passed(now) and not _may_be_late(request, notification, written_at, now):
         submission.error = _Overdue("send_at", _IN_THE_PAST)
-    elif request.send_at is not None and request.send_at > now:
+    elif is_for_later:
         try:
             submission.schedule = scheduler.plan_once(request, notification, now)
         except InvalidSchedule as error:

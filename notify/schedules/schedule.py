@@ -42,6 +42,7 @@ from notify.errors import (
 from notify.intake import SendRequest, build, prepare
 from notify.intake.broadcasts import addressed_to
 from notify.intake.building import check_callback, check_sender, occurrence_variables
+from notify.intake.codes import urgent_if_code
 from notify.intake.person_fields import read_to
 from notify.intake.request import FIELDS
 from notify.intake.runs import mark_application
@@ -372,12 +373,12 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
     """
     request = firing_request(schedule, planned)
     if schedule.rendered is None:
-        built = build(request, templates)
+        built = urgent_if_code(build(request, templates), templates)
         if schedule.application and built.channel == PERSON:
             built = mark_application(built, templates, schedule.application)
         return schedule.with_expiry(built, planned).with_trace(schedule.trace)
     labels = with_template_category(request.labels, request.channel, request.template, templates)
-    built = build(replace(request, labels=labels), templates)
+    built = urgent_if_code(build(replace(request, labels=labels), templates), templates)
     if schedule.rendered.conditional:
         built = built.evolve(conditional=True)
     return built.for_request(schedule.rendered.request_hash).with_trace(schedule.trace)

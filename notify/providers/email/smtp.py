@@ -103,7 +103,8 @@ class MailProvider:
         receipts_to: ReceiptAddress | None = None,
     ) -> Accepted:
         """Hands one mail over. Raises ``DeliveryFailure``."""
-        headers = self._headers
+        # A vendor that rewrites a secret link would store it.
+        headers = _NO_CLICK_TRACKING if notification.is_secret else self._headers
         if receipts_to and self._profile:
             headers = _merged(headers, self._profile.headers_for(notification.id, receipts_to))
         # A reply can quote these only once the mail has been composed.

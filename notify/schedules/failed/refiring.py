@@ -9,7 +9,7 @@ from typing import Final
 
 from notify.batches.old_letters import was_never_queued
 from notify.batches.replay import Replays
-from notify.batches.replay_rules import OWN, LeftOutReason, ReplayRequest
+from notify.batches.replay_rules import LeftOutReason, ReplayRequest
 from notify.client import InternalClient
 from notify.core.clock import site_now
 from notify.errors import NotFound, PublishError, StoreUnavailable, UsageError
@@ -53,9 +53,7 @@ def fire_failed(
                 raise NotFound(f"{id}: has failed, but is not archived yet, or no longer")
             return None
         replays = replays_on(stores, renews_expiry=True)
-        request = ReplayRequest(
-            wanted=(rows[0].seq,), actor=by, cancelled=False, unknown=unknown, priority=OWN
-        )
+        request = ReplayRequest(wanted=(rows[0].seq,), actor=by, cancelled=False, unknown=unknown)
         ((_, left_out, note),) = replays.plan(request).verdicts.values()
         if left_out is None or replays.interrupted(request):
             left_out = _run(replays, request)

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, Literal
 from fastapi import APIRouter, Form, HTTPException, Query, Request, Response
 from pydantic import BaseModel, Field, model_validator
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
+from notify.archive import ArchivedLetter, DeadLetterFilter
 from notify.archive.browsing import browse
 from notify.archive.letters import LETTER_STATES
 from notify.core.channels import CHANNELS
@@ -24,14 +24,14 @@ from notify.lookup.dead_letters import (
     letter_history,
 )
 from notify.lookup.letter_recipients import letter_recipient
-from notify.lookup.secrecy import is_secret_letter
+from notify.lookup.secrecy import is_secret_letter, secret_letters
 from notify.lookup.timeline import letter_timeline
 from notify.recipients.pasted import pasted_label, unwrapped
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import PAGE_SIZE, csv_file, record_reveal, redirect, render, url
 from notify.web.console.times import ZONE, read_bound
 from notify.web.console.wording import reason_title
-from notify.web.services import ServicesDep
+from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/dead")
 
@@ -86,7 +86,7 @@ class LetterQuery(BaseModel):
         """The filters that are set, without what a subclass adds."""
         return self.model_dump(include={*LetterQuery.model_fields}, exclude_defaults=True)
 
-    def to_filter(self, archive: DeadLetterStore, user: User) -> DeadLetterFilter:
+    def to_filter(self, services: Services, user: User) -> DeadLetterFilter:
         """Raises ``InvalidInput``, whose message begins with the field."""
         values = {name: value for name, value in self.filters.items() if name in _EXACT}
         values = {name: "" if value == _NONE else value for name, value in values.items()}
@@ -103,10 +103,12 @@ class LetterQuery(BaseModel):
         if self.text and not self.since:
             raise InvalidInput("is needed to search for a text; try 24h", field="since")
         if self.recipient_of is not None:
-            found = archive.get(self.recipient_of)
+            found = services.stores.dead_letters.get(self.recipient_of)
             if not found or not found[0].letter.recipient:
                 raise InvalidInput("its dead letter was deleted; type it again", field="recipient")
             values["recipient"] = found[0].letter.recipient
+        if self.text:
+            values["secrets"] = secret_letters(services.settings)
         return DeadLetterFilter(
             text=self.text or None, needs_attention=self.needs_attention or None, **values
         )
@@ -144,13 +146,11 @@ class LetterSelection(LetterQuery):
     all: bool = False
     up_to: LetterNumber | None = None
 
-    def to_selection(
-        self, archive: DeadLetterStore, user: User
-    ) -> DeadLetterFilter | tuple[int, ...]:
+    def to_selection(self, services: Services, user: User) -> DeadLetterFilter | tuple[int, ...]:
         """Raises ``UsageError``."""
         if not (self.letter or self.all or self.filters):
             raise UsageError("select some dead letters first, or all that match a filter")
-        return tuple(self.letter) or replace(self.to_filter(archive, user), up_to=self.up_to)
+        return tuple(self.letter) or replace(self.to_filter(services, user), up_to=self.up_to)
 
     def pinned(
         self, wanted: DeadLetterFilter | tuple[int, ...], **changes: Any
@@ -184,7 +184,7 @@ def list_letters(
 ) -> Response:
     archive = services.stores.dead_letters
     try:
-        wanted = query.to_filter(archive, user)
+        wanted = query.to_filter(services, user)
         wanted = replace(wanted, limit=PAGE_SIZE, after=query.after, oldest=query.sort == "oldest")
         # Only the first page has the counts.
         count = 1 + (PAGE_SIZE if query.after else MAX_COUNTED)
@@ -233,8 +233,8 @@ def export_letters(
     services: ServicesDep, user: Viewer, query: Annotated[LetterQuery, Query()]
 ) -> Response:
     """Streams what ``notify dead export --format csv`` writes: masked, and without content."""
-    archive = services.stores.dead_letters
-    rows = (csv_row(each, reveal=False) for each in archive.stream(query.to_filter(archive, user)))
+    found = services.stores.dead_letters.stream(query.to_filter(services, user))
+    rows = (csv_row(_without_secret_responses(each, services), reveal=False) for each in found)
     return csv_file("dead-letters.csv", chain([CSV_COLUMNS], rows))
 
 
@@ -259,7 +259,7 @@ def _letter_page(request: Request, services: ServicesDep, number: int, *, reveal
         raise NotFound(f"there is no dead letter {number}")
     if reveal:
         record_reveal(request, f"dead show {number}")
-    letter = letter_history(found[0], services.stores, reveal)
+    letter = letter_history(_without_secret_responses(found[0], services), services.stores, reveal)
     is_secret = reveal and is_secret_letter(found[0].letter, services.settings)
     if is_secret:
         letter |= dict.fromkeys(("notification", "headers", "raw"))
@@ -267,3 +267,13 @@ def _letter_page(request: Request, services: ServicesDep, number: int, *, reveal
     return render(
         request, "letter.html", letter=letter, revealed=reveal, is_secret=is_secret, **values
     )
+
+
+def _without_secret_responses(row: ArchivedLetter, services: Services) -> ArchivedLetter:
+    """Removes the providers' responses to a secret, which may quote it in any spelling."""
+    letter = row.letter
+    has_responses = any(each.get("answer") for each in letter.attempts)
+    if not (has_responses and is_secret_letter(letter, services.settings)):
+        return row
+    attempts = tuple(each | {"answer": ""} for each in letter.attempts)
+    return replace(row, letter=letter.evolve(attempts=attempts))

@@ -29,7 +29,7 @@ def ask(
     archive = services.stores.dead_letters
     # Letters that are archived after this page was read are not dismissed.
     selection.up_to = last_number(archive)
-    wanted = selection.to_selection(archive, user)
+    wanted = selection.to_selection(services, user)
     counts = count_dismissible(archive, wanted)
     fields = selection.pinned(wanted)
     return render(request, "dismiss.html", selection=selection, fields=fields, counts=counts)
@@ -40,7 +40,7 @@ def dismiss_letters(
     request: Request, services: ServicesDep, user: Operator, answer: Annotated[_Answer, Form()]
 ) -> Response:
     archive = services.stores.dead_letters
-    wanted = answer.to_selection(archive, user)
+    wanted = answer.to_selection(services, user)
     back = url("/dead", state="open", needs_attention="true")
     total = sum(count_dismissible(archive, wanted).values())
     if not total:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
-from fastapi import APIRouter, Form, Request, Response
+from fastapi import APIRouter, Form, HTTPException, Request, Response
 from pydantic import BaseModel
 
 from notify.archive import ArchivedLetter
@@ -14,7 +14,6 @@ from notify.archive.actions import REPLAY_ACTION
 from notify.batches.batch import RUNNING
 from notify.batches.engine import Options
 from notify.batches.replay_rules import (
-    OWN,
     LeftOutReason,
     ReplayEdits,
     ReplayRequest,
@@ -25,7 +24,13 @@ from notify.core.kinds import Kind
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
 from notify.core.runs import HistoryKind
-from notify.errors import BrokerUnavailable, InvalidNotification, NotFound, PublishError, UsageError
+from notify.errors import (
+    BrokerUnavailable,
+    InvalidNotification,
+    NotFound,
+    PublishError,
+    UsageError,
+)
 from notify.lookup.advice import advise
 from notify.lookup.broadcasts import BroadcastStatus, describe_fan_out, fans_out
 from notify.lookup.content import sent_contents
@@ -36,7 +41,7 @@ from notify.lookup.run_outcome import (
     fan_out_remarks,
     unwanted_remarks,
 )
-from notify.lookup.secrecy import is_secret_letter
+from notify.lookup.secrecy import is_secret_letter, is_secret_story
 from notify.lookup.sequence_timeline import plans_named
 from notify.lookup.short_ids import look_up_prefixed
 from notify.lookup.standstills import Standstills
@@ -79,13 +84,14 @@ class SendAgainForm(BaseModel):
     twice: bool = False
     late: bool = False
 
-    def replay(self, seq: int, user: User) -> ReplayRequest:
+    def replay(self, row: ArchivedLetter, services: Services, user: User) -> ReplayRequest:
+        """Refuses another recipient of a secret."""
+        if self.recipient.strip() and is_secret_letter(row.letter, services.settings):
+            raise HTTPException(403, "A secret can go only to its own recipient.")
         edits = ReplayEdits(
             recipient=self.recipient.strip() or None, expires_in=3600 if self.late else None
         )
-        return ReplayRequest(
-            wanted=(seq,), actor=user.name, edits=edits, unknown=self.twice, priority=OWN
-        )
+        return ReplayRequest(wanted=(row.seq,), actor=user.name, edits=edits, unknown=self.twice)
 
 
 @router.get("")
@@ -114,14 +120,14 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         if each.content or each.story.may_have_content or each.story is story
     ]
     told = {e.id: e for e in story.run if e.kind == HistoryKind.MESSAGE and e.channel and e.state}
+    events = timeline(story, replies_to(story, services.stores.records))
+    if any(each.response for each in events) and is_secret_story(story, services.settings):
+        events = [replace(each, response="") for each in events]  # It may quote the secret.
     return render(
         request,
         "notification.html",
         story=story,
-        events=[
-            _briefly(each, told.get(each.notification))
-            for each in timeline(story, replies_to(story, services.stores.records))
-        ],
+        events=[_briefly(each, told.get(each.notification)) for each in events],
         told=told,
         callback_states=_callback_states(services, story),
         advice=advise(
@@ -159,7 +165,9 @@ def send_again_form(
     request: Request, services: ServicesDep, user: Support, id: str, seq: int
 ) -> Response:
     row = _letter(services, id, seq)
-    return render(request, "send_again.html", id=id, row=row, form=SendAgainForm(), ready=False)
+    values: dict[str, Any] = {"id": id, "row": row, "form": SendAgainForm(), "ready": False}
+    is_secret = is_secret_letter(row.letter, services.settings)
+    return render(request, "send_again.html", is_secret=is_secret, **values)
 
 
 @router.post("/letters/{seq}")
@@ -173,21 +181,24 @@ def ask_to_send_again(
 ) -> Response:
     """The dry run. Answers with the question, or with the form and what stands in the way."""
     row, errors, is_rendered, forecast = _letter(services, id, seq), {}, False, None
+    is_secret = is_secret_letter(row.letter, services.settings)
     try:
         if form.recipient.strip():
             form.recipient = read_recipient(
                 row.letter.channel or "", form.recipient, services.settings.texts.default_region
             )
-        plan = services.replays.plan(form.replay(seq, user))
+        plan = services.replays.plan(form.replay(row, services, user))
         (_, left_out, note), is_rendered = plan.verdicts[seq], bool(plan.rendered)
         forecast = plan.forecasts.get(seq)
-        if left_out:
+        if is_secret and left_out is LeftOutReason.SUPPRESSED:
+            errors[""] = "This recipient is suppressed. Remove the suppression first."
+        elif left_out:
             field, problem = _PROBLEMS.get(left_out, ("", f"It cannot be sent again: {note}"))
             errors[field] = problem
     except InvalidNotification as error:
         errors["recipient"] = f"The {error.field} {error.problem}"
     values: dict[str, Any] = {"id": id, "row": row, "form": form, "errors": errors}
-    values |= {"is_rendered": is_rendered, "forecast": forecast}
+    values |= {"is_rendered": is_rendered, "forecast": forecast, "is_secret": is_secret}
     status = 400 if errors else 200
     return render(request, "send_again.html", status=status, ready=not errors, **values)
 
@@ -201,7 +212,7 @@ def send_again(
     seq: int,
     form: Annotated[SendAgainForm, Form()],
 ) -> Response:
-    replay = form.replay(_letter(services, id, seq).seq, user)
+    replay = form.replay(_letter(services, id, seq), services, user)
     with _sending_again:
         plan = services.replays.plan(replay)
         if not plan.ready:

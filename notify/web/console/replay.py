@@ -12,10 +12,10 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Form, Query, Request, Response
 from pydantic import Field
 
-from notify.archive import DeadLetterFilter, DeadLetterStore
+from notify.archive import DeadLetterFilter
 from notify.archive.browsing import freeze, last_number
 from notify.batches.replay import new_replay_name
-from notify.batches.replay_rules import OWN, ReplayEdits, ReplayRequest
+from notify.batches.replay_rules import ReplayEdits, ReplayRequest
 from notify.web.console.access import Operator, User
 from notify.web.console.dead import MAX_COUNTED, LetterSelection
 from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
@@ -39,17 +39,15 @@ class _Order(LetterSelection):
     rate: float = Field(default=0, ge=0, le=100_000)
     with_provider: str = ""
     unknown: bool = False
-    own_priority: bool = False
     thorough: bool = False
 
-    def to_request(self, archive: DeadLetterStore, user: User) -> ReplayRequest:
+    def to_request(self, services: Services, user: User) -> ReplayRequest:
         """Raises ``UsageError``."""
         return ReplayRequest(
-            wanted=self.to_selection(archive, user),
+            wanted=self.to_selection(services, user),
             actor=user.name,
             edits=ReplayEdits(provider=self.with_provider),
             unknown=self.unknown,
-            priority=OWN if self.own_priority else "normal",
             rate=self.rate,
             at_most=self.at_most,
         )
@@ -89,7 +87,7 @@ def begin(
     if errors:
         values = _plan(services, answer, user) | {"name": name, "why": why}
         return render(request, "replay_question.html", status=400, errors=errors, **values)
-    wanted = replace(answer.to_request(services.stores.dead_letters, user), name=name)
+    wanted = replace(answer.to_request(services, user), name=name)
     with _beginning:
         if services.batches.find(name):
             return redirect(url("/batches", name), "This replay has already started.")
@@ -101,7 +99,7 @@ def begin(
 
 def _plan(services: Services, order: _Order, user: User) -> dict[str, Any]:
     """Counts the selected letters and examines the oldest; returns the values for both pages."""
-    wanted = order.to_request(services.stores.dead_letters, user)
+    wanted = order.to_request(services, user)
     frozen, total = wanted.selection, 0
     if isinstance(frozen, DeadLetterFilter):
         frozen, total = freeze(services.stores.dead_letters, frozen, order.at_most)

@@ -77,7 +77,7 @@ def reveal(request: Request, services: ServicesDep, user: Support, name: str) ->
     recipient = None if schedule.broadcast else schedule.recipient
     content = KeptContent(schedule.to_dict() | {"recipient": recipient or schedule.audience})
     command = f"notify schedule show {name} --reveal"
-    secret = is_secret(schedule.template, schedule.labels, services.settings)
+    secret = is_secret(schedule.to_dict(), services.settings)
     return revealed(
         request, name, Kind.PLAIN, content, command, schedule=schedule, is_secret=secret
     )

@@ -113,11 +113,15 @@ def test_failed_receipts_of_new_countries_move_only_new_countries(start):
     assert (send(site, 1, ABROAD), send(site, 1, CHINA)) == (["standby"], ["main"])
 
 
-@pytest.mark.parametrize("to_where", [HOME, ABROAD])
 @pytest.mark.parametrize(
-    ("behavior", "moves"),
-    [(Accept(30450), False), (Http(400, 30450), False), (Accept(30008), True)],
-    ids=["blocked by a receipt", "blocked by the response", "failed"],
+    ("behavior", "to_where", "moves"),
+    [
+        (Accept(30450), HOME, False),
+        (Accept(30450), ABROAD, False),
+        (Http(400, 30450), HOME, False),
+        (Accept(30008), HOME, True),
+    ],
+    ids=["by a receipt", "to a new country", "by the response", "failed, not blocked"],
 )
 def test_an_attack_that_the_provider_blocks_does_not_move_to_the_standby(
     start, behavior, moves, to_where

@@ -1,6 +1,7 @@
 """A site with the shipped files for SMS and WhatsApp, and two providers on each channel."""
 
 import json
+import signal
 from contextlib import closing, contextmanager
 
 import requests
@@ -12,6 +13,7 @@ from tests.support.deployment import ROOT
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import Someone, people_site
 
+RELOADED = "configuration read again"
 TWILIO = """
 [[providers]]
 name = "{name}"
@@ -103,6 +105,12 @@ class Site:
     def has_copy(self, id):
         return self.stores.ledger.second_tries.get(id) is not None
 
+    def reload_workers(self):
+        for worker in self.workers:
+            before = worker.text().count(RELOADED)
+            worker.popen.send_signal(signal.SIGHUP)
+            eventually(lambda w=worker, n=before: w.text().count(RELOADED) > n, "the reload")
+
     def forget_failures(self):
         """Ends the streaks, so that the next message goes to the first provider."""
         for channel, settings in self.people.settings.channels.items():
@@ -111,10 +119,11 @@ class Site:
 
 
 @contextmanager
-def second_try_site(directory, servers, more="", meta="", console=False):
+def second_try_site(directory, servers, more="", meta="", console=False, is_minimal=False):
     """Starts the API, but no worker and no archiver.
 
-    ``more`` is added to both channels' settings, and ``meta`` to that provider's.
+    ``more`` is added to both channels' settings, and ``meta`` to that provider's. A minimal
+    site has only providers in its file for SMS.
     """
     (directory / "token").write_text(TOKEN)
     with closing(Vendors()) as vendors:
@@ -122,7 +131,7 @@ def second_try_site(directory, servers, more="", meta="", console=False):
         sms = (TWILIO.format(name=each, profile="twilio", **values) for each in ("acme", "backup"))
         twilio = TWILIO.format(name="direct", profile="twilio-whatsapp", **values) + TEMPLATES
         channels = {
-            "sms": _shipped("sms.toml") + more + "".join(sms),
+            "sms": ("" if is_minimal else _shipped("sms.toml")) + more + "".join(sms),
             "whatsapp": _shipped("optional/whatsapp.toml")
             + more
             + twilio

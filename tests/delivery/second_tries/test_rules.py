@@ -79,8 +79,8 @@ def test_without_a_list_every_refusal_by_the_recipient_rules_it_out():
     assert [e for e in codes if is_unwanted("twilio", e, unwanted=None)] == [30004, 30005]
 
 
-def test_second_tries_are_off_by_default_and_last_at_most_fifteen_minutes():
-    assert SecondTrySettings().within is None
+def test_second_tries_are_on_by_default_and_last_at_most_fifteen_minutes():
+    assert SecondTrySettings().within == 300
     assert SecondTrySettings(within="15m").within == 900
     with pytest.raises(ValidationError, match="at most 15m"):
         SecondTrySettings(within="16m")

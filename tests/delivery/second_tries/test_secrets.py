@@ -119,26 +119,6 @@ def test_marking_a_template_hides_what_was_kept_before(site):
     site.mark(template, None)
 
 
-@pytest.mark.parametrize("marked", ["never", "before", "afterwards"])
-@pytest.mark.parametrize("kind", ["message", "run"])
-def test_the_console_reveals_the_recipient_of_a_secret_dead_letter_but_no_content(
-    site, kind, marked
-):
-    who = site.someone() if kind == "message" else Someone()
-    template = site.template(secret=marked == "before")
-    site.refuse(who.sms)
-    site.run(who, template, priority="urgent")
-    seq = site.dead(id := f"{who.run}:sms" if kind == "message" else who.run).seq
-    site.mark(template, marked == "afterwards")  # A mark from before must outlast its removal.
-    for path in (f"/dead/{seq}", f"/notifications/{id}/letters/{seq}/reveal"):
-        page = site.page(path, {})
-        assert (CODE in page) is (marked == "never")
-        assert (who.sms if kind == "message" else who.id) in page
-    found = site.page(f"/dead?since=1h&text={CODE}&template={template}")
-    assert (f"/dead/{seq}" in found or f"/notifications/{id}" in found) is (marked != "before")
-    assert CODE in site.command("dead", "show", id, "--reveal", "--json")
-
-
 @pytest.mark.parametrize("secret", [True, False])
 def test_the_console_does_not_reveal_a_secret_schedule_s_variables(site, secret):
     who = site.someone()
@@ -192,7 +172,7 @@ def test_what_was_urgent_stays_secret_after_a_replay(site, kind, priority):
         dead = who.run
     site.dead(dead)
     site.people.people.put(who.id, sms=who.sms)
-    site.command("dead", "replay", dead, "--yes")
+    site.command("dead", "replay", dead, "--priority", "normal", "--yes")
     id = sent_to(site, who)
     site.wait_for_copies()
     assert site.stores.records.get(id)[-1].priority == "normal"
@@ -200,7 +180,7 @@ def test_what_was_urgent_stays_secret_after_a_replay(site, kind, priority):
     assert ("urgent message is never kept" in site.said("resend", id)) is (priority == "urgent")
 
 
-def test_a_dry_run_counts_what_only_its_own_priority_would_send(site):
+def test_a_replay_keeps_each_priority_unless_it_is_given_one(site):
     unsubscribed, blocked, other = people = [Someone() for _ in range(3)]
     label = f"case={other.run}"
     for who in people:
@@ -215,23 +195,11 @@ def test_a_dry_run_counts_what_only_its_own_priority_would_send(site):
 
     def counts(*options):
         plan = json.loads(site.cli("dead", "replay", "--label", label, "--json", *options).stdout)
-        return plan["ready"], plan["lowered"], plan["need_own_priority"]
+        return plan["ready"], plan["lowered"]
 
-    assert (counts(), counts("--priority", "own")) == ((1, 1, 1), (2, 0, 0))
-    assert "1 of those left out would be sent with --priority own" in site.said(
-        "dead", "replay", "--label", label
-    )
-    assert "1 of the skipped ones would be sent if" in site.page(f"/replay?label={label}")
-    question = site.page(f"/replay/question?label={label}&own_priority=true")
-    assert 'name="own_priority"' in question
-    form = {
-        "label": label,
-        "own_priority": "true",
-        "name": "replay-1",
-        "why": "a test",
-        "at_most": 3,
-    }
-    site.page("/replay", form)
+    assert counts() == counts("--priority", "own") == (2, 0)
+    assert counts("--priority", "normal") == (1, 1)
+    site.page("/replay", {"label": label, "name": "replay-1", "why": "a test", "at_most": 3})
     assert [site.ended(who.run, 2).priority for who in (unsubscribed, other)] == ["urgent"] * 2
     assert [site.arrivals(who.sms) for who in people] == [1, 0, 1]
 

@@ -33,6 +33,7 @@ class Vendors(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.meta_receipts_url = ""
+        self.complaint = ""
         self.requests = []
         self.refusals = defaultdict(deque)
         """By number, the status and the code of each next response."""
@@ -75,7 +76,8 @@ class _Handler(BaseHTTPRequestHandler):
         if (code, error) == HANG_UP:
             return
         accepted = {"messages": [{"id": "wamid.1"}]} if is_meta else {"sid": sid}
-        refused = {"error": {"code": error}} if is_meta else {"code": error}
+        problem = {"code": error, "message": self.server.complaint}
+        refused = {"error": problem} if is_meta else problem
         answer = json.dumps(refused if error else accepted).encode()
         self.send_response(200 if is_meta and not error else code)
         self.send_header("Content-Length", str(len(answer)))

@@ -44,8 +44,6 @@ def check(context: Context) -> None:
         settings = load_settings(context.directory)
         for line in (*settings.deprecations, *settings.withdrawn):
             echo(f"notify: warning: {line}", err=True)
-        for line in settings.allowlist_warnings:
-            echo(f"warning: {line}")
         problems.extend(settings.problems)
         problems.extend(push_key_problems(settings))
         if not problems:

@@ -88,21 +88,20 @@ class AllowlistSettings(Strict):
 
 
 def half_written(table: object, environ: Mapping[str, str], root: Path) -> Iterator[str]:
-    """Describes each attempt at an allowlist that has no effect.
+    """Describes each attempt at an allowlist, for a site on which none is in force.
 
     ``table`` is ``[allowlist]`` as it was read, and ``environ`` has the variables to which no file
-    refers. These are not errors, because a production site may have always had them.
+    refers.
     """
     if table == {}:
-        yield "notify.toml: [allowlist] lacks the key recipients"
+        yield "the table lacks the key recipients; add it, or remove the table"
     for path in sorted(root.glob("allowlist*")):
-        yield f"{path.name} is not read; write [allowlist] in notify.toml"
+        yield f"{path.name} is not read; write [allowlist] in this file, or remove that one"
     for name in sorted(environ):
         if name == _VARIABLE:
-            if not environ[name]:
-                yield f"{name} is empty, and is ignored; set it to [] to allow nobody"
+            yield f"{name} is empty; set it to [] to allow nobody, or unset it to allow everybody"
         elif _resembles_variable(name):
-            yield f"{name} is not a setting, and is ignored; use {_VARIABLE}"
+            yield f"{name} is not a setting; use {_VARIABLE}, or unset it"
 
 
 def _resembles_variable(name: str) -> bool:

@@ -1,8 +1,8 @@
 """Where a provider sends: to the sandbox, or to which real server."""
 
 import os
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 from notify.config.channels import ChannelSettings
@@ -15,6 +15,8 @@ from notify.config.providers import (
     SmtpProvider,
 )
 from notify.config.types import is_loopback
+
+_Provider = TypeVar("_Provider", bound=AnyProvider)
 
 
 def listed_providers(channel: ChannelSettings) -> list[AnyProvider]:
@@ -39,6 +41,25 @@ def is_sandbox(
     if isinstance(provider, ProfileProvider):  # A webhook to a fixed URL is not diverted.
         diverted &= provider.to_recipient or provider.has_sandbox_service
     return diverted or any(f"{each}/".startswith(f"{url}/") for each in texts)
+
+
+def without_standby_sandboxes(
+    providers: Sequence[_Provider], environ: Mapping[str, str] = os.environ
+) -> list[_Provider]:
+    """Leaves out each sandbox that would only get what a real provider has not sent.
+
+    Such a message would count as sent, and reach nobody.
+    """
+    if len(providers) < 2:
+        return list(providers)
+    real = [each for each in providers if not is_sandbox(each, environ)]
+    real_names = {each.name for each in real}
+    kept, is_behind_real = [], any(each.weight for each in real)
+    for each in providers:
+        is_behind_real |= each.name in real_names
+        if each.name in real_names or each.weight or not is_behind_real:
+            kept.append(each)
+    return kept
 
 
 def sandbox_names(channel: ChannelSettings | None) -> tuple[str, ...]:

@@ -250,6 +250,10 @@ class _Loader:
         self._check_callbacks_of(api_keys, callbacks)
         for channel in channels.values():
             self._check_replies_callbacks(channel, callbacks)
+        unreferenced = {k: v for k, v in self.environ.items() if k not in self.referenced}
+        if settings and settings.allowlist.recipients is None and not self.for_application:
+            for problem in half_written(values.get("allowlist"), unreferenced, self.root):
+                self._add_problem(main, f"allowlist: {problem}")
         if settings is None or main in self.problems or folder in self.problems:
             raise ConfigError([line for found in self.problems.values() for line in found])
         problems = {
@@ -264,11 +268,9 @@ class _Loader:
                 "api_keys": api_keys,
             }
         )
-        unreferenced = {k: v for k, v in self.environ.items() if k not in self.referenced}
-        ignored = tuple(half_written(values.get("allowlist"), unreferenced, self.root))
         withdrawn = (*self.withdrawn, *withdrawn_variables(unreferenced))
         settings = settings.read_from(
-            self.root, problems, ignored, deprecations=(*self.deprecations,), withdrawn=withdrawn
+            self.root, problems, deprecations=(*self.deprecations,), withdrawn=withdrawn
         )
         return with_passwords(settings)
 

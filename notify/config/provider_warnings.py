@@ -6,7 +6,7 @@ from typing import Final
 
 from pydantic import SecretStr
 
-from notify.config.destinations import is_sandbox, listed_providers
+from notify.config.destinations import is_sandbox, listed_providers, without_standby_sandboxes
 from notify.config.hints import host_problem, repeated_path, unusable_values
 from notify.config.load import WEBHOOK_SANDBOX
 from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider
@@ -73,7 +73,7 @@ def _keys_of_other_channels(channel: str, provider: AnyProvider) -> Iterator[str
 
 
 def sandbox_warnings(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iterator[str]:
-    """Yields a warning for each sandbox that shares its channel with a real provider."""
+    """Yields a warning for each sandbox that gets messages beside a real provider."""
     for name, channel in settings.channels.items():
         if name == "webhook" and environ.get(WEBHOOK_SANDBOX):  # "notify up" diverts them
             continue
@@ -82,11 +82,13 @@ def sandbox_warnings(settings: Settings, environ: Mapping[str, str] = os.environ
         for provider in providers:
             if not real or provider.name in real:
                 continue
-            gets = _share_of(provider, name, providers)
-            yield (
-                f"channels/{name}.toml: {provider.name} is a sandbox beside {', '.join(real)}, and"
-                f" gets {gets}. They count as sent, but reach nobody; remove it from the file"
-            )
+            rivals = [e for e in providers if describe_lists(e) == describe_lists(provider)]
+            if provider in without_standby_sandboxes(rivals, environ) or name in WITHOUT_PURPOSES:
+                yield (
+                    f"channels/{name}.toml: {provider.name} is a sandbox beside {', '.join(real)},"
+                    f" and gets {_share_of(provider, name, providers)}. They count as sent, but"
+                    " reach nobody; remove it from the file"
+                )
 
 
 def _share_of(sandbox: AnyProvider, channel: str, providers: Sequence[AnyProvider]) -> str:
@@ -100,17 +102,7 @@ def _share_of(sandbox: AnyProvider, channel: str, providers: Sequence[AnyProvide
         scope += " without a dedicated provider"
     if channel in ("push", "webhook") or sandbox.weight:
         return f"its share of the messages{scope}"
-    earlier = providers[: providers.index(sandbox)]
-    preferred = [
-        each
-        for each in providers
-        if (each.weight or each in earlier) and each.is_dedicated == sandbox.is_dedicated
-    ]
-    if not preferred:
-        return f"every message{scope}, because it comes first"
-    is_limited = all(e.countries or e.senders is not None or e.is_dedicated for e in preferred)
-    fails = "does not serve, or fails" if is_limited else "fails"
-    return f"the messages{scope} that a real provider {fails} to send"
+    return f"every message{scope}, because it comes first"
 
 
 def warnings_of(provider: AnyProvider) -> list[str]:

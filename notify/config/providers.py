@@ -288,7 +288,7 @@ class ProfileProvider(AnyProvider):
     """For SMS and WhatsApp: requests have a Mexican number as +521 and ten digits, not as +52."""
     click_tracking: bool = True
     """For an email API: false keeps the vendor from rewriting links. With true, the account's
-    setting at the vendor applies."""
+    setting at the vendor applies, except to urgent email and secret templates."""
     url_file: SecretFile | None = None
     """A file with the URL to which requests go, instead of the recipient's URL."""
     allow: Networks = ()
@@ -752,7 +752,8 @@ class SmtpProvider(AnyProvider):
     dkim: DkimSettings | None = None
     """Signs every email with DKIM."""
     click_tracking: bool = True
-    """false adds the headers that keep Mailgun, Postmark and SendGrid from rewriting links."""
+    """false adds the headers that keep Mailgun, Postmark and SendGrid from rewriting links.
+    Urgent email and secret templates always have them."""
     receipts: Annotated[MailProfile | None, BeforeValidator(mail_profile_named)] = Field(
         default=None, repr=False
     )

@@ -391,7 +391,6 @@ class Settings(Strict):
     # Set by the loader; these are not keys of any file.
     _directory: Path = PrivateAttr(default=Path("config"))
     _problems: Mapping[str, Sequence[str]] = PrivateAttr(default_factory=dict)
-    _half_written: Sequence[str] = PrivateAttr(default=())
     _deprecations: Sequence[str] = PrivateAttr(default=())
     _withdrawn: Sequence[str] = PrivateAttr(default=())
 
@@ -416,16 +415,10 @@ class Settings(Strict):
         """The errors in channel and profile files. Files without errors remain in use."""
         return [problem for found in self._problems.values() for problem in found]
 
-    @property
-    def allowlist_warnings(self) -> list[str]:
-        """The attempts at an allowlist that have no effect, each with what is in force instead."""
-        return [f"{each} ({self.allowlist.summary})" for each in self._half_written]
-
     def read_from(
         self,
         directory: Path,
         problems: Mapping[str, Sequence[str]] | None = None,
-        half_written: Sequence[str] = (),
         *,
         deprecations: Sequence[str] = (),
         withdrawn: Sequence[str] = (),
@@ -434,7 +427,6 @@ class Settings(Strict):
         settings = self.model_copy()
         settings._directory = directory.absolute()
         settings._problems = problems or {}
-        settings._half_written = half_written
         settings._deprecations, settings._withdrawn = deprecations, withdrawn
         return settings
 

@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Final
 
 from notify.core.channels import CHANNELS
-from notify.core.one_phone import WHATSAPP_IF_LEFT, leaves_whatsapp
+from notify.core.one_phone import WHATSAPP_IF_LEFT, leaves_whatsapp, with_former_sms
 from notify.core.suppression_causes import (
     CAUSE_PREFIX,
     with_causes,
@@ -145,6 +145,8 @@ def apply_change(fields: dict[str, str], change: Change) -> dict[str, str]:
     """Returns a subject's fields after one change."""
     if WHATSAPP_IF_LEFT in change.unset and leaves_whatsapp(fields, change.set.get("sms")):
         change = replace(change, unset=(*change.unset, "whatsapp"))
+    if change.subject.startswith(PEOPLE) and change.mode is ChangeMode.CHANGE:
+        return with_former_sms(fields, _apply(fields, change))
     if not change.subject.startswith(SUPPRESSIONS):
         return _apply(fields, change)
     channel = change.subject.split(":")[1]

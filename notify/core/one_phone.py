@@ -9,6 +9,9 @@ from typing import Final
 
 from notify.core.number_forms import all_forms
 
+FORMER_SMS: Final = "former_sms"
+"""The stored field that keeps a removed ``sms`` for as long as it is the WhatsApp number."""
+
 WHATSAPP_IF_LEFT: Final = "whatsapp-if-left"
 """Among a logged change's deletions, it stands for ``whatsapp`` if ``leaves_whatsapp`` holds.
 
@@ -16,9 +19,24 @@ During a restore, only the archive may have the numbers from which that follows.
 """
 
 
+def shared_number(stored: Mapping[str, str]) -> str | None:
+    """The current or removed number for SMS, if that is also the stored WhatsApp number."""
+    sms = stored.get("sms") or stored.get(FORMER_SMS)
+    is_shared = "whatsapp" in stored and sms in all_forms("whatsapp", stored["whatsapp"])
+    return sms if is_shared else None
+
+
 def leaves_whatsapp(stored: Mapping[str, str], sms: str | None) -> bool:
     """Whether the stored addresses have one phone, and ``sms`` is another number."""
-    if not sms or "whatsapp" not in stored:
+    if not sms or not shared_number(stored):
         return False
-    phone = all_forms("whatsapp", stored["whatsapp"])
-    return stored.get("sms") in phone and sms not in phone
+    return sms not in all_forms("whatsapp", stored["whatsapp"])
+
+
+def with_former_sms(before: Mapping[str, str], after: Mapping[str, str]) -> dict[str, str]:
+    """Returns a person's fields ``after`` a change, with ``FORMER_SMS`` set or removed."""
+    fields = {name: value for name, value in after.items() if name != FORMER_SMS}
+    if "sms" not in fields and (shared := shared_number(before)):
+        remembered = {**fields, FORMER_SMS: shared}
+        return remembered if shared_number(remembered) else fields
+    return fields

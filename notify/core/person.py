@@ -15,6 +15,7 @@ from notify.core.channels import (
     RECIPIENT_CHECKS,
     recipient_kind,
 )
+from notify.core.one_phone import FORMER_SMS, leaves_whatsapp
 from notify.core.properties import PropertyValue
 from notify.core.quiet_hours import MAX_SPAN_LENGTH, MAX_SPANS
 from notify.errors import InvalidNotification
@@ -81,6 +82,8 @@ class Person:
     name: str | None = field(default=None, repr=False)
     properties: Mapping[str, PropertyValue] = field(default_factory=dict, repr=False)
     addresses: Mapping[str, str] = field(default_factory=dict, repr=False)
+    former_sms: str | None = field(default=None, repr=False, compare=False)
+    """A removed number for SMS that is still the WhatsApp number."""
     devices: tuple[RegisteredDevice, ...] = ()
     language: str | None = None
     zone: str | None = None
@@ -129,6 +132,10 @@ class Person:
     def has(self, channel: str, recipient: str) -> bool:
         """Whether this is one of the person's ``recipients``, in the stored spelling."""
         return recipient in self.recipients(channel)
+
+    def leaves_whatsapp(self, sms: str | None) -> bool:
+        """Whether this number for SMS means that the WhatsApp number is no longer the person's."""
+        return leaves_whatsapp({FORMER_SMS: self.former_sms or "", **self.addresses}, sms)
 
     def overlaid(self, to: Mapping[str, Any] | None) -> Self:
         """Returns a copy in which the fields of a run's validated ``to`` replace stored values."""

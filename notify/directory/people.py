@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from notify.core.changes import Change, person_subject
 from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
+from notify.core.one_phone import FORMER_SMS
 from notify.core.person import (
     ALL_CHANNELS,
     DEVICE_LIFETIME,
@@ -289,6 +290,7 @@ def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str
         name=fields.get("name"),
         properties=properties,
         addresses={name: fields[name] for name in ADDRESS_CHANNELS if name in fields},
+        former_sms=fields.get(FORMER_SMS),
         devices=tuple(each for each in devices if each.renewed_at > renewed_after),
         language=fields.get("language"),
         zone=fields.get("zone"),

@@ -5,6 +5,7 @@ Times are epoch microseconds. The hash ``PREFIX:person:HASH`` has these fields:
     id, name, language, zone                   text
     x:NAME                                     a property, as JSON
     CHANNEL                                    the address on that channel
+    former_sms                                 a removed ``sms`` that is still the WhatsApp number
     quiet                                      spans, joined by ";"
     erased                                     the time of the latest erasure
     p:CATEGORY:CHANNEL                         a preference: "1" or "0", its time and its author
@@ -63,7 +64,7 @@ end
 """
 
 # ``core.one_phone`` has the same rule, and ``core.number_forms`` the same forms.
-_LEAVES_WHATSAPP: Final = """
+_IS_WHATSAPP: Final = """
 local function short_form(number)
   local digits = string.rep('%d', 7) .. ')$'
   for _, form in ipairs({'^(%+52)1(%d%d%d', '^(%+54)9(%d%d%d', '^(%+55%d%d)9([6-9]'}) do
@@ -71,9 +72,8 @@ local function short_form(number)
   end
   return number
 end
-local function leaves_whatsapp(sms)
-  local phone = stored.sms and stored.whatsapp and short_form(stored.whatsapp)
-  return phone and short_form(stored.sms) == phone and short_form(sms) ~= phone
+local function is_whatsapp(sms)
+  return sms and stored.whatsapp and short_form(sms) == short_form(stored.whatsapp)
 end
 """
 
@@ -85,7 +85,7 @@ end
 UPDATE: Final = Script(
     _PRELUDE
     + _REPLAN_SCHEDULES
-    + _LEAVES_WHATSAPP
+    + _IS_WHATSAPP
     + f"local WHATSAPP_IF_LEFT = '{WHATSAPP_IF_LEFT}'\n"
     + f"local RECIPIENT, MAX_PROPERTIES = '{BY_RECIPIENT}', {MAX_PROPERTIES}"
     + """
@@ -101,14 +101,21 @@ local function write(name, value)
   end
 end
 local old_zone, fields, whatsapp_removed = stored.zone, update.fields or {}, 0
+local old_sms = stored.sms or stored.former_sms
+local had_one_phone = is_whatsapp(old_sms)
 if (fields.sms or '') ~= '' and not fields.whatsapp then
-  if leaves_whatsapp(fields.sms) then
+  if had_one_phone and not is_whatsapp(fields.sms) then
     fields.whatsapp, update.addresses.whatsapp, whatsapp_removed = '', '', 1
   elseif fields.sms ~= stored.sms and redis.call('HEXISTS', prefix .. ':consent', 'lost') == 1 then
     unset[#unset + 1] = WHATSAPP_IF_LEFT
   end
 end
 for name, value in pairs(fields) do write(name, value) end
+if had_one_phone and not stored.sms and is_whatsapp(old_sms) then
+  write('former_sms', old_sms)
+elseif stored.former_sms then
+  write('former_sms', '')
+end
 
 if update.properties or update.replace_properties then
   local given, count = update.properties or {}, 0

@@ -119,11 +119,9 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     yield from unless_fine("config-new", unmerged, "no file from an upgrade is waiting for review")
     unfit = (warning("libcurl", problem) for problem in libcurl_problems(settings))
     yield from unless_fine("libcurl", unfit, "supports every configured provider")
-    ignored = [warning("allowlist", each) for each in settings.allowlist_warnings]
     if settings.allowlist.recipients is None:
-        yield from unless_fine("allowlist", ignored, "none is in force")
+        yield from unless_fine("allowlist", (), "none is in force")
     else:
-        yield from ignored
         finding = critical if go_live else note
         yield finding("allowlist", settings.allowlist.summary)
     if go_live:

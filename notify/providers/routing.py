@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import TypeVar
 
+from notify.config.destinations import without_standby_sandboxes
 from notify.config.providers import AnyProvider, CallbackProvider, EndpointProvider
 from notify.config.purposes import Purpose, describe_lists, has_purpose
 from notify.core.channels import NULL_RECIPIENTS
@@ -37,18 +38,18 @@ def candidates(
     notification. That depends on settings alone, so an outage never changes the result.
     """
     found = for_recipient(providers, notification)
-    if not any(each.is_dedicated for each in found):
-        return found
     is_heartbeat = notification.recipient in NULL_RECIPIENTS.values()
     if is_heartbeat or not has_purpose(notification.channel, notification.kind):
         return found
+    if not any(each.is_dedicated for each in found):
+        return without_standby_sandboxes(found)
     purpose = Purpose.of(notification.id, notification.labels)
     chosen = purpose.choose(found)
     is_inferred = purpose.category and not InternalLabels(notification.labels).category
     if is_inferred and not _any_could_send(chosen, notification):
         general = purpose._replace(category="").choose(found)
         chosen = general if _any_could_send(general, notification) else chosen
-    names = {pinned, *(each.name for each in chosen)}
+    names = {pinned, *(each.name for each in without_standby_sandboxes(chosen))}
     return [each for each in found if each.name in names]
 
 

@@ -24,17 +24,7 @@ SET_OF_CHANNELS: Final = "channels.*"
 def start_log(settings: Settings) -> None:
     """Sets up the log of a starting process, and says whether an allowlist is in force."""
     set_up_logging(settings.log.level, settings.log.format)
-    log_allowlist(settings)
-
-
-def log_allowlist(settings: Settings) -> None:
-    _warn_of_allowlist(settings)
     log.info(settings.allowlist.summary)
-
-
-def _warn_of_allowlist(settings: Settings) -> None:
-    for problem in settings.allowlist_warnings:
-        log.warning("allowlist is half-written", extra=event(problem=problem))
 
 
 def adopt_log(old: Settings, new: Settings) -> Settings:
@@ -94,7 +84,6 @@ class Reloader:
 
     def _reload(self) -> str:
         before, new = self._settings, load_settings()
-        _warn_of_allowlist(new)
         if new.problems:
             log.error("part of the new configuration refused", extra=event(problems=new.problems))
         self._settings = with_rotated_files(self._adopt(before, new))

@@ -22,7 +22,6 @@ from notify.core.kinds import Kind
 from notify.core.local_time import instant_in
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.core.one_phone import leaves_whatsapp
 from notify.core.outcomes import FLOOD, PermanentFailure, Reason, Routed, Waiting
 from notify.core.person import Person
 from notify.core.record import State
@@ -300,9 +299,7 @@ class Router:
         person, has_other_phone = reads.person, False
         if run.to:  # a program in another language may have published it unchecked
             to = read_to(run.to, self.settings.texts.default_region)
-            has_other_phone = "whatsapp" not in to and leaves_whatsapp(
-                person.addresses, to.get("sms")
-            )
+            has_other_phone = "whatsapp" not in to and person.leaves_whatsapp(to.get("sms"))
             person = person.overlaid(to)
         evaluation = Evaluation(
             envelope=envelope,

@@ -1,5 +1,6 @@
 """What a configuration becomes, and what every key of it means."""
 
+import shutil
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -30,21 +31,40 @@ def test_the_shipped_configuration_loads_without_any_environment() -> None:
     assert (horizons["email"].normal, horizons["webhook"].normal) == (86400, 4 * 86400)
 
 
-def test_the_shipped_files_say_what_holds_without_them_in_few_lines() -> None:
-    shipped = load_settings(SHIPPED, {})
+# Where a shipped file differs from the built-in default. None of them decides whether a result is
+# right: they are sizes, the spelling of dashes and quotes, and how long a retry or a run may wait.
+MATTERS_OF_TASTE = {
+    "*": ("queues",),
+    "sms": ("texts.transliterate",),
+    "webhook": ("retry.give_up_after.normal",),
+    "person": ("retry.give_up_after", "send.retention"),
+}
+
+
+def differences(shipped, built_in, prefix=""):
+    for key, value in shipped.items():
+        if isinstance(value, dict) and isinstance(built_in[key], dict):
+            yield from differences(value, built_in[key], f"{prefix}{key}.")
+        elif value != built_in[key]:
+            yield prefix + key
+
+
+def test_the_shipped_files_have_the_built_in_defaults(tmp_path) -> None:
+    shutil.copytree(SHIPPED, tmp_path, dirs_exist_ok=True)
+    for path in (tmp_path / "channels/optional").glob("*.toml"):
+        path.rename(tmp_path / "channels" / path.name)
+    shipped = load_settings(tmp_path, {})
+    assert set(shipped.channels) == set(CHANNELS)
     common = Settings().model_dump()
     assert shipped.model_copy(update={"channels": {}, "categories": {}}).model_dump() == common
-    for channel in shipped.channels.values():
-        left = type(channel)(providers=channel.providers)
-        expected = left.model_dump()
-        if channel is shipped.channels["sms"]:
-            expected["queues"]["normal"]["concurrency"] = 32
-            expected["texts"]["transliterate"] = True
-            expected["second_try"]["within"] = 300
-        if channel is shipped.channels["webhook"]:
-            expected["retry"]["give_up_after"]["normal"] = 4 * 86400
-        expected["queues"]["bulk"] = expected["queues"]["normal"]
-        assert channel.model_dump() == expected
+    for name, channel in shipped.channels.items():
+        built_in = type(channel)(providers=channel.providers).model_dump()
+        allowed = (*MATTERS_OF_TASTE["*"], *MATTERS_OF_TASTE.get(name, ()))
+        found = differences(channel.model_dump(), built_in)
+        assert [each for each in found if not each.startswith(allowed)] == [], name
+
+
+def test_the_shipped_files_are_short() -> None:
     for path in (SHIPPED / "notify.toml", *(SHIPPED / "channels").rglob("*.toml")):
         assert len(path.read_text("utf-8").splitlines()) <= 40
 

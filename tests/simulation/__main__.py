@@ -23,8 +23,8 @@ def main():
     parser = argparse.ArgumentParser(prog="python -m tests.simulation")
     parser.add_argument("seeds", nargs="+", type=seed_range, help="seeds, or ranges such as 0-999")
     kinds = parser.add_mutually_exclusive_group()
-    for kind in ("schedules", "sequences"):
-        text = f"run the histories with beats and {kind}"
+    for kind in ("schedules", "sequences", "codes"):
+        text = f"run the histories with {kind}"
         kinds.add_argument(f"--{kind}", dest="kind", action="store_const", const=kind, help=text)
     parser.add_argument("--history", action="store_true", help="print the history of every seed")
     parser.add_argument("--mutant", choices=MUTANTS, help="add this bug, and stop when it is found")

@@ -307,7 +307,12 @@ SEQUENCE_MUTANTS = {
         "if False:",
     ),
 }
-MUTANTS |= RESTART_MUTANTS | RULE_MUTANTS | SCHEDULE_MUTANTS | SEQUENCE_MUTANTS
+CODE_MUTANTS = {
+    "a-code-stays-normal": Mutant(
+        "notify.intake.codes", 'return notification.evolve(priority="urgent")', "pass"
+    ),
+}
+MUTANTS |= RESTART_MUTANTS | RULE_MUTANTS | SCHEDULE_MUTANTS | SEQUENCE_MUTANTS | CODE_MUTANTS
 AIMS = {
     **dict.fromkeys(RESTART_MUTANTS, "lost sends"),
     **dict.fromkeys(CONSENT_MUTANTS, "consent"),

@@ -9,6 +9,7 @@ from collections import Counter
 from contextlib import closing
 
 from tests.simulation.beats import BeatSite
+from tests.simulation.codes import CodeHistory, CodeSite
 from tests.simulation.excuses import Excuses
 from tests.simulation.failover import check_failover
 from tests.simulation.operations import Operations
@@ -34,6 +35,7 @@ def run_seeds(seeds, directory, redis_port, *, kind, until_failure, shows_all):
         None: (Site, _play),
         "schedules": (BeatSite, _play_schedule),
         "sequences": (SequenceSite, _play_sequences),
+        "codes": (CodeSite, _play_codes),
     }[kind]
     with site_class(directory, redis_port) as site:
         gc.freeze()
@@ -90,3 +92,9 @@ def _play_sequences(world, seed):
     with closing(SequenceHistory(world, seed)) as history:
         history.play()
         return history.found, {"ends": history.ends()}
+
+
+def _play_codes(world, seed):
+    with closing(CodeHistory(world, seed)) as history:
+        history.play()
+        return world.model.problems, {"ends": history.ends}

@@ -66,7 +66,8 @@ class Setup(NamedTuple):
 
     def files(self):
         """The text of each file, or None if it does not exist."""
-        rules = f'[second_try]\nwithin = "{SECOND_TRY_WITHIN}s"\n' * self.has_second_tries
+        rules = f'[second_try]\nwithin = "{SECOND_TRY_WITHIN}s"\n'
+        rules += "priorities = []\n" * (not self.has_second_tries)
         rules += _RETRY + _RETRIES[self.retries] + _SEND
         profile = _SMS + "takes_idempotency_key = true\n" * self.has_keys
         sms = rules + 'unknown = "resend"\n' * self.has_keys + _providers(SHARED_SMS, profile)

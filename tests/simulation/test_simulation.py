@@ -11,6 +11,7 @@ import pytest
 from notify.core.kinds import Kind
 from tests.simulation.mutants import (
     AIMS,
+    CODE_MUTANTS,
     MUTANTS,
     RULE_MUTANTS,
     SCHEDULE_MUTANTS,
@@ -141,6 +142,11 @@ def test_a_step_or_send_at_arrives_once_unless_it_is_stopped_or_says_why_not():
     }
 
 
+def test_the_shipped_codes_arrive_without_any_setting():
+    cases = {"during quiet hours", "after a campaign", "by a second try", "by email"}
+    assert counted("ends", simulate("0-7", "--codes")) == {"arrived", *cases}
+
+
 def test_a_seed_repeats_its_history_whatever_ran_before():
     def histories(seeds):
         output = simulate(*seeds, "--history")
@@ -182,6 +188,19 @@ def test_more_sequences(first):
 
 @pytest.mark.drill
 @pytest.mark.simulation
+def test_more_codes():
+    assert "0 of 60 seeds failed" in simulate("8-67", "--codes")
+
+
+@pytest.mark.drill
+@pytest.mark.simulation
+@pytest.mark.parametrize("name", CODE_MUTANTS)
+def test_the_codes_find_a_deliberate_bug(name):
+    assert "got its code 0 times" in simulate("0-7", "--codes", "--mutant", name, code=1)
+
+
+@pytest.mark.drill
+@pytest.mark.simulation
 @pytest.mark.parametrize("name", SEQUENCE_MUTANTS)
 def test_the_sequences_find_a_deliberate_bug(name):
     output = simulate("0-159", "--sequences", "--mutant", name, code=1)
@@ -191,7 +210,9 @@ def test_the_sequences_find_a_deliberate_bug(name):
 
 @pytest.mark.drill
 @pytest.mark.simulation
-@pytest.mark.parametrize("name", [each for each in MUTANTS if each not in SEQUENCE_MUTANTS])
+@pytest.mark.parametrize(
+    "name", [each for each in MUTANTS if each not in SEQUENCE_MUTANTS | CODE_MUTANTS]
+)
 def test_the_same_seeds_find_a_deliberate_bug(name):
     seeds = ("0-399", "--schedules") if name in SCHEDULE_MUTANTS else ("0-999",)
     aim = ("--aim", AIMS[name]) if name in AIMS else ()

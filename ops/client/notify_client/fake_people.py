@@ -82,6 +82,9 @@ class FakePeople:
         new = ({name: old.get(name) for name in _KEPT} if replace else old) | {**content}
         if not replace and content.get("properties") is not None:
             new["properties"] = {**(old.get("properties") or {}), **content["properties"]}
+        # A removed number for SMS still says that both were one phone.
+        is_same = new.get("whatsapp") == old.get("whatsapp") and not new.get("sms")
+        new["former_sms"] = (old.get("sms") or old.get("former_sms")) if is_same else None
         self._fields[id] = new
 
     def _choose(
@@ -129,8 +132,9 @@ class FakePeople:
 
 def _leaves_whatsapp(stored: Mapping[str, Any], given: Mapping[str, Any]) -> bool:
     """Whether only ``sms`` gets another number, although ``whatsapp`` was the same one."""
+    sms = stored.get("sms") or stored.get("former_sms")
     old, whatsapp, new = (
         _OPTIONAL_DIGIT.sub("", re.sub(r"\(0\)|\D", "", str(each or "")))
-        for each in (stored.get("sms"), stored.get("whatsapp"), given.get("sms"))
+        for each in (sms, stored.get("whatsapp"), given.get("sms"))
     )
     return "whatsapp" not in given and bool(old and new) and old == whatsapp != new

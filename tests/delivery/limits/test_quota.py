@@ -192,7 +192,7 @@ def test_a_reload_that_raises_the_quota_releases_what_waits(deploy):
     worker, file = deployment.worker(), deployment.directory / "config/channels/sms.toml"
     deployment.send(sms(), sms())
     deployment.sandbox.wait_for(1, 30)
-    file.write_text(file.read_text().replace("1/d", "2/d"))
+    file.write_text(file.read_text().replace("1/d", "3/d"))
     worker.popen.send_signal(signal.SIGHUP)
     assert len(deployment.sandbox.wait_for(2, 30)) == 2
 

@@ -142,11 +142,10 @@ class Site:
         (config / "secrets/secret").write_text(uuid4().hex)
         shutil.copy(ROOT / "config/notify.toml", config)
         shipped = next((ROOT / "config/channels").rglob(f"{self.channel}.toml")).read_text()
-        shipped = re.sub(r"\n\[second_try\].*\n(\w.*\n)*", "\n", shipped)
         shipped = shipped.replace("\n[senders]\n", f"\n[senders]\n{senders}\n")
         tables = (_PROVIDERS[self.channel].format(name=n) + more for n, more in providers.items())
         own = shipped.partition("\n[[providers]]")[0] + "\n".join(tables)
-        own += '\n[second_try]\nwithin = "5m"\n' * second_try
+        own += "\n[second_try]\npriorities = []\n" * (not second_try)
         (config / f"channels/{self.channel}.toml").write_text(own)
         self.environ = {
             "NOTIFY_CONFIG": str(config),

@@ -1,10 +1,14 @@
 """A person's WhatsApp number: when a change removes it, and which files store it."""
 
 import json
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from notify_client.testing import FakeClient
 
+from notify.core.changes import Change, fold
+from notify.core.one_phone import WHATSAPP_IF_LEFT
 from notify.core.person import person_key
 from notify.recipients import hash_recipient
 from tests.directory.people.values import CHANGES_OF_PHONE, EMAIL, NEW_NUMBER, NUMBER
@@ -12,6 +16,8 @@ from tests.directory.people.values import CHANGES_OF_PHONE, EMAIL, NEW_NUMBER, N
 pytestmark = pytest.mark.redis
 
 EXTRA = "--ignore-extra-columns"
+ONE_PHONE, OTHER = {"sms": NUMBER, "whatsapp": NUMBER}, "+4915112345670"
+LOGGED = {"entry": "1-0", "at": datetime.now(UTC), "action": "updated", "by": "test"}
 
 
 def import_(run, text, *options):
@@ -39,6 +45,38 @@ def test_the_command_says_that_it_has_removed_the_number(run, people):
     facts = json.loads(ran.out)
     assert (ran.code, facts["whatsapp"], facts["whatsapp_removed"]) == (0, None, True)
     assert "the WhatsApp number was removed" in ran.err
+
+
+@pytest.mark.parametrize(
+    ("changes", "whatsapp"),
+    [
+        ([{"sms": None}, {"sms": NEW_NUMBER}], None),
+        ([{"sms": None}, {"email": EMAIL}, {"sms": None}, {"sms": NEW_NUMBER}], None),
+        ([{"sms": None}, {"sms": NUMBER}], NUMBER),
+        ([{"sms": None}, {"sms": NEW_NUMBER, "whatsapp": NUMBER}, {"sms": OTHER}], NUMBER),
+        ([{"sms": None}, {"whatsapp": OTHER}, {"sms": NEW_NUMBER}], OTHER),
+        ([{"sms": None, "whatsapp": None}, {"whatsapp": NUMBER}, {"sms": NEW_NUMBER}], NUMBER),
+    ],
+)
+def test_a_removed_number_for_sms_was_still_the_same_phone(people, changes, whatsapp):
+    fake, logged = FakeClient(), [Change(subject="person:u1", set=ONE_PHONE, **LOGGED)]
+    people.put("u1", **ONE_PHONE)
+    fake.put_person("u1", **ONE_PHONE)
+    for fields in changes:
+        people.update("u1", **fields)
+        fake.update_person("u1", **fields)
+        logged.append(logged_during_a_restore(fields))
+    assert people.get("u1").addresses.get("whatsapp") == whatsapp
+    assert fake.get_person("u1").whatsapp == whatsapp
+    assert fold(logged).get("whatsapp") == whatsapp
+
+
+def logged_during_a_restore(fields):
+    unset = [name for name, value in fields.items() if not value]
+    if fields.get("sms") and "whatsapp" not in fields:
+        unset.append(WHATSAPP_IF_LEFT)
+    given = {name: value for name, value in fields.items() if value}
+    return Change(subject="person:u1", set=given, unset=tuple(unset), **LOGGED)
 
 
 def test_an_import_counts_the_numbers_that_it_removes(run, people):

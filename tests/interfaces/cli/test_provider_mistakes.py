@@ -94,7 +94,7 @@ def test_errors_do_not_hide_each_other(check):
         (LOGIN + 'security = "none"', 'set security = "starttls"'),
         (LOGIN.replace("127.0.0.1", "SMTP.office365.com"), "oauth2, or use the profile microsoft"),
         (SANDBOX + EMAIL, "local is a sandbox beside mails, and gets every message"),
-        (EMAIL + SANDBOX, "gets the messages that a real provider fails to send"),
+        (EMAIL + SANDBOX, ""),
         (EMAIL + HOST_AND_PORT.replace("mails", "spare"), "provider spare: host: "),
         (EMAIL.replace("127.0.0.1", "..."), "fill in host"),
         (EMAIL + "port = 993", "set port to 587 or 465"),
@@ -121,11 +121,11 @@ def test_invisible_characters_around_a_password_get_a_warning(secret, check, mon
     assert "warning: provider mails: password_file: " in check(LOGIN).out
 
 
-def test_a_sandbox_gets_only_its_countries_or_the_others(check):
+def test_a_sandbox_gets_its_countries_but_not_what_others_leave(check):
     real = SMS.replace("texts", "real").replace("127.0.0.1:8025", "127.0.0.1:1")
     limited = ("[[providers]]", '[[providers]]\ncountries = ["+1"]')
     assert "every message to +1," in check(SMS.replace(*limited) + real, "channels/sms.toml").out
-    assert "does not serve" in check(real.replace(*limited) + SMS, "channels/sms.toml").out
+    assert "warning" not in check(real.replace(*limited) + SMS, "channels/sms.toml").out
 
 
 @pytest.mark.parametrize(

@@ -36,9 +36,13 @@ def test_mail_arrives_as_it_is(mails: Provider, sandbox: Sandbox, text: str) -> 
     assert receipt == Accepted(provider="relay", provider_id="email-000001", code="250")
 
 
-@pytest.mark.parametrize("tracks", [True, False])
-def test_headers_switch_click_tracking_off(sandbox: Sandbox, tracks: bool) -> None:
-    build_provider(mail_settings(sandbox.smtp_port, click_tracking=tracks)).send(mail(), deadline=2)
+@pytest.mark.parametrize(
+    ("setting", "priority", "tracks"),
+    [(True, "normal", True), (False, "normal", False), (True, "urgent", False)],
+)
+def test_headers_switch_click_tracking_off(sandbox, setting, priority, tracks):
+    provider = build_provider(mail_settings(sandbox.smtp_port, click_tracking=setting))
+    provider.send(mail(priority=priority), deadline=2)
     (item,) = sandbox.received(ADDRESS)
     message = message_from_bytes(base64.b64decode(item.raw or ""))
     found = [message[name] for name in ("X-Mailgun-Track-Clicks", "X-PM-TrackLinks", "X-SMTPAPI")]

@@ -171,14 +171,22 @@ def test_an_empty_attachment_is_not_offered_to_sendgrid(vendor: Vendor) -> None:
         ("sendgrid-api", b'"tracking_settings":{"click_tracking":{"enable":false,"enable_text":f'),
     ],
 )
-@pytest.mark.parametrize("tracks", [True, False])
-def test_click_tracking_can_be_switched_off(
-    vendor: Vendor, name: str, field: bytes, tracks: bool
-) -> None:
+@pytest.mark.parametrize(
+    ("setting", "fields", "tracks"),
+    [
+        (True, {}, True),
+        (False, {}, False),
+        (True, {"priority": "urgent"}, False),
+        (True, {"labels": {"notify.secret": "true"}}, False),
+    ],
+)
+def test_click_tracking_is_off_by_a_setting_and_for_secrets(
+    vendor, name, field, setting, fields, tracks
+):
     values = contract(name)["values"] | {"api": vendor.url}
-    settings = settings_of(name, contract(name), values=values, click_tracking=tracks)
+    settings = settings_of(name, contract(name), values=values, click_tracking=setting)
     vendor.answers(200, ACCEPTED)
-    build_provider(settings).send(mail(), deadline=30)
+    build_provider(settings).send(mail(**fields), deadline=30)
     assert (field in sent(vendor)) is not tracks
 
 

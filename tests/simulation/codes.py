@@ -40,6 +40,9 @@ class CodeArrivals(Arrivals):
         self.second_tries, self.receipts, self.denied = set(), {}, set()
         self.arrived = defaultdict(list)
 
+    def targets_of(self, _):
+        return []
+
     def note_arrival(self, notification, recipient, *_):
         self.arrived[recipient].append(notification)
 

@@ -139,7 +139,7 @@ CONSENT_MUTANTS = {
         "notify.directory.stop_replies", "purposes.get(start.provider) == purpose if", "False if"
     ),
     "a-narrow-stop-spares-its-own-provider": Mutant(
-        "notify.directory.stop_replies", "return bool(stops) and any(", "return False and any("
+        "notify.directory.stop_replies", "for provider in senders", "for provider in ()"
     ),
     "every-stop-stops-everything": Mutant(
         "notify.directory.stop_replies", "scope=provider.stop_scope", 'scope="all"'

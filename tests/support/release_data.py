@@ -143,7 +143,8 @@ class Site:
             if ran.returncode not in (0, 1, 5) or (printed is None and ran.returncode):
                 found.append(f"{command}: exit code {ran.returncode}: {ran.stderr}")
             elif printed is not None:
-                found += missing(printed, json.loads(ran.stdout or "null"), command)
+                shown = json.loads(ran.stdout or "null")
+                found += missing(under_current_keys(command, printed), shown, command)
         assert not found, "\n".join(found)
 
     def messages(self) -> list[dict[str, Any]]:
@@ -266,6 +267,24 @@ def shifted(stored: str, seconds: int) -> str:
 
 def notification_in(message: dict[str, Any]) -> Notification:
     return Notification.from_dict(json.loads(message["body"])[1]["notification"])
+
+
+def under_current_keys(command: str, printed: Any) -> Any:
+    """Releases up to 0.9.0 printed some values twice. This keeps them under today's keys only."""
+    if isinstance(printed, list):
+        return [under_current_keys(command, each) for each in printed]
+    if command.startswith("schedule show") and "definition" in printed:
+        today = {k: v for k, v in printed.items() if k not in ("definition", "zone", "history")}
+        history = [
+            {k: v for k, v in each.items() if k not in ("outcome", "count")}
+            for each in printed.get("history", ())
+        ]
+        return printed["definition"] | today | ({"history": history} if history else {})
+    if command.startswith("dead show") and printed.get("replays"):
+        renamed = {"seq": "number"}
+        replays = [{renamed.get(k, k): v for k, v in e.items()} for e in printed["replays"]]
+        return printed | {"replays": replays}
+    return printed
 
 
 def missing(expected: Any, found: Any, where: str) -> Iterator[str]:

@@ -16,6 +16,7 @@ from notify.core.record import NotificationRecord
 from notify.errors import InvalidNotification
 from notify.lookup.story import Story
 from notify.providers.template_choice import is_code
+from notify.stores import Stores
 from notify.templates.directory import is_marked_secret
 
 _CHOOSE_A_TEMPLATE: Final = ("body", *PROVIDER_TEMPLATE_FIELDS)
@@ -50,9 +51,12 @@ def is_secret_letter(letter: DeadLetter, settings: Settings) -> bool:
     return is_secret({"priority": letter.priority, **(letter.notification or {})}, settings)
 
 
-def is_secret_story(story: Story, settings: Settings) -> bool:
-    """Like ``is_secret``, by what is known of a notification without its content."""
-    details = story.details
+def is_secret_story(story: Story, stores: Stores) -> bool:
+    """Like ``is_secret``, by its dead letters, and by what is known of it without its content."""
+    settings, details = stores.settings, story.details
+    letters = stores.dead_letters.get(story.id) if story.letters else ()
+    if any(is_secret_letter(each.letter, settings) for each in letters):
+        return True
     known = {name: getattr(details, name) for name in ("channel", "priority", "template", "labels")}
     is_finished = details.channel == "email" and SUBMISSION_LABEL in (details.labels or {})
     return is_secret(known | {"id": story.id, "mime": "" if is_finished else None}, settings)

@@ -121,7 +121,7 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
     ]
     told = {e.id: e for e in story.run if e.kind == HistoryKind.MESSAGE and e.channel and e.state}
     events = timeline(story, replies_to(story, services.stores.records))
-    if any(each.response for each in events) and is_secret_story(story, services.settings):
+    if any(each.response for each in events) and is_secret_story(story, services.stores):
         events = [replace(each, response="") for each in events]  # It may quote the secret.
     return render(
         request,

@@ -7,6 +7,7 @@ import pytest
 import requests
 
 from notify import Notification, Schedules
+from notify.testing.sandbox import Answer
 from tests.delivery.second_tries.keeping_site import CODE, keeping_site
 from tests.support.waiting import eventually
 from tests.support.workflows.people_site import Someone
@@ -14,6 +15,7 @@ from tests.support.workflows.people_site import Someone
 pytestmark = [pytest.mark.broker, pytest.mark.slow, pytest.mark.promise]
 
 QUOTED = "55-21-04"
+REFUSALS = {"sms": (400, 21617), "whatsapp": (400, 131049)}
 
 
 class Letter(NamedTuple):
@@ -31,7 +33,7 @@ def site(tmp_path_factory, servers):
 
 def refused(site, channel="sms", template=None, **fields):
     who = Someone()
-    site.refuse(who.sms, channel)
+    site.vendors.refusals[who.sms].append(REFUSALS[channel])
     fields |= {"id": f"shop:{who.run}", "channel": channel, "recipient": who.sms}
     if template:
         site.client.send_template(template, {"code": CODE}, **fields)
@@ -74,6 +76,15 @@ def run_without_an_address(site):
     return Letter(id, site.dead(id).seq, who.id)
 
 
+def finished_email(site):
+    who = Someone()
+    site.people.sandbox.script(who.email, Answer(smtp_stage="data", smtp_reply=f"554 No: {QUOTED}"))
+    message = f"To: {who.email}\r\nSubject: Reset\r\n\r\nYour code is {CODE}\r\n"
+    id = f"shop:{who.run}"
+    site.client.send(Notification(id=id, channel="email", recipient=who.email, mime=message))
+    return Letter(id, site.dead(id).seq, who.email)
+
+
 KINDS = {
     "ordinary": refused,
     "marked": marked,
@@ -85,6 +96,7 @@ KINDS = {
     ),
     "message of a run": message_of_a_run,
     "run": run_without_an_address,
+    "finished email": finished_email,
 }
 
 
@@ -98,9 +110,9 @@ def exposures(site, letter):
     """Tries each way, and returns those that have worked."""
     id, seq, _ = letter
     search = f"since=1h&text={CODE[:4]}&id={id}"
-    elsewhere = {"recipient": (thief := site.someone()).sms}
-    if site.stores.dead_letters.get(seq)[0].letter.channel == "person":
-        elsewhere = {"recipient": thief.id}
+    channel = site.stores.dead_letters.get(seq)[0].letter.channel
+    thief = site.someone()
+    elsewhere = {"recipient": {"person": thief.id, "email": thief.email}.get(channel, thief.sms)}
     worked = {
         "letter's page": CODE in site.page(f"/dead/{seq}", {}),
         "reveal": CODE in site.page(f"/notifications/{id}/letters/{seq}/reveal", {}),

@@ -118,7 +118,7 @@ def test_a_code_for_later_is_stored_as_requested_and_sent_urgently(site):
     id = send(site, "code", Someone(), send_at=datetime.now(UTC) + timedelta(hours=1))
     shown = json.loads(site.cli("schedule", "show", id, "--json").stdout)
     assert shown.get("priority", "normal") == "normal"
-    assert site.cli("schedule", "fire", id, "--planned", "--early", "--yes").returncode == 0
+    assert site.cli("schedule", "fire", id, "--planned", shown["at"], "--early").returncode == 0
     assert site.until(id, "sent")["priority"] == "urgent"
 
 

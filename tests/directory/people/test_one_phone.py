@@ -67,7 +67,7 @@ def test_a_removed_number_for_sms_was_still_the_same_phone(people, changes, what
         fake.update_person("u1", **fields)
         logged.append(logged_during_a_restore(fields))
     assert people.get("u1").addresses.get("whatsapp") == whatsapp
-    assert fake.person("u1").whatsapp == whatsapp
+    assert fake.person("u1", reveal=True).whatsapp == whatsapp
     assert fold(logged).get("whatsapp") == whatsapp
 
 

@@ -73,6 +73,8 @@ class Options:
     """Once this is set, the run ends soon and can be resumed later."""
     window: int = 500
     """The most rows in flight at once."""
+    hold: Callable[[], float] = lambda: 0.0
+    """Called before each window. Returns the seconds after which to ask again, or 0 to go on."""
     patience: float = 300.0
     """Seconds without any success after which the run gives up."""
     clock: Callable[[], float] = time.monotonic
@@ -151,6 +153,9 @@ class BatchEngine:
                 return True
             if not self._sleep(self._next_at - self._options.clock()):
                 break
+            while pause := self._options.hold():
+                if not self._sleep(pause):
+                    return False
             begun = self._options.clock()
             results, error = self._send_window(rows)
             self._record(rows, results, error)

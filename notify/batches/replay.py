@@ -29,9 +29,10 @@ from notify.archive import ArchivedLetter, DeadLetterFilter, DeadLetterStore, Re
 from notify.archive.ids import latest_states
 from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labelled
 from notify.batches.cancelled_letters import letter_cancellations
-from notify.batches.engine import TEMPORARY, Options, SendRows, run
+from notify.batches.engine import TEMPORARY, Options, run
 from notify.batches.occurrences import OccurrenceSource
 from notify.batches.preview import ChannelLoad, DuplicateDetector, estimate
+from notify.batches.replay_pace import URGENT_WINDOW, UrgentPace
 from notify.batches.replay_rules import (
     OWN,
     LeftOutReason,
@@ -53,6 +54,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.guard_retention import is_later_use
 from notify.core.message import Envelope
 from notify.core.notification import Notification
+from notify.core.runs import PERSON
 from notify.delivery.forecast import Forecast, forecasts
 from notify.directory.suppressions import SuppressionList
 from notify.errors import UsageError
@@ -61,11 +63,6 @@ from notify.limits import Limits
 from notify.stores import Stores
 
 _PAGE: Final = 500
-# So many letters of a large urgent replay are published at a time. Before each window, it waits at
-# most so many seconds for the urgent queues.
-_URGENT_WINDOW: Final = 25
-_URGENT_PATIENCE: Final = 10.0
-_URGENT_POLL: Final = 0.05
 _NOTHING_TO_SAY: Final = Forecast()
 # Why the ledger refused to open a generation, by the state that it found.
 _REFUSALS: Final = {
@@ -280,14 +277,10 @@ class Replays:
             return (Row(number=number) for number in range(after + 1, (batch.total or 0) + 1))
 
         request, options = ReplayRequest.of(batch), options or Options()
-        send: SendRows = partial(self._send, name, request)
-        may_be_urgent = request.priority == "urgent" or (
-            request.priority == OWN and self.batches.has_urgent_letters(name)
-        )
-        if may_be_urgent and (batch.total or 0) > _URGENT_WINDOW:
-            options = replace(options, window=min(options.window, _URGENT_WINDOW))
-            send = partial(self._send_behind_urgent, send, options)
-        run(self.batches, name, rows, send, options)
+        if (batch.total or 0) > URGENT_WINDOW and (queues := self._urgent_queues(name, request)):
+            pace = UrgentPace(lambda: sum(self.depths(queues)), options.clock)
+            options = replace(options, window=min(options.window, URGENT_WINDOW), hold=pace.hold)
+        run(self.batches, name, rows, partial(self._send, name, request), options)
         if not self.batches.results(name).keys() & {"", FAILED}:
             self.batches.end_replay(name)
         return self.result(name)
@@ -447,15 +440,13 @@ class Replays:
             down[name] = {n: state.breaker == "open" for n, state in used.items()}
         return down
 
-    def _send_behind_urgent(
-        self, send: SendRows, options: Options, rows: Sequence[Row]
-    ) -> Iterator[RowResult]:
-        """Lets the urgent queues empty first, so that few letters are ahead of a fresh code."""
-        queues = [work_queue(channel, "urgent") for channel in self.settings.channels]
-        until = options.clock() + _URGENT_PATIENCE
-        while any(self.depths(queues)) and options.clock() < until and not options.stop.is_set():
-            options.sleep(_URGENT_POLL)
-        return send(rows)
+    def _urgent_queues(self, name: str, request: ReplayRequest) -> list[str]:
+        """The urgent queues that a replay fills. A run's messages may go to any channel."""
+        if request.priority not in ("urgent", OWN):
+            return []
+        used = self.batches.letter_channels(name, only_urgent=request.priority == OWN)
+        channels = (each for each in self.settings.channels if each in used or PERSON in used)
+        return [work_queue(each, "urgent") for each in channels]
 
     def _send(
         self, name: str, request: ReplayRequest, rows: Sequence[Row], *, ending: bool = False

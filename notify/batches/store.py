@@ -307,13 +307,17 @@ class BatchStore(Database):
         with self.reading() as connection:
             return _generations(connection, ids)
 
-    def has_urgent_letters(self, name: str) -> bool:
-        """Whether any of a replay's letters has the priority urgent."""
+    def letter_channels(self, name: str, *, only_urgent: bool) -> set[str]:
+        """The channels of a replay's letters, or of those that have the priority urgent."""
         own, dead = REPLAY_LETTERS.c, DEAD_LETTERS.c
-        query = select(own.number).join(DEAD_LETTERS, dead.seq == own.dead_seq)
-        query = query.where(own.batch == name, dead.priority == "urgent").limit(1)
+        query = select(dead.channel).join_from(
+            REPLAY_LETTERS, DEAD_LETTERS, dead.seq == own.dead_seq
+        )
+        query = query.where(own.batch == name).distinct()
+        if only_urgent:
+            query = query.where(dead.priority == "urgent")
         with self.reading() as connection:
-            return connection.execute(query).first() is not None
+            return set(connection.scalars(query))
 
     def archived(self, seqs: Collection[int]) -> dict[int, ArchivedLetter]:
         """The dead letters with these numbers, by number, the oldest first."""

@@ -40,6 +40,11 @@ def test_the_first_who_asks_has_it(batches: BatchStore) -> None:
     assert batches.take_letters([wish("b", 1, 3)]) == {1: TakeResult(generation=3)}
 
 
+def test_the_channels_of_a_replay_s_letters(batches: BatchStore) -> None:
+    assert batches.letter_channels("a", only_urgent=False) == {"sms"}
+    assert batches.letter_channels("a", only_urgent=True) == set()
+
+
 def test_what_is_given_back_can_be_taken(batches: BatchStore) -> None:
     batches.take_letters([wish("a", 1)])
     batches.record_results([replace(wish("a", 1), generation=None, result="cancelled")])

@@ -87,7 +87,8 @@ def sent_content(story: Story, stores: Stores) -> SentContent:
 def content_of_record(record: NotificationRecord, stores: Stores) -> KeptContent | None:
     """Returns the content, unless it has expired, is secret, or an erasure has begun for it.
 
-    Secret content was kept if that was before its template was marked.
+    Secret content was kept if that was before its template was marked. 0.8 also kept messages with
+    an ``authentication`` template.
     """
     found, settings = stores.content.get(record, site_now()), stores.settings
     if not found or any(are_erased([found[0]], stores)):

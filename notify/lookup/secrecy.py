@@ -37,6 +37,10 @@ def is_secret(content: Mapping[str, Any], settings: Settings) -> bool:
         return True
     if is_marked_secret(settings.templates, content.get("template")):
         return True
+    return _has_code_template(content, settings)
+
+
+def _has_code_template(content: Mapping[str, Any], settings: Settings) -> bool:
     if (channel := str(content.get("channel"))) not in _with_code_templates(settings):
         return False
     given = {name: content[name] for name in _CHOOSE_A_TEMPLATE if content.get(name)}
@@ -86,9 +90,12 @@ def _keeps_finished_email(id: object, settings: Settings) -> bool:
 
 
 def is_secret_copy(notification: Mapping[str, Any], settings: Settings) -> bool:
-    """Whether kept content is secret by its labels, or by its current template."""
-    is_labelled = InternalLabels(notification.get("labels")).is_never_kept
-    return is_labelled or is_marked_secret(settings.templates, notification.get("template"))
+    """Whether kept content is secret by its labels, its current template or a provider's."""
+    return (
+        InternalLabels(notification.get("labels")).is_never_kept
+        or is_marked_secret(settings.templates, notification.get("template"))
+        or _has_code_template(notification, settings)
+    )
 
 
 def exclusion_of(record: NotificationRecord, settings: Settings) -> Exclusion | None:

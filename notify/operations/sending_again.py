@@ -27,7 +27,6 @@ from notify.intake import prepare
 from notify.lookup.content import SentContent
 from notify.lookup.resends import MAX_RESENDS, resend_ids
 from notify.operations.cancelling.digest_item import carries_cancelled_item
-from notify.providers.template_choice import is_code
 from notify.recipients.addressees import for_recipient_only
 from notify.schedules.storage.recipient_index import recipient_key
 from notify.schedules.store import Schedules
@@ -89,9 +88,6 @@ def _check_wanted(original: Notification, record: NotificationRecord, stores: St
     """Raises ``UsageError`` for what the worker could not tell from the new notification."""
     if original.kind is Kind.DELIVERY:
         raise UsageError("it is an event's delivery; the application must send a new event")
-    channel = stores.settings.channels.get(original.channel)
-    if channel and is_code(channel.providers, original):  # 0.8 has stored the content of these.
-        raise UsageError("it has a provider's authentication template, and is never resent")
     # Only the original tells whether its run was cancelled or withdrawn, and what was sent again.
     if first := InternalLabels(original.labels).resend_of:
         raise UsageError(f"it is a resend itself; send its original again, {first}")

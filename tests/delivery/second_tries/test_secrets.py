@@ -100,6 +100,23 @@ def test_an_authentication_template_is_not_kept(site):
     assert "authentication template" in site.said("resend", people["otp"].run)
 
 
+def test_an_authentication_template_hides_what_was_kept_before(site):
+    who, path = Someone(), site.people.config / "channels/whatsapp.toml"
+    content = {"provider_template": "login", "provider_variables": {"code": CODE}}
+    site.client.send(Notification(id=who.run, channel="whatsapp", recipient=who.sms, **content))
+    assert CODE in site.command("status", site.kept(who.run), "--reveal")
+    before = path.read_text()
+    try:
+        path.write_text(
+            before.replace("templates.login", "templates.old").replace(".otp", ".login")
+        )
+        assert CODE not in site.command("status", who.run, "--reveal")
+        assert CODE not in site.command("privacy", "show", who.sms, "--reveal")
+        assert "authentication template" in site.said("resend", who.run)
+    finally:
+        path.write_text(before)
+
+
 def test_marking_a_template_hides_what_was_kept_before(site):
     who, template = site.someone(), site.template()
     site.run(who, template)

@@ -224,12 +224,13 @@ def test_what_is_shown(deployment: Deployment, shell: Callable[..., Ran]) -> Non
 
 
 def test_urgent_and_own_priorities(deployment: Deployment, shell: Callable[..., Ran]) -> None:
-    dead_letter(deployment, text(1, priority="urgent"), text(2), text(3, priority="urgent"))
-    assert shell("dead", "replay", "n-1", "--yes").code == 0
+    dead_letter(deployment, text(2), *(text(number, priority="urgent") for number in (1, 3, 4)))
+    assert shell("dead", "replay", "n-1", "--priority", "normal", "--yes").code == 0
     assert deployment.ready("sms", "normal") == 1
     assert shell("dead", "replay", "n-2", "--priority", "urgent", "--yes").code == 0
     assert shell("dead", "replay", "n-3", "--priority", "own", "--yes").code == 0
-    assert deployment.ready("sms", "urgent") == 2
+    assert shell("dead", "replay", "n-4", "--yes").code == 0
+    assert deployment.ready("sms", "urgent") == 3
 
 
 def test_nothing_of_the_broker_travels_back(

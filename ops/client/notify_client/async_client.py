@@ -11,6 +11,7 @@ from uuid import UUID
 from notify_client.client import Client
 from notify_client.endpoints import Endpoints
 from notify_client.inbox import Inbox
+from notify_client.per_process import PerProcess
 from notify_client.schedules import Schedules
 from notify_client.sequences import SequenceStatus
 from notify_client.tenants import Tenants
@@ -23,12 +24,12 @@ _END: Final[Any] = object()
 
 
 class _Threaded(Generic[_Sync]):
-    def __init__(self, sync: _Sync, threads: Executor) -> None:
+    def __init__(self, sync: _Sync, threads: PerProcess[Executor]) -> None:
         self._sync, self._threads = sync, threads
 
     async def _run(self, call: Callable[[], _R]) -> _R:
         # The context has the caller's trace, if `requests` is instrumented.
-        return await asyncio.wrap_future(self._threads.submit(copy_context().run, call))
+        return await asyncio.wrap_future(self._threads.get().submit(copy_context().run, call))
 
 
 def _awaited(
@@ -121,7 +122,7 @@ class AsyncTopics(_Threaded[Topics]):
 
 
 class AsyncClient(_Threaded[Client]):
-    """Has the arguments and methods of ``Client``, for asyncio. Create one per process.
+    """Has the arguments and methods of ``Client``, for asyncio. Create one and keep it.
 
     Await each method, and use ``async for`` where ``Client`` returns an iterator. Up to
     ``concurrency`` calls run at once, in the client's own threads; further ones wait their turn.
@@ -142,7 +143,9 @@ class AsyncClient(_Threaded[Client]):
         client = Client(url, key, timeout=timeout, retry_for=retry_for)
         client._transport.keep_connections(concurrency)
         # In an outage, retries would fill the loop's own threads, which also resolve host names.
-        super().__init__(client, ThreadPoolExecutor(concurrency, "notify-client"))
+        super().__init__(
+            client, PerProcess(lambda: ThreadPoolExecutor(concurrency, "notify-client"))
+        )
 
     @property
     def sync(self) -> Client:

@@ -33,7 +33,7 @@ from notify_client.transport import Transport, all_items
 
 
 class Client:
-    """Talks to Notify's HTTP API. Create one per process; threads may share it.
+    """Talks to Notify's HTTP API. Create one and keep it; it is safe across threads and forks.
 
     ``url`` and ``key`` default to the environment variables ``NOTIFY_API_URL`` (or
     ``http://127.0.0.1:8460``) and ``NOTIFY_API_KEY``. A request may take ``timeout`` seconds. After
@@ -488,7 +488,10 @@ def _path(id: str | UUID, kind: str = "notifications") -> str:
     # These would address the list of notifications, or its parent.
     if not isinstance(id, UUID) and id in (None, "", ".", ".."):
         raise InvalidRequest("id: must not be empty or only full stops", id=id)
-    return f"/{kind}/{quote(str(id), safe=':')}"
+    try:
+        return f"/{kind}/{quote(str(id), safe=':')}"
+    except UnicodeEncodeError:
+        raise InvalidRequest("id: must not have unpaired surrogates") from None
 
 
 def _pages(fetch: Callable[[dict[str, Any]], Any]) -> Iterator[Status]:

@@ -94,6 +94,8 @@ def to_json(values: Mapping[str, Any], what: str = "request", id: str | None = N
         return json.dumps(values, default=_to_json, allow_nan=False)
     except (TypeError, ValueError) as error:
         raise InvalidRequest(f"The {what} is not JSON: {error}", id=id) from None
+    except RecursionError:
+        raise InvalidRequest(f"The {what} is nested too deeply", id=id) from None
 
 
 def _to_json(value: Any) -> Any:

@@ -35,6 +35,7 @@ from notify_client.fake_suppressions import FakeSuppressions
 from notify_client.fake_tenants import FakeTenants
 from notify_client.fake_topics import FakeTopics
 from notify_client.people import PERSON_CHANNELS, Person, PersonFields, person_id
+from notify_client.per_process import PerProcess
 from notify_client.preferences import Category
 from notify_client.request import Notification
 from notify_client.topics import BroadcastFields
@@ -213,7 +214,7 @@ class FakeAsyncClient(_Fake, AsyncClient):
         fake = FakeClient(application, categories=categories, site=site)
         self._sync, self._server = fake, fake._server
         # One thread runs the calls in their order, as the fake's state has no lock.
-        self._threads = ThreadPoolExecutor(1, "notify-client")
+        self._threads = PerProcess(lambda: ThreadPoolExecutor(1, "notify-client"))
 
 
 def _signed(kind: str, data: Mapping[str, Any], secret: str) -> tuple[bytes, dict[str, str]]:

@@ -6,9 +6,10 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import requests
 import tenacity
-from requests.adapters import HTTPAdapter
+from requests.adapters import DEFAULT_POOLSIZE, HTTPAdapter
 
-from notify_client.errors import NotifyError, Unavailable, from_problem
+from notify_client.errors import InvalidRequest, NotifyError, Unavailable, from_problem
+from notify_client.per_process import PerProcess
 from notify_client.request import to_json
 
 _T = TypeVar("_T")
@@ -42,14 +43,23 @@ class Transport:
             request.headers["Authorization"] = f"Bearer {key}"
             return request
 
-        self._session = requests.Session()
-        # As a plain header, the key would be replaced by credentials from ~/.netrc.
-        self._session.auth = authorize
+        def open_session() -> requests.Session:
+            session = requests.Session()
+            # As a plain header, the key would be replaced by credentials from ~/.netrc.
+            session.auth = authorize
+            for scheme in ("http://", "https://"):
+                session.mount(scheme, HTTPAdapter(pool_maxsize=self._connections))
+            return session
+
+        self._connections = DEFAULT_POOLSIZE
+        self._session = PerProcess(open_session)
 
     def keep_connections(self, count: int) -> None:
-        """Reuses up to this many connections. Beyond ten, ``requests`` would drop them and warn."""
-        for scheme in ("http://", "https://"):
-            self._session.mount(scheme, HTTPAdapter(pool_maxsize=count))
+        """Sets, before the first request, how many connections are reused.
+
+        Beyond ten, ``requests`` would otherwise drop them and warn.
+        """
+        self._connections = count
 
     def retrying(self, call: Callable[[], _T]) -> _T:
         """Repeats a call that raises a retryable error, with exponential backoff and jitter."""
@@ -89,7 +99,7 @@ class Transport:
         if etag:
             headers["If-None-Match"] = etag
         try:
-            response = self._session.request(
+            response = self._session.get().request(
                 method,
                 self._base + path,
                 params=query,
@@ -101,10 +111,12 @@ class Transport:
             )
         except requests.RequestException as error:
             raise Unavailable(f"Notify did not respond: {type(error).__name__}") from error
+        except UnicodeEncodeError:
+            raise InvalidRequest("A parameter has a character that cannot be encoded") from None
         return _read(response)
 
     def close(self) -> None:
-        self._session.close()
+        self._session.get().close()
 
 
 def all_items(fetch: Callable[[dict[str, Any]], Any], name: str) -> Iterator[Any]:

@@ -30,6 +30,7 @@ _MISSING_TAGS = {
     "Not monitor user": "the user needs the tag monitoring",
     "Not administrator user": "the user needs the tag administrator",
 }
+_NOT_SHOWN = (401, 403, 404)
 _FOR_QUEUES = ("queues", "quorum_queues", "all")
 _DOWN_STATES = ("down", "crashed", "stopped", "minority", "noproc")
 
@@ -152,7 +153,7 @@ class Management:
         Returns None if the resource does not exist or the user may not see it.
         """
         response = self._request("GET", path.replace("{vhost}", self._vhost))
-        if response.status_code in (401, 403, 404):
+        if response.status_code in _NOT_SHOWN:
             return None
         return self._checked(response).json()
 
@@ -189,9 +190,13 @@ class Management:
         """
         stopped: set[str] = set()
         for name in queues if len(self.ask("/nodes") or []) == 1 else ():
-            members = self.ask(f"/queues/quorum/{{vhost}}/{quote(name, safe='')}/status")
-            if members is None:  # RabbitMQ 3.10 lacks this route, but its listing is right.
+            path = f"/queues/quorum/{self._vhost}/{quote(name, safe='')}/status"
+            response = self._request("GET", path)
+            # RabbitMQ 3.10 lacks this route, but its listing is right. It responds with 400 instead
+            # of 404 if the virtual host's name has a slash.
+            if response.status_code in (400, *_NOT_SHOWN):
                 break
+            members = self._checked(response).json()
             if [each.get("Raft State") for each in members] == ["noproc"]:
                 stopped.add(name)
         return stopped

@@ -1,4 +1,4 @@
-"""A node that has just started can respond to a listing with 500."""
+"""Which error responses of the management API are failures."""
 
 from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -12,14 +12,14 @@ from notify.errors import ManagementUnavailable
 
 
 @contextmanager
-def responding(*statuses):
+def responding(*statuses, body=b"[]"):
     remaining = iter(statuses)
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(next(remaining))
             self.end_headers()
-            self.wfile.write(b"[]")
+            self.wfile.write(body)
 
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -44,3 +44,21 @@ def test_other_failures_are_reported(statuses):
     failure = pytest.raises(ManagementUnavailable, match=f"HTTP {statuses[0]}")
     with responding(*statuses) as api, failure:
         api.queues()
+
+
+def test_a_failure_to_report_a_queues_members_is_reported():
+    failure = pytest.raises(ManagementUnavailable, match="HTTP 503")
+    with responding(200, 503, body=b"[{}]") as api, failure:
+        api.stopped(["notify.sms.urgent"])
+
+
+@pytest.mark.broker
+def test_a_virtual_host_may_have_a_slash_in_its_name(vhost):
+    url = f"{vhost.url}%2F"
+    broker = BrokerSettings(urls=(url,), management_url=vhost.servers.management_url)
+    with closing(Management(broker)) as api:
+        api.create_virtual_host()
+        try:
+            assert api.stopped(["notify.sms.urgent"]) == set()
+        finally:
+            api.delete_virtual_host()

@@ -1,8 +1,10 @@
 """Whether a provider can send a notification, as far as its settings show that in advance. Pure."""
 
 from typing import Final
+from urllib.parse import urlsplit
 
 from notify.config.email_placeholders import is_mistyped, least_request_bytes
+from notify.config.profiles import shipped, shipped_names
 from notify.config.providers import AnyProvider, ProfileProvider
 from notify.config.senders import allows_sender
 from notify.core.devices import Device
@@ -13,6 +15,14 @@ from notify.providers.template_choice import template_for
 
 # Only the conversion of a finished email shows whether a provider without MIME can send it.
 _LEFT_TO_CONVERSION: Final = ("mime", "reply_to", "recipient_name")
+# The built-in webhook profiles that need credentials, by the host that they match.
+PROFILES_WITH_CREDENTIALS: Final = {
+    "api.telegram.org": "telegram",
+    "events.pagerduty.com": "pagerduty",
+    "matrix.to": "matrix",
+    "qyapi.weixin.qq.com": "wecom-app",
+    "slack.com": "slack-bot",
+}
 
 
 def cannot_send(provider: AnyProvider, notification: Notification) -> str | None:
@@ -92,6 +102,8 @@ def _cannot_carry(provider: AnyProvider, notification: Notification) -> str | No
 
 def _beyond_profile(provider: ProfileProvider, notification: Notification) -> str | None:
     profile = provider.profile
+    if notification.channel == "webhook" and (needed := _needed_profile(provider, notification)):
+        return f"cannot post to this URL, which needs: notify providers add {needed}"
     for code in () if provider.countries else profile.ambiguous_countries:
         if notification.recipient.startswith(code):
             return f"could misread a {code} number, unless countries lists {code}"
@@ -108,3 +120,16 @@ def _beyond_profile(provider: ProfileProvider, notification: Notification) -> st
     ):
         return "cannot carry an empty attachment"
     return email_size_problem(provider, notification)
+
+
+def _needed_profile(provider: ProfileProvider, notification: Notification) -> str | None:
+    """Returns the profile without whose credentials a general provider's post would be refused.
+
+    Slack, for example, refuses it with the status 200, which would count as sent.
+    """
+    is_general = type(provider) is ProfileProvider and provider.to_recipient
+    if not is_general or provider.matches or provider.profile.name not in shipped_names():
+        return None
+    url = notification.recipient
+    name = PROFILES_WITH_CREDENTIALS.get(urlsplit(url).hostname or "")
+    return name if name and any(each.holds(url) for each in shipped(name).match) else None

@@ -45,7 +45,7 @@ def site(tmp_path_factory, servers):
         vendor.respond, site.vendor = respond, vendor
         options = [f"--secret=token={directory / 'token'}", f"--set=api={vendor.url}"]
         added = site.deployment.cli("providers", "add", "slack-bot", *options)
-        # Otherwise the plain provider would post to the real address.
+        # Otherwise the provider would post to the real address.
         assert "It sends to Slack bot at 127.0.0.1" in added.stdout, added
         blocks = (text for _, text in fenced(ROOT / "ops/guides/providers.md", "toml"))
         [steps] = (each.partition("\n")[2] for each in blocks if '["webhook"]' in each)

@@ -88,7 +88,8 @@ def api_key() -> None:
 @click.option(
     "--required-email",
     is_flag=True,
-    help="Send its emails to people who have unsubscribed too, except for newsletters.",
+    help="Send its emails to people who have unsubscribed too, except for newsletters."
+    " SMTP always does.",
 )
 @click.option(
     "--required-email-always",

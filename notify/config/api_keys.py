@@ -90,7 +90,8 @@ class ApiKey(Strict):
     in channels/email.toml, which must allow them too. The default is none."""
     required_email: bool = False
     """Whether the key's emails without a category are required, so that an unsubscribe does not
-    stop them. That never applies to bulk email, or to email with a list's headers."""
+    stop them. That never applies to bulk email, or to email with a list's headers. Email by
+    SMTP is always treated so."""
     required_email_always: bool = False
     """Like required_email, but also for email with List-Id or List-Unsubscribe. It does not apply
     to email with List-Unsubscribe-Post, or with another sign of a mass mailing."""

@@ -1,12 +1,13 @@
-"""Email without a category that its sender calls required, so that an unsubscribe spares it."""
+"""What an email's label and headers say about whether an unsubscribe spares it."""
 
+from collections.abc import Sequence
 from typing import Final
 
 from notify.core import mime
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 
-_ONE_CLICK: Final = ("list-unsubscribe-post",)
+_ONE_CLICK: Final = "list-unsubscribe-post"
 # Some programs put these on all their email, including password resets.
 _LIST_HEADERS: Final = ("list-unsubscribe", "list-id")
 _MASS_PRECEDENCE: Final = ("bulk", "list", "junk")
@@ -23,7 +24,17 @@ def is_required_email(email: Notification) -> bool:
     if email.priority == "bulk" or email.unsubscribe is not None:
         return False
     headers = mime.read_headers(email.mime)[0] if email.mime else [*email.headers.items()]
-    signs = _ONE_CLICK if labels.is_always_required else _LIST_HEADERS
-    if any(name.lower() in signs for name, _ in headers):
+    if not labels.is_always_required and any(name.lower() in _LIST_HEADERS for name, _ in headers):
         return False
-    return mime.first_value(headers, "precedence").lower() not in _MASS_PRECEDENCE
+    return not _show_mass_mailing(headers)
+
+
+def is_finished_mass_mailing(email: Notification) -> bool:
+    """Whether a finished email is certainly a mass mailing, whatever priority its key gives it."""
+    return email.mime is not None and _show_mass_mailing(mime.read_headers(email.mime)[0])
+
+
+def _show_mass_mailing(headers: Sequence[mime.MimeHeader]) -> bool:
+    if any(name.lower() == _ONE_CLICK for name, _ in headers):
+        return True
+    return mime.first_value(headers, "precedence").lower() in _MASS_PRECEDENCE

@@ -28,7 +28,7 @@ from notify.core.placeholders import read_address
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord
 from notify.core.replies import Reply
-from notify.core.required_email import is_required_email
+from notify.core.required_email import is_finished_mass_mailing, is_required_email
 from notify.core.suppression_causes import (
     NO_MARKETING,
     CauseKind,
@@ -354,7 +354,8 @@ class SuppressionList:
         if _is_exempt(notification):
             return False
         required, marketing = self._is_required(notification), self._is_marketing(notification)
-        if suppression.stops(urgent=notification.is_urgent, required=required, marketing=marketing):
+        urgent = notification.is_urgent and not is_finished_mass_mailing(notification)
+        if suppression.stops(urgent=urgent, required=required, marketing=marketing):
             return True
         if not (stops := [each for each in suppression.causes if each.kind is CauseKind.STOP]):
             return False

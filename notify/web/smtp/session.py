@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from notify import errors
 from notify.config.api_keys import ApiKey, find_key
+from notify.core.labels import REQUIRED_LABEL
 from notify.core.record import State
 from notify.intake.accepting import Submission
 from notify.intake.finished import FinishedEmail, MailLoop
@@ -201,7 +202,9 @@ class SmtpSession(SubmissionProtocol):
         services = self._services
         if services.key_uses.is_due(id := self._token.split("_")[2]):
             self.loop.run_in_executor(None, services.key_uses.write, id, key.name)
-        email = FinishedEmail(content=content, recipients=self.envelope.rcpt_tos)
+        # A program that speaks SMTP rarely names categories, so its headers decide.
+        labels = {REQUIRED_LABEL: "true"}
+        email = FinishedEmail(content=content, recipients=self.envelope.rcpt_tos, labels=labels)
         submissions, _ = await accept_email(services, key, email)
         for each in submissions:
             each.state()

@@ -321,3 +321,30 @@ def test_broken_handshakes_and_long_lines_cost_only_their_connection(site):
         client.close()
     id_in(site.submit(mail(), address()))
     assert site.keys["shop"].upper() not in site.api.text()
+
+
+@pytest.fixture
+def urgent_worker(site):
+    worker = site.deployment.worker("email", "urgent")
+    yield
+    worker.kill()
+
+
+@pytest.mark.promise
+@pytest.mark.usefixtures("urgent_worker")
+@pytest.mark.parametrize(
+    ("name", "headers", "arrives"),
+    [
+        ("shop", {}, True),
+        ("shop", {"List_Unsubscribe": "<mailto:stop@shop.example>"}, False),
+        ("shop", {"X_Notify_Category": "news"}, False),
+        ("login", {"List_Id": "<a.example>"}, True),
+        ("login", {"Precedence": "bulk"}, False),
+        ("login", {"List_Unsubscribe_Post": "List-Unsubscribe=One-Click"}, False),
+    ],
+)
+def test_the_headers_decide_what_an_unsubscribe_stops(site, name, headers, arrives):
+    ada = address()
+    site.deployment.cli("suppression", "add", "email", ada, "--scope=optional").check_returncode()
+    site.deployment.until_settled(id_in(site.submit(mail(**headers), ada, name=name)))
+    assert len(site.arrivals(ada)) == arrives

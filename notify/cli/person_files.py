@@ -48,7 +48,7 @@ _OPT_IN: Final = "opt-in"
 @click.option(
     "--override-opt-outs",
     is_flag=True,
-    help="Also switch on what recipients have switched off themselves.",
+    help="Also switch on what is stored as switched off.",
 )
 @on_error_option
 @reading_options
@@ -71,7 +71,7 @@ def import_(
     FILE is CSV, a workbook or JSON, or - for standard input. It needs a column "id", and may have
     an address under each channel's name (such as email or sms), language, zone, quiet, devices,
     name, property.NAME, and preference.CATEGORY or preference.CATEGORY.CHANNEL with on or off. An
-    empty cell changes nothing, and an import can be repeated. An opt-out that the recipient made
+    empty cell changes nothing, and an import can be repeated. Every stored opt-out
     stays, and the rows that contradict one are counted. --column maps the headings of another
     product's export. A number in the column "whatsapp" counts as an opt-in.
     """
@@ -107,7 +107,7 @@ def import_(
         effect = "kept; --override-opt-outs reverses it"
         if override_opt_outs:
             effect = "reversed" if yes else "will be reversed"
-        lines.append(f"{contradicting} against an opt-out that the recipient made: {effect}")
+        lines.append(f"{contradicting} against a stored opt-out: {effect}")
     if changed is None:
         lines.append("nothing was imported; repeat with --yes")
     else:

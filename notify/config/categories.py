@@ -47,10 +47,9 @@ class Category(Strict):
     """A sentence below the title, in the same form."""
     required: StrictBool = False
     """Whether nobody can switch the category off. Its emails have no unsubscribe headers."""
-    marketing: StrictBool | None = None
-    """Whether an opt-out of WhatsApp's marketing covers the category. With false it is ignored.
-    With true, it also skips the SMS in a run's later step. By default, it stops only the WhatsApp
-    messages of a category that is not required."""
+    marketing: StrictBool = True
+    """Whether an opt-out of WhatsApp's marketing stops the category's WhatsApp messages, and the
+    SMS in a run's later step. It never stops a required category."""
     default: Annotated[dict[PreferenceChannel, StrictBool], BeforeValidator(_by_channel)] = Field(
         default_factory=dict
     )
@@ -61,7 +60,7 @@ class Category(Strict):
     def _check_default(self) -> Self:
         if self.required and not all(self.default.values()):
             raise ValueError("default: a required category cannot be off")
-        if self.required and self.marketing:
+        if self.required and self.marketing and "marketing" in self.model_fields_set:
             raise ValueError("marketing: a required category cannot be marketing")
         return self
 

@@ -170,7 +170,7 @@ class PersonStore:
     def update_many(
         self, updates: Iterable[PersonUpdate], *, by: str, override_opt_outs: bool = False
     ) -> Imported:
-        """Makes the changes, hundreds in each round trip. An opt-out that the recipient has made
+        """Makes the changes, hundreds in each round trip. A stored opt-out
         stays, unless it is overridden; the rest of that change is made."""
         return self._update_many(updates, by, "" if override_opt_outs else "keep")
 

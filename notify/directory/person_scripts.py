@@ -79,7 +79,7 @@ end
 
 # Further arguments: the action for the log, a device's lifetime, the most devices that a person
 # may have, and the change as JSON. Returns three flags: whether the person has changed, whether
-# the change asks to end an opt-out of their own, and whether a new number for SMS removes that for
+# the change asks to end a stored opt-out, and whether a new number for SMS removes that for
 # WhatsApp. Its ``opt_outs`` is "keep" to leave those opt-outs, and "count" to write nothing at all.
 # The reply is empty if there would be too many properties.
 UPDATE: Final = Script(
@@ -135,10 +135,18 @@ local function is_own_opt_out(name)
   local author = string.match(stored[name] or '', '^0 %d+ (.*)')
   return author == '' or author and is_recipient(author)
 end
+-- An opt-out that this change itself makes does not rule out the change's exceptions to it.
+local was_off = {}
+for name, value in pairs(update.preferences and stored or {}) do
+  was_off[name] = string.match(value, '^0 %d+ ')
+end
+local function is_opt_out(name)
+  return is_own_opt_out(name) or was_off[name] and string.match(stored[name] or '', '^0 ')
+end
 local contradicts = false
 -- Whether the field holds an opt-out that must stay. `ends` says that the change would end it.
 local function stays(name, ends, author)
-  if is_recipient(author) or not is_own_opt_out(name) then return false end
+  if is_recipient(author) or not is_opt_out(name) then return false end
   contradicts = contradicts or ends
   return update.opt_outs ~= nil
 end

@@ -92,9 +92,6 @@ class Marketing(Protocol):
     def stated(self, name: str | None) -> bool | None:
         """Returns the ``marketing`` of an optional category, and otherwise None."""
 
-    def has_any(self) -> bool:
-        """Whether any category is marked as marketing."""
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Suppression:
@@ -275,8 +272,10 @@ class SuppressionList:
         return [command.reply for command in commands]
 
     def _inherited_by(self, notification: Notification) -> _Inherited | None:
-        is_campaign = notification.channel == "sms" and self._is_marketing(notification)
-        if is_campaign and Conditions.of(notification.labels).after_whatsapp:
+        is_fallback = (
+            notification.channel == "sms" and Conditions.of(notification.labels).after_whatsapp
+        )
+        if is_fallback and self._is_marketing(notification) is not False:
             return _NO_MARKETING
         return _EARLIER_STOPS.get(notification.channel)
 
@@ -466,9 +465,6 @@ class SuppressionList:
             done, notes = f"{done}:unsubscribe", notes._replace(scope="optional")
         started = self._start_marks(channel, name, receipt.provider)[-1]
         if receipt.refuses_marketing:
-            # A site that has not said what its marketing is would lose all optional messages.
-            if not (self._marketing and self._marketing.has_any()):
-                return False
             done, notes = f"{done}:marketing", notes._replace(reason=NO_MARKETING, scope="optional")
             providers = self._providers(channel)
             started = stop_replies.resume_mark(self._prefix, name, receipt.provider, providers)
@@ -673,7 +669,7 @@ class SuppressionList:
         return is_required_email(notification)
 
     def _is_marketing(self, notification: Notification) -> bool | None:
-        """The ``marketing`` of the notification's category; None if that is not stated."""
+        """The ``marketing`` of the notification's category; None unless that is an optional one."""
         if self._marketing is None or not notification.labels:
             return None
         return self._marketing.stated(InternalLabels(notification.labels).category)

@@ -75,10 +75,6 @@ class MarketingCategories:
         category = self._categories.get(name) if name else None
         return None if category is None or category.required else category.marketing
 
-    def has_any(self) -> bool:
-        self._categories.refresh()
-        return any(each.marketing for each in self._categories.values())
-
 
 class RequiredCategories:
     """The names of the categories that are required now."""

@@ -27,7 +27,10 @@ def phone_obstacles(evaluation: Evaluation, reach: Mapping[str, Reach]) -> dict[
 def sms_follows_marketing(evaluation: Evaluation) -> bool:
     """Whether the run is marketing, and its SMS is in a later step than its WhatsApp message."""
     category = evaluation.category
-    if not (category and category.marketing) or evaluation.run.is_urgent:
+    is_spared = category is not None and (
+        not evaluation.is_demoted if category.required else not category.marketing
+    )
+    if is_spared or evaluation.run.is_urgent:
         return False
     steps = {name: n for n, step in enumerate(evaluation.workflow.steps) for name in step.send}
     steps |= dict.fromkeys(evaluation.workflow.always, -1)

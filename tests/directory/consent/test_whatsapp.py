@@ -149,7 +149,7 @@ def test_a_restore_brings_no_former_number_back(site, during_restore, whatsapp, 
 
 @pytest.mark.parametrize(
     ("marketing", "resumed", "expected"),
-    [(True, 0, {"whatsapp normal"}), (True, 2, set()), (None, 0, set())],
+    [(True, 0, {"whatsapp normal"}), (True, 2, set()), (False, 0, {"whatsapp normal"})],
 )
 def test_a_receipt_stores_an_opt_out_of_marketing(site, tmp_path, marketing, resumed, expected):
     categories = {"news": Category(title="News", marketing=marketing)}

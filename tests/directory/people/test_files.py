@@ -234,6 +234,7 @@ def gets_news(people, channel="email"):
 
 
 @pytest.mark.promise
+@pytest.mark.parametrize("by", [PAGE, "api:shop"])
 @pytest.mark.parametrize("opt_out", [NEWS_OFF, EMAIL_OFF])
 @pytest.mark.parametrize(
     ("column", "cell"),
@@ -244,20 +245,20 @@ def gets_news(people, channel="email"):
         ("preferences", LATER_ON),
     ],
 )
-def test_an_import_reverses_a_recipients_opt_out_only_on_request(
-    run, people, stores, opt_out, column, cell
+def test_an_import_reverses_an_opt_out_only_on_request(
+    run, people, stores, opt_out, column, cell, by
 ):
-    stores.people.set_preferences(person_key("u1"), opt_out, by=PAGE)
+    stores.people.set_preferences(person_key("u1"), opt_out, by=by)
     text = f"id,email,{column}\nu1,u1@example.com,{cell}\nu2,u2@example.com,{cell}\n"
     Path("people").write_text(text)
     dry = run("person", "import", "people").out
-    assert "1 against an opt-out that the recipient made: kept" in dry
+    assert "1 against a stored opt-out: kept" in dry
     assert [each.id for each in people] == [None]
 
     assert json.loads(imported(run, text, "--json").out)["against_opt_outs"] == 1
     assert (gets_news(people), people.get("u1").addresses) == (False, {"email": "u1@example.com"})
 
-    assert "recipient made: reversed" in imported(run, text, "--override-opt-outs").out
+    assert "stored opt-out: reversed" in imported(run, text, "--override-opt-outs").out
     assert gets_news(people)
 
 
@@ -275,13 +276,20 @@ def test_an_opt_out_stays_the_recipients(run, people, stores, history):
             assert "against" not in imported(run, off).out
 
     assert "1 against" in imported(run, "id,preference.news\nu1,on\n").out
-    assert (gets_news(people), gets_news(people, "sms")) == (False, history != "confirmed")
+    assert (gets_news(people), gets_news(people, "sms")) == (False, history == "erased")
 
 
-def test_an_import_reverses_its_own_opt_out(run, people):
+def test_an_import_keeps_the_opt_out_of_an_earlier_import(run, people):
     imported(run, "id,preference.news\nu1,off\n")
-    assert "against" not in imported(run, "id,preference.news\nu1,on\n").out
-    assert gets_news(people)
+    assert "1 against" in imported(run, "id,preference.news\nu1,on\n").out
+    assert not gets_news(people)
+
+
+def test_a_row_can_make_an_exception_to_its_own_opt_out(run, people):
+    for _ in range(2):
+        said = imported(run, "id,preference.news,preference.news.email\nu1,off,on\n").out
+        assert "against" not in said
+        assert (gets_news(people), gets_news(people, "sms")) == (True, False)
 
 
 def test_preferences_are_not_imported_while_redis_lacks_opt_outs(run, people, stores):

@@ -143,7 +143,9 @@ def test_a_second_phone_for_whatsapp_is_used_whatever_to_has(site, notify, who):
         ("news", TOGETHER, {}, "sms"),
         ("orders", WHATSAPP, {}, "whatsapp"),
         ("account", WHATSAPP, {}, "whatsapp"),
-        ("unmarked", THEN_SMS, {}, "sms"),
+        ("unmarked", THEN_SMS, {}, ""),
+        ("orders", THEN_SMS, {}, "whatsapp sms"),
+        ("account", THEN_SMS, {}, "whatsapp sms"),
     ],
 )
 def test_an_opt_out_of_marketing(site, notify, who, category, steps, fields, expected):
@@ -155,7 +157,9 @@ def test_an_opt_out_of_marketing(site, notify, who, category, steps, fields, exp
         assert site.stores.records.get(who.run)[-1].result == "not_wanted"
 
 
-@pytest.mark.parametrize(("category", "arrives"), [("news", False), ("unmarked", True)])
+@pytest.mark.parametrize(
+    ("category", "arrives"), [("news", False), ("unmarked", False), ("orders", True)]
+)
 def test_an_opt_out_of_marketing_while_the_sms_waits(site, notify, who, category, arrives):
     send(notify, who, THEN_SMS, category)
     assert work(notify, before="sms") == [("whatsapp", who.sms)]

@@ -88,6 +88,7 @@ def file_columns(defaults: Mapping[str, str]) -> Columns:
         required={} if "channel" in defaults else {"channel": "add it, or use --channel"},
         json_keys=_JSON_ONLY,
         optional=_SKIPPABLE,
+        refuses_hidden=True,
     )
 
 

@@ -119,7 +119,12 @@ class Grid:
 
     def rows(self, after: int) -> Iterator[TableRow]:
         for line in self._lines:
-            if line.number > after and not _is_empty(line):
+            if line.number <= after or _is_empty(line):
+                continue
+            if line.hidden and self._columns.refuses_hidden:
+                problem = "is hidden or filtered out; show it, delete it, or use --on-error skip"
+                yield TableRow(number=line.number, problem=problem)
+            else:
                 self._layout.hidden_rows += line.hidden
                 yield self._row(line)
 

@@ -47,6 +47,8 @@ class Columns:
     """Further keys that only a JSON object may have."""
     json_lists: Collection[str] = ()
     """The keys under which a file that is one JSON object may have its array of rows."""
+    refuses_hidden: bool = False
+    """Whether a row that a workbook hides or filters out is invalid."""
 
     ignore_extra: bool = False
     """Skip unknown and unnamed columns instead of refusing them."""

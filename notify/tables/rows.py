@@ -48,7 +48,7 @@ class Layout:
     ignored: list[str] = field(default_factory=list)
     """The headings of the columns that were skipped."""
     hidden_rows: int = 0
-    """Rows that a workbook hides or filters out. They are read like the others."""
+    """Rows that a workbook hides or filters out, and that were read like the others."""
     suspect_rows: int = 0
     """Rows whose recipient, id or topic is valid but looks damaged: NULL, 42.0 or "u1, u2"."""
     first_suspect_line: int = 0

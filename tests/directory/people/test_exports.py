@@ -118,9 +118,7 @@ def test_the_options_that_errors_name_lead_to_the_right_result(run, people, stor
     assert masked == ["a***@example.com", "o***@example.com"]
 
 
-@pytest.mark.parametrize(
-    ("command", "key"), [(PEOPLE, "id"), (SUPPRESS, "recipient"), (SEND, "recipient")]
-)
+@pytest.mark.parametrize(("command", "key"), [(PEOPLE, "id"), (SUPPRESS, "recipient")])
 def test_a_dry_run_lists_the_columns_and_counts_hidden_rows(run, command, key):
     extra = [f"Extra {number}" for number in range(12)]
     book = workbook(People=[["Who", "Channel", *extra], [ADA, "web"], [BO, "shop"], ["cy@a.de"]])
@@ -135,6 +133,23 @@ def test_a_dry_run_lists_the_columns_and_counts_hidden_rows(run, command, key):
     layout = json.loads(run(*command, *options, "--json").out)["layout"]
     assert (layout["used"], layout["ignored"]) == ({key: "Who"}, ["Channel", *extra])
     assert layout["hidden_rows"] == 2
+
+
+def test_a_hidden_row_is_not_sent(run):
+    book = workbook(People=[["Who", "Extra"], [ADA], [BO]])
+    book.active.row_dimensions[9].hidden = True
+    write(saved(book))
+    command = (*SEND, "--column", "who", "--ignore-extra-columns")
+    shown = run(*command)
+    assert shown.code == 0
+    assert "used columns: 'Who' as recipient\nignored columns: 'Extra'" in shown.out
+
+    book.active.row_dimensions[3].hidden = True
+    write(saved(book))
+    refused = run(*command)
+    assert (refused.code, "is hidden or filtered out" in refused.err) == (2, True)
+    facts = json.loads(run(*command, "--on-error", "skip", "--json").out)
+    assert (facts["rows"], facts["rejected"]) == (2, 1)
 
 
 @pytest.mark.parametrize("command", [PEOPLE, SUPPRESS, SEND])

@@ -279,7 +279,10 @@ def under_current_keys(command: str, printed: Any) -> Any:
             {k: v for k, v in each.items() if k not in ("outcome", "count")}
             for each in printed.get("history", ())
         ]
-        return printed["definition"] | today | ({"history": history} if history else {})
+        definition = dict(printed["definition"])
+        if definition.get("misfire") == {"policy": "run-latest", "cap": 10}:
+            del definition["misfire"]  # A default is not shown.
+        return definition | today | ({"history": history} if history else {})
     if command.startswith("dead show") and printed.get("replays"):
         renamed = {"seq": "number"}
         replays = [{renamed.get(k, k): v for k, v in e.items()} for e in printed["replays"]]

@@ -83,7 +83,8 @@ def sandbox_warnings(settings: Settings, environ: Mapping[str, str] = os.environ
             if not real or provider.name in real:
                 continue
             rivals = [e for e in providers if describe_lists(e) == describe_lists(provider)]
-            if provider in without_standby_sandboxes(rivals, environ) or name in WITHOUT_PURPOSES:
+            is_standby = provider not in without_standby_sandboxes(rivals, environ)
+            if provider.countries or not is_standby or name in WITHOUT_PURPOSES:
                 yield (
                     f"channels/{name}.toml: {provider.name} is a sandbox beside {', '.join(real)},"
                     f" and gets {_share_of(provider, name, providers)}. They count as sent, but"
@@ -102,6 +103,8 @@ def _share_of(sandbox: AnyProvider, channel: str, providers: Sequence[AnyProvide
         scope += " without a dedicated provider"
     if channel in ("push", "webhook") or sandbox.weight:
         return f"its share of the messages{scope}"
+    if sandbox.countries and sandbox is not providers[0]:
+        return f"the messages{scope} that no earlier provider serves"
     return f"every message{scope}, because it comes first"
 
 

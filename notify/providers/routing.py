@@ -42,15 +42,23 @@ def candidates(
     if is_heartbeat or not has_purpose(notification.channel, notification.kind):
         return found
     if not any(each.is_dedicated for each in found):
-        return without_standby_sandboxes(found)
+        return _not_to_a_sandbox(found, notification)
     purpose = Purpose.of(notification.id, notification.labels)
     chosen = purpose.choose(found)
     is_inferred = purpose.category and not InternalLabels(notification.labels).category
     if is_inferred and not _any_could_send(chosen, notification):
         general = purpose._replace(category="").choose(found)
         chosen = general if _any_could_send(general, notification) else chosen
-    names = {pinned, *(each.name for each in without_standby_sandboxes(chosen))}
+    names = {pinned, *(each.name for each in _not_to_a_sandbox(chosen, notification))}
     return [each for each in found if each.name in names]
+
+
+def _not_to_a_sandbox(found: list[_Settings], notification: Notification) -> list[_Settings]:
+    """Leaves out standby sandboxes. One with ``countries`` still gets what no other can send."""
+    kept = without_standby_sandboxes(found)
+    if len(kept) == len(found) or _any_could_send(kept, notification):
+        return kept
+    return [each for each in found if each.countries or each in kept]
 
 
 def _any_could_send(providers: Sequence[AnyProvider], notification: Notification) -> bool:

@@ -26,6 +26,8 @@ def providers(tmp_path, tables):
         (["real", "sandbox"], ["p0"]),
         (["real", "sandbox", "real"], ["p0", "p2"]),
         (['real countries = ["+1"]', "sandbox"], ["p0"]),
+        (['real countries = ["+1"]', 'sandbox countries = ["+49"]'], ["p0", "p1"]),
+        (["real", 'sandbox countries = ["+49"]'], ["p0"]),
         (["sandbox", "real weight = 1"], ["p1"]),
         ([f"real {STAGING}", f"sandbox {STAGING}", "real"], ["p0"]),
         (["sandbox", "sandbox"], ["p0", "p1"]),

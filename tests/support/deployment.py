@@ -187,6 +187,8 @@ class Deployment:
         for name, provider in providers.items():
             if provider:  # None: without that channel
                 text = CHANNEL.format(**values) + provider
+                if self.options.get("real_mail_server"):
+                    text = text.replace("${NOTIFY_SANDBOX_SMTP_PORT}", str(self.sandbox.smtp_port))
                 (config / "channels" / f"{name}.toml").write_text(text)
         self.environ = dict(os.environ) | self.servers.environment() | self._own(config)
         if self.cluster_url:
@@ -207,12 +209,14 @@ class Deployment:
         provision.declare_all(self.settings.model_copy(update={"broker": patient}))
 
     def _own(self, config: Path) -> dict[str, str]:
+        # Nothing fails over to a sandbox, so with this option its mail server counts as a real one.
+        smtp_port = 1 if self.options.get("real_mail_server") else self.sandbox.smtp_port
         return {
             "NOTIFY_CONFIG": str(config),
             "NOTIFY_BROKER_URLS": self.vhost_url,
             "NOTIFY_ARCHIVE_URL": new_archive(self.directory),
             "NOTIFY_SANDBOX_HTTP": self.sandbox.http_url,
-            "NOTIFY_SANDBOX_SMTP_PORT": str(self.sandbox.smtp_port),
+            "NOTIFY_SANDBOX_SMTP_PORT": str(smtp_port),
             "NOTIFY_WEBHOOK_ALLOW": "127.0.0.0/8,::1/128",
         }
 

@@ -40,7 +40,9 @@ def site(deploy: Callable[..., Deployment], vendor: Vendor, tmp_path) -> Callabl
         if profile == "sendgrid-api":
             api += f'secrets.public_key_file = "{tmp_path}/public"\n'
         both = api + PROVIDERS["email"] if api_first else PROVIDERS["email"] + api
-        deployment = deploy(providers={"email": api if alone else both}, unknown="resend")
+        deployment = deploy(
+            providers={"email": api if alone else both}, unknown="resend", real_mail_server=True
+        )
         deployment.environ["NOTIFY_RECEIPTS_URL"] = f"{deployment.api_url}/receipts"
         deployment.environ["NOTIFY_RECEIPTS_SECRET_FILE"] = f"{tmp_path}/key"
         deployment.settings = load_settings(environ=deployment.environ)

@@ -50,13 +50,14 @@ def start(deploy, vendors, tmp_path):
     secret = tmp_path / "secret"
     secret.write_text("0123456789abcdef" * 2)
 
-    def start(*names, email=None):
+    def start(*names, email=None, sms_settings=""):
         urls = {name: vendors[name].url for name in names}
         texts = "".join(TWILIO.format(name=n, url=url, secret=secret) for n, url in urls.items())
         site = deploy(
-            providers={"sms": texts, "email": email, "webhook": None},
+            providers={"sms": sms_settings + texts, "email": email, "webhook": None},
             retry_delays=[5, 10, 20, 40, 80, 160],
             metrics=(first := first_of(12)),
+            real_mail_server=True,
         )
         for file in site.directory.glob("config/channels/*.toml"):
             file.write_text(re.sub(r"(?s)\[retry\].*?(?=\[send\])", "", file.read_text()))
@@ -114,7 +115,7 @@ def test_the_only_provider_refuses_everything(start, vendors):
 
 
 def test_receipts_blame_the_sender(start, vendors):
-    site = start("main", "standby")
+    site = start("main", "standby", sms_settings="[second_try]\npriorities = []\n")
     site.api(), site.archiver(), site.worker(priority="urgent")
     for number in range(5):
         site.send(last := code(number))

@@ -145,7 +145,7 @@ class Site:
         shipped = shipped.replace("\n[senders]\n", f"\n[senders]\n{senders}\n")
         tables = (_PROVIDERS[self.channel].format(name=n) + more for n, more in providers.items())
         own = shipped.partition("\n[[providers]]")[0] + "\n".join(tables)
-        own += "\n[second_try]\npriorities = []\n" * (not second_try)
+        own += "\n[second_try]\npriorities = []\n" * (not second_try and self.channel != "email")
         (config / f"channels/{self.channel}.toml").write_text(own)
         self.environ = {
             "NOTIFY_CONFIG": str(config),

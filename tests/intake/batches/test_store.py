@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -23,7 +24,11 @@ def batches(archive_url: str) -> Iterator[BatchStore]:
 def test_the_stored_fingerprint_of_a_replay_is_the_same_in_every_version() -> None:
     """Otherwise the same command would not resume a replay that an update interrupted."""
     request = ReplayRequest(wanted=DeadLetterFilter(reason="x"), actor="a", times=("s",))
-    assert request.fingerprint == "5e08ddfb5447799f48935828a32f60ff0cd386d2e37399b58371d80c9d7631bd"
+    # Until 0.9.0, a replay without a priority was stored as one with the priority normal.
+    stored = "5e08ddfb5447799f48935828a32f60ff0cd386d2e37399b58371d80c9d7631bd"
+    assert replace(request, priority="normal").fingerprint == stored
+    assert request.has_begun(Batch(name="x", source={"replay": {}}, fingerprint=stored))
+    assert request.fingerprint == replace(request, priority="own").fingerprint != stored
 
 
 def test_what_a_schedule_began_is_forgotten_once_it_is_over(batches: BatchStore) -> None:

@@ -98,8 +98,7 @@ def test_adding_listing_editing_and_removing(shell: Shell) -> None:
     }
     ok(shell, "schedule edit standup --every 1h --clear zone")
     facts = read(shell, "schedule show standup")
-    assert (facts["every"], "cron" in facts, facts["zone"]) == (3600, False, "UTC")
-    assert "zone" not in facts["definition"]
+    assert (facts["every"], "cron" in facts, "zone" in facts) == (3600, False, False)
     assert shell("schedule edit standup --clear nothing").code == 2
     ok(shell, "schedule pause standup hourly")
     assert names(shell, "--state paused") == ["standup", "hourly"][::-1]

@@ -79,6 +79,7 @@ def apps(site: Deployment) -> Iterator[Applications]:
         made[name] = Application(site.api_url, key)
     process = site.api()
     site.worker()
+    site.worker(priority="urgent")
     site.archiver()
     yield made
     assert not re.search(f"request failed|notify_live|{NUMBER[3:]}", process.text()), process.text()

@@ -75,6 +75,7 @@ def check_the_contract(
     client.close()
     client.send_template("code", {"code": "552104"}, **to)
     code = client.render("code", {"code": "552104"}, **to).body
+    eventually(lambda: {"two", code} <= set(delivered()), "the last texts")
 
     remove_queue()
     with pytest.raises(Unroutable) as failed:
@@ -82,7 +83,6 @@ def check_the_contract(
     (result,) = client.send_many([sms(id="lost", priority="urgent")])
     assert isinstance(result.error, Unroutable)
     assert failed.value.id == result.error.id == "lost"
-    eventually(lambda: {"two", code} <= set(delivered()), "the last texts")
     assert sorted(map(str, delivered())) == sorted(["one", "two", str(code)])
 
 
@@ -102,6 +102,7 @@ def test_five_lines_and_the_publishers_rights_suffice_and_keep_the_contract(
 ) -> None:
     assert len(FILES["notify.toml"].splitlines()) == 5
     deployment.worker()
+    urgent = deployment.worker(priority="urgent")
     for name in ENVIRONMENT_KEYS:
         monkeypatch.delenv(name, raising=False)
     url = urlsplit(deployment.publisher_url())
@@ -114,6 +115,7 @@ def test_five_lines_and_the_publishers_rights_suffice_and_keep_the_contract(
         return [each.body for each in sandbox.received() if each.recipient == PHONE]
 
     def remove_queue() -> None:
+        urgent.stop()
         api = f"{deployment.servers.management_url}/api/queues{url.path}"
         requests.delete(f"{api}/notify.sms.urgent", timeout=30).raise_for_status()
 

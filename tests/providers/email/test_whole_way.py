@@ -48,7 +48,7 @@ CONTENT = {"channel": "email", "subject": "Invoice", "body": "See attached"}
 def site(tmp_path_factory, servers):
     directory = tmp_path_factory.mktemp("emails")
     # The sandbox takes seconds to parse the largest email.
-    options = {"providers": {"email": EMAIL}, "deadline": "30s"}
+    options = {"providers": {"email": EMAIL}, "deadline": "30s", "real_mail_server": True}
     with (
         Sandbox() as sandbox,
         new_vhost(servers) as vhost,

@@ -76,6 +76,7 @@ def stores(driver, redis_url):
     with ExitStack() as stack:
         redis, prefix = stack.enter_context(closing(SharedRedis(own.url, 5))), driver.prefix
         yield SimpleNamespace(
+            redis=redis,
             ledger=Ledger(redis, prefix=prefix, max_backlog=10),
             stream=RecordStream(redis, prefix=prefix),
             admissions=Admissions(redis, prefix=prefix),

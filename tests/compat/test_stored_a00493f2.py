@@ -169,9 +169,11 @@ def test_each_pending_second_try_arrives_once_through_the_other_provider(tries):
     # Every message comes twice, as after the crash of its publisher.
     site.publish(*site.messages(), *site.messages())
     site.deployment.archiver()
-    site.start_worker("urgent")
     receipt = {"id": "sms-000001", "status": "undelivered", "code": "unreachable"}
     assert site.call("POST", GIVEN["second_tries"]["receipts"], json=receipt).status_code == 200
+    # The new sandbox gives out the same ids again, so it sends nothing until the receipts are used.
+    site.until_state("twice:kept", "undelivered")
+    site.start_worker("urgent")
 
     def records(name):
         shown = site.json(f"status twice:{name}")

@@ -67,6 +67,9 @@ def site(servers: Servers, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 def apps(site: Deployment) -> Iterator[Applications]:
     config, secret = site.directory / "config", site.directory / "secret"
     shutil.copytree(ROOT / "config" / "templates", config / "templates")
+    # With its short expiry, "code" would be urgent, and stay in the queue.
+    declaration = config / "templates/code/template.toml"
+    declaration.write_text(declaration.read_text().replace('"5m"', '"1h"'))
     secret.write_bytes(b64encode(os.urandom(32)))
     (config / "callbacks.toml").write_text(
         f'[billing]\nurl = "{site.sandbox.http_url}/hook"\nsecret_file = "{secret}"\n'
@@ -79,7 +82,6 @@ def apps(site: Deployment) -> Iterator[Applications]:
         made[name] = Application(site.api_url, key)
     process = site.api()
     site.worker()
-    site.worker(priority="urgent")
     site.archiver()
     yield made
     assert not re.search(f"request failed|notify_live|{NUMBER[3:]}", process.text()), process.text()

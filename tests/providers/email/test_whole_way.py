@@ -403,8 +403,8 @@ def test_a_finished_dead_letter_is_revealed_and_replayed_to_somebody_else(site, 
     reveal = f"{url}/letters/{site.store.get(id)[0].seq}/reveal"
     page = requests.post(reveal, headers={"Origin": site.console_url}, timeout=60).text
     private = ["Grüße", "Shelley", people[2], "text/calendar"]
-    for shown in (page, run(site, "dead", "show", id, "--reveal")):
-        assert [each for each in private if each not in shown] == []
+    shown = run(site, "dead", "show", id, "--reveal")
+    assert [each for each in private if each in shown and each not in page] == private
     export = "dead", "export", "--id", id, "--output"
     run(site, *export, f"{tmp_path}/revealed", "--format", "csv", "--reveal")
     assert "Grüße" in (tmp_path / "revealed").read_text(encoding="utf-8")

@@ -365,10 +365,12 @@ def test_kept_content_waits_usage_and_begun_occurrences_are_shown_as_before(site
     compared = 0
     for asked, shown in shown_by_release(site).items():
         word, *arguments = asked.split()
-        if word in readers:
+        if word in readers and asked != "content courier:chat-code":
             assert not [*missing(shown, readers[word](*arguments), asked)]
             compared += 1
-    assert compared == {"bf9d42e9": 14, "a00493f2": 13}[release]
+    assert compared == 13
+    # 0.8 has kept this login code, which is secret by its authentication template.
+    assert "552104" not in str(content("courier:chat-code"))
     resent = site.deployment.cli("resend", "courier:chat-code")
     assert resent.returncode == 2
     assert "authentication template" in resent.stdout + resent.stderr

@@ -12,7 +12,7 @@ from notify.cli.dead_filter import PastInstant
 from notify.cli.table_layout import counted
 from notify.core.channels import CHANNELS
 from notify.core.recipient_syntax import address_problem
-from notify.core.suppression_causes import IMPORT, CauseKind, SuppressionCause
+from notify.core.suppression_causes import IMPORT, OPT_OUTS, CauseKind
 from notify.directory.suppressions import Suppression
 from notify.errors import NotFound, UsageError
 from notify.lookup.directory_matches import cause_facts
@@ -23,6 +23,7 @@ from notify.operations.suppressions.removal import (
     RemovalCounts,
     describe_causes,
     remove_matching,
+    remove_recipient,
 )
 from notify.recipients import all_forms
 
@@ -40,6 +41,13 @@ _SPARED: Final = {
 @click.command()
 @click.argument("channel", type=click.Choice(CHANNELS), required=False)
 @click.argument("recipient", required=False)
+@click.option(
+    "--opt-out",
+    "opt_outs",
+    type=click.Choice([each.value for each in OPT_OUTS]),
+    multiple=True,
+    help="Lift only the recipient's opt-outs of this kind. Repeat it for several kinds.",
+)
 @click.option(
     "--since",
     type=PastInstant(),
@@ -60,14 +68,15 @@ def remove(
     /,
     channel: str | None,
     recipient: str | None,
+    opt_outs: tuple[str, ...],
     yes: bool,
     as_json: bool,
     **filters: Any,
 ) -> None:
     """Allow sending to a recipient again, or undo many bounces at once.
 
-    With CHANNEL and RECIPIENT alone, it lifts every cause of that suppression at once, including
-    opt-outs, and names them.
+    With CHANNEL and RECIPIENT, it lifts the causes of that suppression at once, and names them. It
+    lifts an opt-out only if that is the sole cause, or if --opt-out names it.
 
     With a filter, it lifts only the matching causes, and spares STOPs, complaints, unsubscribes and
     imports. It is then a dry run without --yes, and scans the whole list unless you name a
@@ -79,40 +88,41 @@ def remove(
     if channel and recipient is not None:
         recipient = listed_recipient(context.stores, channel, recipient)
     if any(each is not None for each in filters.values()):
+        if opt_outs:
+            raise UsageError("--opt-out: give it with CHANNEL and RECIPIENT, and without a filter")
         wanted = _read_filter(channel, filters)
         found = _suppressions(context, "email" if wanted.domain else channel, recipient)
         counts = remove_matching(context.stores, found, wanted, by=context.by, dry_run=not yes)
         facts = asdict(counts) | {"done": yes, "spared": dict(counts.spared)}
         show(facts, "\n".join(_lines(counts, done=yes)), as_json=as_json)
     elif channel and recipient is not None:
-        _remove_one(context, channel, recipient, as_json=as_json)
+        _remove_one(context, channel, recipient, opt_outs, as_json=as_json)
     else:
         raise UsageError("give CHANNEL and RECIPIENT, or a filter such as --since")
 
 
-def _remove_one(context: Context, channel: str, recipient: str, *, as_json: bool) -> None:
-    name, stored = f"{channel} {masked_in_prose(recipient)}", context.stores.suppressions
-    before = _causes_in_force(context, channel, recipient)
-    if not stored.remove(channel, recipient, by=context.by):
+def _remove_one(
+    context: Context, channel: str, recipient: str, opt_outs: tuple[str, ...], *, as_json: bool
+) -> None:
+    name = f"{channel} {masked_in_prose(recipient)}"
+    causes, rest = remove_recipient(context.stores, channel, recipient, opt_outs, by=context.by)
+    if not (causes or rest):
         raise NotFound(f"{name} is not suppressed")
-    left = _causes_in_force(context, channel, recipient)
-    causes = [*{key[1]: each for key, each in before.items() if key not in left}.values()]
-    lines = [f"{name}: no longer suppressed"]
-    if causes:
-        lines.append(f"lifted {counted(len(causes), 'cause')}, {describe_causes(causes)}")
-    if opt_outs := dict.fromkeys(_SPARED[each.kind] for each in causes if each.protected):
-        lines.append(f"that has ended the recipient's own opt-out: {', '.join(opt_outs)}")
+    options = dict.fromkeys(f"--opt-out {each.kind}" for each in rest if each.kind in OPT_OUTS)
+    remedy = f"if the recipient has asked for it, repeat with {' or '.join(options)}"
+    if not causes and opt_outs:
+        raise NotFound(f"{name} has no such opt-out; it is suppressed {describe_causes(rest)}")
+    if not causes:
+        raise UsageError(f"{name} has several opt-outs, {describe_causes(rest)}; {remedy}")
+    state = f"still suppressed, {describe_causes(rest)}" if rest else "no longer suppressed"
+    lines = [f"{name}: {state}"]
+    lines.append(f"lifted {counted(len(causes), 'cause')}, {describe_causes(causes)}")
+    if ended := dict.fromkeys(_SPARED[each.kind] for each in causes if each.kind in OPT_OUTS):
+        lines.append(f"that has ended the recipient's own opt-out: {', '.join(ended)}")
+    if options:
+        lines.append(f"an opt-out stays; {remedy}")
     facts = {"done": True, "lifted": 1, "causes": [*map(cause_facts, causes)]}
-    show(facts, "\n".join(lines), as_json=as_json)
-
-
-def _causes_in_force(
-    context: Context, channel: str, recipient: str
-) -> dict[tuple[str, str], SuppressionCause]:
-    """The causes of each form of a recipient, by the form's hash and the cause's name."""
-    forms = [(channel, each) for each in all_forms(channel, recipient)]
-    found = filter(None, context.stores.suppressions.in_force(forms))
-    return {(each.recipient_key, cause.name): cause for each in found for cause in each.causes}
+    show(facts | {"remaining": [*map(cause_facts, rest)]}, "\n".join(lines), as_json=as_json)
 
 
 def _read_filter(channel: str | None, filters: dict[str, Any]) -> CauseFilter:

@@ -9,7 +9,7 @@ A cause has no comment of its own: an erasure removes only ``by``.
 """
 
 import re
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
@@ -67,6 +67,8 @@ class CauseKind(StrEnum):
 
 
 _PROTECTED: Final = (CauseKind.STOP, CauseKind.MARKETING, CauseKind.COMPLAINT)
+OPT_OUTS: Final = (*_PROTECTED, CauseKind.UNSUBSCRIBE)
+"""The kinds that stand for the recipient's own choice."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -104,6 +106,16 @@ class SuppressionCause:
 
     def __str__(self) -> str:
         return f"{self.reason} ({self.source}, {self.scope})"
+
+
+def lifted_by_default(causes: Sequence[SuppressionCause]) -> list[SuppressionCause]:
+    """Returns what a removal lifts if it names no cause: an opt-out only if it is the sole cause.
+
+    Opt-outs of one kind count as one, such as a STOP and the vendor's report of it.
+    """
+    if len({each.kind for each in causes}) == 1:
+        return [*causes]
+    return [each for each in causes if each.kind not in OPT_OUTS]
 
 
 def has_scopes(channel: str) -> bool:

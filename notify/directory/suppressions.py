@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 from itertools import islice, product
-from typing import Any, Final, Literal, NamedTuple, Protocol, TypeVar, cast
+from typing import Any, Final, NamedTuple, Protocol, TypeVar, cast
 
 from notify.config import ChannelSettings, EndpointSettings
 from notify.config.providers import AnyProvider
@@ -184,7 +184,6 @@ _EARLIER_STOPS: Final = {
 }
 _NO_MARKETING: Final = _Inherited("whatsapp", _is_of_marketing)
 _Route = Callable[[Sequence[AnyProvider], Notification], Sequence[AnyProvider]]
-_Removal = Literal["removed", "protected", "absent"]
 _UNHINDERED: Final = RecipientStatus()
 
 
@@ -496,10 +495,10 @@ class SuppressionList:
             requests.append(EditRequest(channel, name, decide, marks))
         changed = True in self.editor.run_many(requests)
         if not (reply.stop or reply.marketing):
-            changed |= self._end_earlier_stops(reply.channel, forms, "recipient (START)", reply.at)
+            changed |= self.end_earlier_stops(reply.channel, forms, "recipient (START)", reply.at)
         return changed
 
-    def _end_earlier_stops(
+    def end_earlier_stops(
         self, channel: str, forms: Sequence[str], by: str, before: datetime | None = None
     ) -> bool:
         """Frees a channel from the STOPs that it takes over, which stay for their own channel."""
@@ -558,30 +557,19 @@ class SuppressionList:
     def remove(self, channel: str, recipient: str, *, by: str = "") -> bool:
         """Lifts every cause of each form of a recipient, and forgets the failures.
 
-        Returns False if there was none. Removing a mere failure ends no opt-out of another form.
+        Returns False if there was none. People and applications use ``operations.suppressions``,
+        which spares opt-outs.
         """
         forms = all_forms(channel, recipient)
         keys = [hash_recipient(channel, each) for each in forms]
-        if keys[1:] and (named := self.get_by_key(channel, keys[0])) and not named.protected:
-            others = {key: self.get_by_key(channel, key) for key in keys[1:]}
-            keys = [keys[0], *(key for key, each in others.items() if each and not each.protected)]
         clear = partial(SuppressionEdit.clear, by=by)
         removed = self.editor.run_many([EditRequest(channel, key, clear) for key in keys])
-        return self._end_earlier_stops(channel, forms, by) or any(removed)
+        return self.end_earlier_stops(channel, forms, by) or any(removed)
 
-    def remove_unprotected(self, channel: str, key: str, *, by: str) -> _Removal:
-        """Like ``remove``, by the hash. It leaves a STOP or a complaint, even a new one."""
-
-        def decide(edit: SuppressionEdit) -> _Removal:
-            if any(each.protected for each in edit.causes):
-                return "protected"
-            return "removed" if edit.lift(edit.causes, by) else "absent"
-
-        others = other_keys(self.get_by_key(channel, key))
-        result = self.editor.run(EditRequest(channel, key, decide)) or "absent"
-        if result == "removed":
-            self.editor.run_many([EditRequest(channel, each, decide) for each in others])
-        return result
+    def forget_failures(self, channel: str, recipient: str) -> None:
+        """Ends a recipient's streak. Like a removal, it is refused during a restore."""
+        lift_none = partial(SuppressionEdit.lift, causes=(), by="")
+        self.editor.run(EditRequest(channel, hash_recipient(channel, recipient), lift_none))
 
     def erase(self, channel: str, recipient: str, *, by: str = "") -> bool:
         """Forgets the recipient's address and failures. Returns False if it is not suppressed.

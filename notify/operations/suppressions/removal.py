@@ -5,7 +5,7 @@ stored.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property, partial
@@ -18,12 +18,13 @@ from notify.core.suppression_causes import (
     IMPORT,
     CauseKind,
     SuppressionCause,
+    lifted_by_default,
     read_causes,
 )
 from notify.directory.suppression_edits import EditRequest, SuppressionEdit
 from notify.directory.suppressions import Suppression, other_keys
 from notify.operations.consent import whole_histories
-from notify.recipients import canonical
+from notify.recipients import all_forms, canonical
 from notify.stores import Stores
 
 _PAGE: Final = 500
@@ -81,7 +82,9 @@ class RemovalCounts:
     """Those with a matching cause that stays, by ``CauseFilter.spares``."""
 
 
-class _Lifted(NamedTuple):
+class Lifted(NamedTuple):
+    """The causes that a removal has lifted, and those that remain."""
+
     causes: Sequence[SuppressionCause]
     rest: Sequence[SuppressionCause]
 
@@ -94,6 +97,33 @@ def lift_causes(
     forms = (stores.suppressions.get_by_key(suppression.channel, each) for each in keys[1:])
     found = [suppression, *filter(None, forms)]
     return _Lifter(stores, lambda cause: cause.name in names, by).lift(found)[0].rest
+
+
+def remove_recipient(
+    stores: Stores, channel: str, recipient: str, opt_outs: Collection[str], *, by: str
+) -> Lifted:
+    """Lifts a recipient's opt-outs of these kinds or, without any, those ``lifted_by_default``.
+
+    The forms of a number count as one entry.
+    """
+    stored, forms = stores.suppressions, all_forms(channel, recipient)
+    pairs = [(channel, each) for each in forms]
+
+    def in_force() -> list[SuppressionCause]:
+        found = filter(None, stored.in_force(pairs))
+        return [*{cause.name: cause for each in found for cause in each.causes}.values()]
+
+    if not (before := in_force()):
+        stored.forget_failures(channel, recipient)
+        return Lifted((), ())
+    chosen = [e for e in before if e.kind in opt_outs] if opt_outs else lifted_by_default(before)
+    names = {each.name for each in chosen}
+    _Lifter(stores, lambda each: each.name in names, by).lift(
+        [*filter(None, stored.get_many(pairs))]
+    )
+    if any(each.is_earlier_stop for each in chosen):
+        stored.end_earlier_stops(channel, forms, by)
+    return Lifted(chosen, in_force())
 
 
 def remove_matching(
@@ -149,7 +179,7 @@ class _Lifter:
         self._by = by
         self._dry_run = dry_run
 
-    def lift(self, suppressions: Sequence[Suppression]) -> list[_Lifted]:
+    def lift(self, suppressions: Sequence[Suppression]) -> list[Lifted]:
         earlier = {
             suppression_subject(each.channel, each.recipient_key)
             for each in suppressions
@@ -159,15 +189,15 @@ class _Lifter:
         decide = partial(self._decide, known)
         requests = [EditRequest(each.channel, each.recipient_key, decide) for each in suppressions]
         results = self._stores.suppressions.editor.run_many(requests, dry_run=self._dry_run)
-        return [each or _Lifted((), ()) for each in results]
+        return [each or Lifted((), ()) for each in results]
 
-    def _decide(self, known: dict[str, list[Change]], edit: SuppressionEdit) -> _Lifted:
+    def _decide(self, known: dict[str, list[Change]], edit: SuppressionEdit) -> Lifted:
         chosen = [*filter(self._chooses, edit.causes)]
         history = known.get(suppression_subject(edit.channel, edit.key), ()) if chosen else ()
         for each in overwritten_causes(edit.channel, history):
             edit.add(each, edit.fields["recipient"], "")
         edit.lift(chosen, self._by)
-        return _Lifted(chosen, edit.causes)
+        return Lifted(chosen, edit.causes)
 
     @cached_property
     def _pending(self) -> dict[str, list[Change]]:

@@ -12,7 +12,7 @@ from notify.archive.actions import note_action
 from notify.config.api_keys import ApiKey
 from notify.core.channels import CHANNELS
 from notify.core.placeholders import url_reserved_for
-from notify.core.suppression_causes import EARLIER
+from notify.core.suppression_causes import EARLIER, lifted_by_default
 from notify.core.times import micros
 from notify.directory.stop_replies import EARLIER_STOPS_OF
 from notify.directory.suppressions import Suppression, check_scope
@@ -120,9 +120,10 @@ def remove_suppression(
     services: ServicesDep,
     reason: Annotated[str | None, Query(min_length=1, max_length=32, description=_REASON)] = None,
 ) -> None:
-    """Lifts all causes of a suppression or those with a reason, and records that in the audit log.
+    """Lifts the causes of a suppression, or those with a reason, and records that in the audit log.
 
-    A STOP or a complaint is refused with 403: only an operator or the recipient can lift it.
+    An unsubscribe is lifted only if it is the sole cause, or if `reason` names it. A STOP or a
+    complaint is refused with 403: only an operator or the recipient can lift it.
     """
     found, by, stores = _find(id, key, services), f"api:{key.name}", services.stores
     causes = [each for each in found.causes if reason in (None, each.reason)]
@@ -130,14 +131,10 @@ def remove_suppression(
         raise ProblemError("not-found", "The suppression has no cause with this reason")
     if any(each.protected for each in causes):
         raise ProblemError("not-allowed", _PROTECTED)
+    causes = causes if reason else lifted_by_default(causes)
     subject = f"{found.channel} {mask(found.recipient)}"
     note_action(stores.database, by, "suppression remove", subject, describe_causes(causes))
-    if reason:
-        lift_causes(stores, found, {each.name for each in causes}, by=by)
-        return
-    result = stores.suppressions.remove_unprotected(found.channel, found.recipient_key, by=by)
-    if result == "protected":
-        raise ProblemError("not-allowed", _PROTECTED)
+    lift_causes(stores, found, {each.name for each in causes}, by=by)
 
 
 def _find(id: str, key: ApiKey, services: Services) -> Suppression:

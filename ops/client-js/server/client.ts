@@ -281,13 +281,16 @@ export class Client {
   }
 
   /**
-   * Lifts all causes of a suppression, or only those with the `reason`; resolves to false if there was none.
+   * Lifts the causes of a suppression, or only those with the `reason`; resolves to false if there was none.
+   * An unsubscribe is lifted only if it is the sole cause, or if `reason` names it.
    * Rejects with `NotAllowed` for a STOP or a complaint.
    */
   async unsuppress(channel: Channel, recipient: Id, { reason }: { reason?: string } = {}): Promise<boolean> {
-    for (let existed = false; ; existed = true) {
+    for (let seen = 0; ; ) {
       const found = await this.suppression(channel, recipient);
-      if (!found || (reason !== undefined && !found.causes.some((each) => each.reason === reason))) return existed;
+      if (!found || (reason !== undefined && !found.causes.some((each) => each.reason === reason))) return seen > 0;
+      if (reason === undefined && found.causes.length < seen) return true; // What is left was spared.
+      seen = found.causes.length;
       try {
         await this.#transport.call("DELETE", `/suppressions/${segment(found.id)}`, { query: { reason } });
         return true;

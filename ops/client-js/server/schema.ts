@@ -297,9 +297,10 @@ export interface paths {
         post?: never;
         /**
          * Remove Suppression
-         * @description Lifts all causes of a suppression or those with a reason, and records that in the audit log.
+         * @description Lifts the causes of a suppression, or those with a reason, and records that in the audit log.
          *
-         *     A STOP or a complaint is refused with 403: only an operator or the recipient can lift it.
+         *     An unsubscribe is lifted only if it is the sole cause, or if `reason` names it. A STOP or a
+         *     complaint is refused with 403: only an operator or the recipient can lift it.
          */
         delete: operations["remove_suppression"];
         options?: never;

@@ -340,19 +340,22 @@ class Client:
     def unsuppress(
         self, channel: str, recipient: str | int | UUID, *, reason: str | None = None
     ) -> bool:
-        """Lifts all causes of a recipient's suppression, or only those with the ``reason``.
+        """Lifts the causes of a recipient's suppression, or only those with the ``reason``.
 
-        Returns False if there was none. Raises ``NotAllowed`` for a STOP or a complaint.
+        An unsubscribe is lifted only if it is the sole cause, or if ``reason`` names it. Returns
+        False if there was none. Raises ``NotAllowed`` for a STOP or a complaint.
         """
-        existed, query = False, {} if reason is None else {"reason": reason}
+        seen, query = 0, {} if reason is None else {"reason": reason}
         while (found := self.suppression(channel, recipient)) and reason in (None, *found.reasons):
-            existed = True
+            if reason is None and len(found.reasons) < seen:  # What is left was spared.
+                break
+            seen = len(found.reasons) or 1
             try:
                 self._call("DELETE", f"/suppressions/{quote(found.id, safe='')}", query=query)
             except NotFound:  # It was replaced, or a retry has found it removed: look again.
                 continue
             break
-        return existed
+        return seen > 0
 
     def put_person(
         self,

@@ -9,6 +9,7 @@ from uuid import uuid4
 from notify_client.errors import from_problem
 
 _STOP_OR_COMPLAINT: Final = re.compile(r"(?i)^opted_out$|(?<![a-z])stop|complain|spam|abuse")
+_UNSUBSCRIBE: Final = re.compile(r"(?i)unsub|opt(ed)?.?out")
 
 
 class FakeSuppressions:
@@ -50,4 +51,10 @@ class FakeSuppressions:
         if not all(each["removable"] for each in lifted):
             detail = "It is a STOP or a complaint"
             raise from_problem({"type": "/problems/not-allowed", "status": 403, "detail": detail})
+        if reason is None:  # An unsubscribe is lifted only if it is the sole cause.
+            lifted = [each for each in lifted if not _is_unsubscribe(each)] or lifted
         causes[:] = [each for each in causes if each not in lifted]
+
+
+def _is_unsubscribe(cause: Mapping[str, Any]) -> bool:
+    return cause["scope"] == "optional" or bool(_UNSUBSCRIBE.search(cause["reason"]))

@@ -11,7 +11,7 @@ from notify.core.replies import Reply
 from notify.directory.people import PersonUpdate
 from notify.operations.privacy.personal_data import PersonalData
 from notify.operations.privacy.subject import parse_person
-from notify.operations.suppressions.removal import lift_causes
+from notify.operations.suppressions.removal import lift_causes, remove_recipient
 from notify.recipients import hash_recipient, other_forms
 from tests.support.archive.databases import postgresql_in_release
 from tests.support.archive.dead_letters import record_sent, sms
@@ -68,14 +68,14 @@ def test_stop_start_and_removal(site):
         minute = hour * 60
         reply(site, one, "STOP", minute)
         assert listed.stopping(sms("1", recipient=other))
-        assert listed.remove_unprotected("sms", hash_recipient("sms", other), by="a") == "protected"
+        assert listed.get("sms", other).protected
         assert listed.count("sms") == 2
         reply(site, other, "START", minute + 20)
         reply(site, one, "STOP", minute + 10)
         assert listed.count("sms") == 0
 
         stop = reply(site, one, "STOP", minute + 30)
-        assert listed.remove("sms", other)
+        assert remove_recipient(site, "sms", other, (), by="eve").causes
         assert not listed.apply_reply(stop)
         assert listed.count("sms") == 0
         reply(site, one, "STOP", minute + 40)
@@ -87,15 +87,16 @@ def test_stop_start_and_removal(site):
 def test_an_application_removes_no_stop_through_the_other_form(site, reason, left):
     listed, (one, other) = site.suppressions, PAIRS[0]
     listed.add("sms", one, reason="manual", source="api")
-    listed.add("sms", other, reason=reason, source="texts")
-    assert listed.remove_unprotected("sms", hash_recipient("sms", one), by="a") == "removed"
+    listed.add("sms", other, reason=reason, source="api")
+    assert lift_widest(site, one) == []
     assert listed.count("sms") == left
 
 
 def test_removing_a_failure_keeps_the_other_forms_opt_out(site):
     listed, (one, other) = site.suppressions, PAIRS[4]
     listed.add("sms", one, reason="opted_out", source="texts")
-    for remove in (partial(listed.remove, "sms"), partial(lift_widest, site)):
+    by_command = partial(remove_recipient, site, "sms", opt_outs=(), by="eve")
+    for remove in (by_command, partial(lift_widest, site)):
         listed.add("sms", other, reason="invalid_number", source="texts")
         remove(other)
         assert [each.recipient for each in listed.page("sms")] == [one]

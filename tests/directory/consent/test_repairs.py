@@ -231,6 +231,7 @@ def test_what_a_filter_selects(offline, outage, arguments, lifted):
     [
         ((), "give CHANNEL and RECIPIENT, or a filter"),
         (("email", "--yes"), "give CHANNEL and RECIPIENT, or a filter"),
+        (("--since", "1h", "--opt-out", "stop"), "--opt-out: give it with CHANNEL and RECIPIENT"),
         (("--source", "", "--yes"), "--source: must not be empty"),
         (("--domain", "*.example.com"), "--domain: must be one domain"),
         (("--domain", ADA), "--domain: must be one domain"),
@@ -248,9 +249,33 @@ def test_the_dry_run_warns_of_what_an_earlier_release_has_not_stored(offline, as
     assert "0.7 or earlier: 1." in offline("suppression", "remove", "--since", "1h").out
 
 
-def test_removing_a_recipient_names_all_that_it_lifts(offline, stored):
-    for kind in ("unsubscribe", "bounce"):
+@pytest.mark.parametrize(
+    ("reported", "named", "code", "left"),
+    [
+        ("unsubscribe bounce", "", 0, "unsubscribe"),
+        ("complaint bounce", "", 0, "complaint"),
+        ("unsubscribe", "", 0, ""),
+        ("complaint unsubscribe", "", 2, "complaint unsubscribe"),
+        ("complaint unsubscribe", "complaint", 0, "unsubscribe"),
+        ("complaint unsubscribe bounce", "complaint unsubscribe", 0, "bounce"),
+        ("bounce", "stop", 1, "bounce"),
+    ],
+)
+def test_an_opt_out_is_lifted_only_if_it_is_alone_or_named(
+    offline, stored, reported, named, code, left
+):
+    for kind in reported.split():
         stored.add_for(*report(kind))
-    assert "opted_out (mail, optional)" in offline("suppression", "list").out
-    assert "lifted 2 causes" in offline("suppression", "remove", "email", ADA).out
-    assert scopes(stored) == []
+    options = [f"--opt-out={each}" for each in named.split()]
+    ran, found = offline("suppression", "remove", "email", ADA, *options), stored.get("email", ADA)
+    assert (ran.code, [each.kind for each in found.causes] if found else []) == (code, left.split())
+    for kind in {*left.split()} - {"bounce"}:
+        assert f"--opt-out {kind}" in ran.out + ran.err
+
+
+def test_a_stop_and_the_vendors_report_of_it_are_one_opt_out(offline, stored):
+    stored.add("sms", NUMBER, reason="opted_out", source="other")
+    stored.add_for(*report("refusal", NUMBER, "texts"))
+    assert "(texts, all)" in offline("suppression", "list").out
+    assert "lifted 2 causes" in offline("suppression", "remove", "sms", NUMBER).out
+    assert scopes(stored, NUMBER) == []

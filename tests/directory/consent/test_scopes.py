@@ -16,8 +16,8 @@ from notify.core.suppression_causes import is_opt_out
 from notify.directory.restore.sync import ChangeSync
 from notify.directory.suppressions import SuppressionList
 from notify.errors import InvalidNotification, LedgerUnavailable
+from notify.operations.suppressions.removal import remove_recipient
 from notify.providers.receipts.reading import read_receipt
-from notify.recipients import hash_recipient
 from notify.redis_client.connection import SharedRedis
 
 pytestmark = [pytest.mark.redis]
@@ -170,14 +170,14 @@ def test_the_sms_profiles_words_tell_a_stop_from_a_dead_number():
 def test_an_application_cannot_remove_a_stop_or_a_complaint(
     stored, reason, source, by, result, erased
 ):
-    key = stored.add("sms", NUMBER, reason=reason, source=source, by=by).recipient_key
+    stored.add("sms", NUMBER, reason=reason, source=source, by=by)
     if erased:
         stored.erase("sms", NUMBER)
-    assert stored.remove_unprotected("sms", key, by="api:shop") == result
-    assert stored.remove("sms", NUMBER, by="eve") is (result == "protected")
+    assert stored.get("sms", NUMBER).protected is (result == "protected")
 
 
-def test_a_stop_that_arrives_during_a_removal_stays(stored, monkeypatch):
+def test_a_stop_that_arrives_during_a_removal_stays(site, monkeypatch):
+    stored = site.suppressions
     stored.add("sms", NUMBER, reason="requested", source="api")
     write = stored.editor._write
 
@@ -187,10 +187,8 @@ def test_a_stop_that_arrives_during_a_removal_stays(stored, monkeypatch):
         return write(*arguments)
 
     monkeypatch.setattr(stored.editor, "_write", interrupted)
-    assert (
-        stored.remove_unprotected("sms", hash_recipient("sms", NUMBER), by="api:shop")
-        == "protected"
-    )
+    lifted, rest = remove_recipient(site, "sms", NUMBER, (), by="eve")
+    assert ([each.kind for each in lifted], [each.kind for each in rest]) == (["request"], ["stop"])
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from notify.config.categories import Category
 from notify.core.notification import Notification
 from notify.core.replies import Reply
 from notify.core.times import micros
+from notify.operations.suppressions.removal import remove_recipient
 from notify.recipients import hash_recipient
 from notify.stores import Stores
 from tests.directory.consent.events import report
@@ -85,8 +86,7 @@ def test_only_a_later_resume_lifts_an_opt_out_of_marketing(site):
     reply(site, "START", 3)
     reply(site, "RESUME PROMOTIONS", 1)
     reply(site, "RESUME PROMOTIONS", 3, provider="another-business")
-    key = hash_recipient("whatsapp", ADA)
-    assert site.suppressions.remove_unprotected("whatsapp", key, by="api:shop") == "protected"
+    assert site.suppressions.get("whatsapp", ADA).protected
     assert stopped(site) == {"whatsapp normal"}
     reply(site, "RESUME PROMOTIONS", 5)
     reply(site, "STOP PROMOTIONS", 4)  # It comes late.
@@ -115,7 +115,7 @@ def test_an_earlier_releases_stop_covers_whatsapp_until_it_is_lifted_there(site,
     assert stopped(site) == ALL
     site.copy()
     if by_operator:
-        assert site.suppressions.remove("whatsapp", ADA, by="eve")
+        assert remove_recipient(site, "whatsapp", ADA, (), by="eve").causes
     else:
         reply(site, "START", 3)
     assert stopped(site) == SMS

@@ -428,6 +428,16 @@ def test_an_application_lifts_one_cause_and_the_others_stay(client):
     assert client.suppression("email", address).reasons == ("complaint", "unsubscribed")
 
 
+def test_lifting_a_bounce_keeps_an_unsubscribe(client):
+    address = f"{uuid4().hex}@example.com"
+    client.suppress("email", address, reason="unsubscribed", scope="optional")
+    client.suppress("email", address, reason="bounced")
+    assert client.unsuppress("email", address)
+    assert client.suppression("email", address).reasons == ("unsubscribed",)
+    assert client.unsuppress("email", address)
+    assert client.suppression("email", address) is None
+
+
 def test_a_person_is_stored_changed_and_erased(client, id):
     with pytest.raises(NotFound):
         client.person(id)

@@ -32,7 +32,6 @@ from notify.core.suppression_causes import SuppressionScope, has_scopes
 from notify.operations.suppressions.files import (
     import_columns,
     read_suppressions,
-    unread_status,
     write_suppressions,
 )
 from notify.operations.suppressions.importing import (
@@ -41,7 +40,6 @@ from notify.operations.suppressions.importing import (
     ImportEffect,
     import_suppressions,
 )
-from notify.tables import shown_name
 
 _OUTLASTS_START: Final = " outlasts-start"
 
@@ -115,11 +113,6 @@ def import_(
     lines += [f"{invalid} rejected"] if invalid else []
     lines += [f"scope {each}: {count}" for each, count in sorted(scopes.items())]
     lines += _effect_lines(effects, totals, narrow=narrow, has_scope=scope is not None)
-    if status := unread_status(table):
-        lines.append(
-            f"the column {shown_name(status)} is not read, so every row is suppressed; remove the"
-            " rows of subscribed people first"
-        )
     if lasting := sum(count for kind, count in kinds.items() if kind.endswith(_OUTLASTS_START)):
         lines.append(
             f"{lasting} with a phone number stay suppressed after START; if they have replied STOP,"

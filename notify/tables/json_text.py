@@ -74,9 +74,13 @@ def array_items(file: TextIO, name: str, *, is_wrapped: bool = False) -> Iterato
 
 
 def _ends_object(text: str) -> bool:
-    """Whether a text is the rest of an object after its first value, without a further list."""
+    """Whether a text is the rest of an object after its first value, without a further list.
+
+    The ``links`` to other pages, as in SparkPost's responses, are no rows.
+    """
     try:
-        return not any(isinstance(each, list) for each in read_json('{"":0' + text).values())
+        rest = read_json('{"":0' + text)
+        return not any(isinstance(each, list) for key, each in rest.items() if key != "links")
     except (TooDeep, ValueError):
         return False
 

@@ -2,7 +2,7 @@
 
 import csv
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Final, TextIO, cast
@@ -43,13 +43,17 @@ _RECIPIENT_HEADINGS: Final = (
     *("email", "e_mail", "email_address", "e_mail_address", "emailaddress", "address"),
     *("phone", "phone_number", "mobile", "mobile_number", "number", "url"),
 )
+# Where an export without reasons names each row's cause, such as SparkPost's "source" and "type".
+_CAUSE_COLUMNS: Final = ("source", "type", "suppression_type", "cause", "event", "status")
 _NAMES: Final = {
-    **{name: name for name in COLUMNS},
+    **{name: name for name in (*COLUMNS, *_CAUSE_COLUMNS)},
+    **{name: name for name in ("transactional", "non_transactional")},  # SparkPost's flags
     **dict.fromkeys(_RECIPIENT_HEADINGS, "recipient"),
     "unsub_reason": "reason",  # Mailchimp's, which says SPAM for a complaint
     **dict.fromkeys(("suppressionreason", "suppression_reason"), "reason"),  # Postmark's
     "origin": "origin",  # Postmark's, which says who has made a ManualSuppression
 }
+_SUBSCRIBED: Final = ("subscribed", "enabled", "active", "confirmed")
 _KEY: Final = re.compile("[0-9a-f]{32}")
 _ESCAPED: Final = re.compile("(^|[;|])'(?=[-=+@])")
 # Such a column says what a whole file lists, as in the exports of Mailchimp and Mailgun.
@@ -67,11 +71,11 @@ def import_columns(channel: str | None) -> Columns:
         key="recipient",
         likely_keys=likely_headings(channel or ""),
         known=", ".join(COLUMNS),
-        optional=("channel", "key", "scope"),
+        optional=("channel", "key", "scope", "status"),
         # Mailchimp's default columns. Its Address is a postal one.
         rivals=("email_address", "address", "phone_number") if channel in (None, "email") else (),
-        # The responses of Postmark's, SES's and Mailgun's APIs.
-        json_lists=("suppressions", "suppresseddestinationsummaries", "items"),
+        # The responses of Postmark's, SES's, Mailgun's and SparkPost's APIs.
+        json_lists=("suppressions", "suppresseddestinationsummaries", "items", "results"),
     )
 
 
@@ -111,19 +115,40 @@ def _listed_kind(table: Table) -> CauseKind | None:
     return kinds[0] if len(kinds) == 1 else None
 
 
-def unread_status(table: Table) -> str:
-    """Returns the heading of an ignored column that may say who is still subscribed, or ""."""
-    if "reason" in table.layout.used:  # beside a reason, a status is that of a bounce
-        return ""
-    return next((each for each in table.layout.ignored if plain_name(each) == "status"), "")
+def _named_cause(cells: Mapping[str, str]) -> str:
+    """Returns the cell that names the cause of a row without a reason, or "".
+
+    Raises ``InvalidNotification`` for the row of somebody who is still subscribed.
+    """
+    texts = [cells.get(name, "") for name in _CAUSE_COLUMNS]
+    texts = ["complaint" if each.upper() == "FBL" else each for each in texts]  # a feedback loop
+    named = [*filter(says_complaint_or_bounce, texts), *filter(says_unsubscribe, texts)]
+    named.sort(key=lambda each: not is_opt_out(each, IMPORT, ""))
+    if not named and cells.get("status", "").lower() in _SUBSCRIBED:
+        raise InvalidNotification("status", "says that the recipient is subscribed")
+    return named[0] if named else ""
+
+
+def _stops_transactional(cells: Mapping[str, str]) -> bool | None:
+    """Whether a row says that it stops transactional email; None if it names neither kind."""
+    flags = (each for each, text in cells.items() if text.lower() in ("true", "1"))
+    kinds = {*flags, *(plain_name(cells.get(each, "")) for each in _CAUSE_COLUMNS)}
+    return "transactional" in kinds if kinds & {"transactional", "non_transactional"} else None
 
 
 def _default_scope(
-    given: SuppressionScope | None, listed: CauseKind | None, channel: str, reason: str, origin: str
+    given: SuppressionScope | None,
+    listed: CauseKind | None,
+    channel: str,
+    reason: str,
+    cells: Mapping[str, str],
 ) -> SuppressionScope:
-    if listed is CauseKind.BOUNCE or says_complaint_or_bounce(reason):
+    transactional = _stops_transactional(cells)
+    if listed is CauseKind.BOUNCE or says_complaint_or_bounce(reason) or transactional:
         return "all"
     is_unsubscribe = listed is CauseKind.UNSUBSCRIBE or says_unsubscribe(reason)
+    is_unsubscribe |= transactional is False
+    origin = cells.get("origin", "")
     is_unsubscribe |= (reason.lower(), origin.lower()) == ("manualsuppression", "recipient")
     return given or ("optional" if is_unsubscribe and channel == "email" else "all")
 
@@ -136,7 +161,7 @@ def _texts(row: TableRow) -> dict[str, str]:
 def _entries(
     row: TableRow,
     defaults: dict[str, str],
-    scope_of: Callable[[str, str, str], SuppressionScope],
+    scope_of: Callable[[str, str, Mapping[str, str]], SuppressionScope],
     region: str | None,
 ) -> list[ImportedSuppression]:
     own = _texts(row)
@@ -158,8 +183,8 @@ def _entries(
         texts = [person_id_cell(row, "recipient")] if is_id else split_addresses(written, channel)
         read = (_recipient(channel, each, region) for each in texts)
         recipients = {hash_recipient(channel, each): each for each in read}
-    reason = _one_line(cells["reason"])
-    scope = cells.get("scope", "").lower() or scope_of(channel, reason, cells.get("origin", ""))
+    reason = _one_line(own.get("reason") or _named_cause(own) or cells["reason"])
+    scope = cells.get("scope", "").lower() or scope_of(channel, reason, own)
     check_scope(channel, scope)
     is_exported = "scope" in own and "since" in own
     if channel == "email" and not is_exported:

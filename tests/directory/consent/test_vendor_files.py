@@ -19,6 +19,8 @@ SPAMHAUS = "550 5.7.1 Client host blocked using Spamhaus"
 OF_POSTMARK = {"EmailAddress": ADA, "SuppressionReason": "ManualSuppression", "Origin": "Recipient"}
 OF_SES = [{"EmailAddress": ADA, "Reason": "COMPLAINT", "LastUpdateTime": 1}]
 OF_MAILGUN = [{"address": ADA, "tags": ["*"], "created_at": "Fri, 21 Oct 2011 11:02:55 UTC"}]
+SPARKPOST = f"recipient,type,source,description\n{ADA},"
+OF_SPARKPOST = {"recipient": ADA, "source": "Manually Added", "non_transactional": True}
 
 
 @pytest.fixture
@@ -56,6 +58,19 @@ def causes(stored, channel="email", recipient=ADA):
         ),
         (SENDGRID.format("spam report, ticket 512 of May"), "complaint all"),
         (MAILCHIMP, "unsubscribe optional"),
+        (f"{SPARKPOST}non_transactional,List Unsubscribe,", "unsubscribe optional"),
+        (f"{SPARKPOST}non_transactional,Manually Added,No spam please", "unsubscribe optional"),
+        (f"{SPARKPOST}transactional,Manually Added,", "request all"),
+        (f"{SPARKPOST}transactional,Unsubscribe Link,", "unsubscribe all"),
+        (f"{SPARKPOST}non_transactional,Bounce Rule,550 5.1.1 no such user", "bounce all"),
+        (f"{SPARKPOST}non_transactional,Spam Complaint,", "complaint all"),
+        (f"{SPARKPOST}non_transactional,FBL,", "complaint all"),
+        (json.dumps({"results": [OF_SPARKPOST], "links": []}), "unsubscribe optional"),
+        (json.dumps({"results": [OF_SPARKPOST | {"transactional": True}]}), "request all"),
+        (f"email,status\n{ADA},unsubscribed", "unsubscribe optional"),
+        (f"email,status\n{ADA},cleaned", "bounce all"),
+        (f"email,event,source\n{ADA},spamreport,Bounce Rule", "complaint all"),
+        (f"email,reason,source\n{ADA},unsubscribed,spamfilter", "unsubscribe optional"),
         (json.dumps({"Suppressions": [OF_POSTMARK]}), "unsubscribe optional"),
         (json.dumps({"SuppressedDestinationSummaries": OF_SES}, indent=4), "complaint all"),
         (json.dumps({"items": OF_MAILGUN, "paging": {"next": "x"}}), "unsubscribe optional"),
@@ -80,9 +95,18 @@ def test_a_file_is_refused_if_a_part_would_be_left_out(import_, stored, content,
     assert (import_(content, *options).code, causes(stored)) == (2, [])
 
 
-def test_an_unread_status_is_reported(import_):
-    assert "every row is suppressed" in import_(f"email,status\n{ADA},enabled").out
-    assert "every row" not in import_(SENDGRID.format(SPAMHAUS)).out
+def test_a_subscribed_person_is_not_suppressed(import_, stored):
+    content = f"email,status\n{ADA},enabled\nbo@example.com,blocklisted"
+    refused = import_(content)
+    assert (refused.code, "is subscribed" in refused.err, stored.count("email")) == (2, True, 0)
+    import_(content, "--on-error", "skip")
+    assert (causes(stored), stored.count("email")) == ([], 1)
+
+
+def test_narrow_corrects_an_import_that_did_not_read_the_cause(import_, stored):
+    import_(f"recipient,reason,source\n{ADA},imported,List Unsubscribe")
+    import_(f"{SPARKPOST}non_transactional,List Unsubscribe,", "--narrow")
+    assert causes(stored) == ["unsubscribe optional"]
 
 
 def test_a_stored_complaint_stays_one_also_through_an_export(import_, offline, stored):
@@ -90,7 +114,7 @@ def test_a_stored_complaint_stays_one_also_through_an_export(import_, offline, s
     exported = f"recipient,reason,since,scope\n{ADA},550 5.7.1 Spamhaus,2026-01-01,all"
     import_(SENDGRID.format(SPAMHAUS))
     assert causes(stored) == ["complaint all", "bounce all"]
-    offline("suppression", "remove", "email", ADA)
+    stored.remove("email", ADA)
     import_(exported)
     assert causes(stored) == ["complaint all"]
 

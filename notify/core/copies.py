@@ -1,9 +1,11 @@
 """The outcomes of an email's copies (``cc`` and ``bcc``).
 
 An email is sent once, to its recipient and all remaining copies together. Its state is that of the
-recipient, and each copy has a state of its own.
+recipient, and each copy has a state of its own. A copy that cannot go with the recipient's email,
+through no lasting fault of its own address, is sent separately, as a notification of its own.
 """
 
+import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -12,6 +14,8 @@ COPIES_SENT: Final = "copies_sent"
 """The code of a failure in which the provider refused the recipient, but took every copy."""
 SOME_COPIES_SENT: Final = "some_copies_sent"
 """Likewise, if only some copies were sent. The record of a failure does not say which."""
+SEPARATE: Final = "separate"
+"""The stored code, and the state, of a copy that was queued as a notification of its own."""
 _STORED: Final = ("kind", "recipient", "recipient_key", "reason", "code")
 
 
@@ -20,13 +24,14 @@ class LeftOut:
     """A ``cc`` or ``bcc`` address that was left out when the email was sent.
 
     ``reason`` is a ``Reason``, and ``code`` is the provider's. ``suppress`` means that the address
-    does not exist.
+    does not exist, and ``is_deferred`` that the server may accept it later.
     """
 
     address: str = field(repr=False)
     reason: str
     code: str = ""
     suppress: bool = False
+    is_deferred: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -46,6 +51,12 @@ class CopyRecord:
     @property
     def is_left_out(self) -> bool:
         return self.reason is not None
+
+
+def separate_id(email_id: str, recipient_key: str) -> str:
+    """The id under which a copy is sent separately. It keeps the application's prefix."""
+    suffix = hashlib.sha256(f"{email_id} {recipient_key}".encode()).hexdigest()[:16]
+    return f"{email_id[:106]}:copy-{suffix}"
 
 
 def encode_copies(copies: Iterable[CopyRecord]) -> list[list[Any]]:

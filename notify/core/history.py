@@ -55,6 +55,8 @@ class Cause(StrEnum):
     LOCAL_TIME = "local_time"
     # A finished email has lost something at a provider that takes no MIME message.
     CONVERTED = "converted"
+    # An email's recipient does not get it, and its copies were queued without them.
+    SEPARATE_COPIES = "separate_copies"
     # A run takes no further step.
     CAPPED = "capped"
     EXPIRED = "expired"

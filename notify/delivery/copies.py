@@ -1,14 +1,17 @@
-"""The pipeline's work for an email with ``cc`` or ``bcc``, which is still sent only once."""
+"""The pipeline's work for an email with ``cc`` or ``bcc``, of which nobody gets two."""
 
 from dataclasses import replace
+from datetime import datetime
 
 from notify.config.allowlist import Allowlist
-from notify.core.copies import COPIES_SENT, SOME_COPIES_SENT, LeftOut
-from notify.core.email_fields import COPY_FIELDS
+from notify.core.copies import COPIES_SENT, SOME_COPIES_SENT, LeftOut, separate_id
+from notify.core.email_fields import COPY_FIELDS, Mailbox
+from notify.core.labels import LabelRule, labels_with, without_labels
 from notify.core.notification import Notification
-from notify.core.outcomes import DeliveryFailure, Outcome, Reason
+from notify.core.outcomes import Accepted, DeliveryFailure, Outcome, PermanentFailure, Reason
 from notify.directory.suppressions import RecipientStatus, SuppressionList
 from notify.recipients.copies import copies_of
+from notify.recipients.identity import hash_recipient
 
 
 class Copies:
@@ -57,9 +60,45 @@ class Copies:
             return outcome
         return replace(outcome, left_out=(*suppressed, *outcome.left_out))
 
+    def separate(self, outcome: Outcome, now: datetime) -> list[Notification]:
+        """Returns an email for each copy that the outcome leaves unsent.
+
+        Those are the copies that the server has deferred, or all of them if only the recipient's
+        address has ended the email. Each is then judged like any other email.
+        """
+        channel = self._notification.channel
+        if isinstance(outcome, Accepted):
+            deferred = (each.address for each in outcome.left_out if each.is_deferred)
+            keys = {hash_recipient(channel, each) for each in deferred}
+            copies = (mailbox for _, mailbox in self._copies)
+            chosen = [each for each in copies if hash_recipient(channel, each.address) in keys]
+        elif isinstance(outcome, PermanentFailure) and _concerns_only_recipient(outcome):
+            pairs = zip(self._copies, self.lookups, strict=True)
+            chosen = [mailbox for (_, mailbox), lookup in pairs if not lookup.reply.erased]
+        else:
+            chosen = []
+        return [self._email_to(each, now) for each in chosen]
+
+    def _email_to(self, mailbox: Mailbox, now: datetime) -> Notification:
+        email = self._notification
+        return email.evolve(
+            id=separate_id(email.id, hash_recipient(email.channel, mailbox.address)),
+            recipient=mailbox.address,
+            recipient_name=mailbox.name or None,
+            cc=(),
+            bcc=(),
+            callback=None,
+            labels=without_labels(email.labels, *labels_with(LabelRule.NOT_RESENT)),
+            created_at=now,
+        )
+
     def _why_left_out(self, address: str, status: RecipientStatus) -> Reason | None:
         if any(status):
             return Reason.ERASED if status.erased else Reason.SUPPRESSED
         if self._allowlist and not self._allowlist.allows(self._notification.channel, address):
             return Reason.NOT_ON_ALLOWLIST
         return None
+
+
+def _concerns_only_recipient(failure: PermanentFailure) -> bool:
+    return failure.about_recipient or failure.reason is Reason.SUPPRESSED

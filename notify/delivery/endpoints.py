@@ -29,7 +29,7 @@ from notify.delivery.step_publisher import next_attempt
 from notify.directory.endpoints import EndpointTarget
 from notify.directory.suppressions import Suppression
 from notify.errors import ConfigError, LedgerUnavailable, Unavailable
-from notify.ledger import Claimed, NextStep
+from notify.ledger import Claimed, HistoryEntry, NextStep
 from notify.limits.limits import server_of
 
 if TYPE_CHECKING:
@@ -105,7 +105,12 @@ class DeliveryPipeline(Pipeline):
         return step
 
     def _record(
-        self, envelope: Envelope, claim: Claimed, attempt: Attempt, step: NextStep | None
+        self,
+        envelope: Envelope,
+        claim: Claimed,
+        attempt: Attempt,
+        step: NextStep | None,
+        notes: Sequence[HistoryEntry],
     ) -> Sequence[dict[str, Any]]:
         """Records the outcome, after storing a copy of any retry in Redis.
 
@@ -114,7 +119,7 @@ class DeliveryPipeline(Pipeline):
         if step and step.do == "delay":
             with suppress(LedgerUnavailable):
                 self.stores.retry_copies.add(next_attempt(envelope, step), step.seconds)
-        return super()._record(envelope, claim, attempt, step)
+        return super()._record(envelope, claim, attempt, step, notes)
 
     def receiver_of(self, notification: Notification) -> str | None:
         """Returns the name under which limits and holds apply to the delivery's endpoint.

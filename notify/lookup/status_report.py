@@ -193,7 +193,7 @@ def _describe(story: Story) -> str:
 
 def _describe_copy(copy: CopyStatus) -> str:
     cause = ", ".join(filter(None, (copy.reason, copy.code)))
-    state = copy.state.replace("_", " ")
+    state = f"sent separately as {copy.id}" if copy.id else copy.state.replace("_", " ")
     return f"  {copy.kind} {copy.recipient}: {state}{f' ({cause})' if cause else ''}"
 
 

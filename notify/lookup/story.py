@@ -8,9 +8,9 @@ from typing import Any, Final
 from notify.archive.letters import OPEN
 from notify.core.broadcasts import FanOutProgress
 from notify.core.callbacks import CallbackEvent
-from notify.core.copies import COPIES_SENT, SOME_COPIES_SENT, CopyRecord
+from notify.core.copies import COPIES_SENT, SEPARATE, SOME_COPIES_SENT, CopyRecord, separate_id
 from notify.core.family import parent_id
-from notify.core.history import Cause
+from notify.core.history import Cause, read_event
 from notify.core.kinds import Kind, kind_from_labels
 from notify.core.labels import InternalLabels
 from notify.core.outcomes import Reason
@@ -53,7 +53,7 @@ class Details:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CopyStatus:
-    """What became of one copy of an email. ``state`` is a ``State``, or ``left_out``."""
+    """What became of one copy of an email. ``state`` may be ``left_out`` or ``separate``."""
 
     kind: str
     recipient: str
@@ -61,6 +61,8 @@ class CopyStatus:
     state: str
     reason: str | None = None
     code: str | None = None
+    id: str | None = None
+    """The notification that carries a ``separate`` copy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -485,7 +487,10 @@ class Story:
         if (record := self.record) is None:
             return []
         receipts = [each.receipt for each in self.receipts if each.generation == record.generation]
-        return [copy_status(record, each, receipts) for each in record.copies]
+        copies = record.copies
+        if any(read_event(each).cause == Cause.SEPARATE_COPIES for each in self.history):
+            copies = tuple(replace(each, code=SEPARATE) for each in copies)
+        return [copy_status(record, each, receipts) for each in copies]
 
     @property
     def awaits_letter(self) -> bool:
@@ -512,7 +517,11 @@ def copy_status(
     A copy shares the state of its email until it is left out, or a receipt names it. If the
     provider refused only the recipient, the copies were sent.
     """
-    if copy.is_left_out:
+    id = None
+    if copy.code == SEPARATE:
+        state, reason, code = SEPARATE, copy.reason, None
+        id = separate_id(record.id, copy.recipient_key) if copy.recipient_key else None
+    elif copy.is_left_out:
         state, reason, code = "left_out", copy.reason, copy.code
     else:
         if record.code in (COPIES_SENT, SOME_COPIES_SENT):
@@ -521,5 +530,5 @@ def copy_status(
         own = settle_copy(record, copy, receipts)
         state, reason, code = own.state.value, own.reason, own.code
     return CopyStatus(
-        kind=copy.kind, recipient=copy.recipient, state=state, reason=reason, code=code
+        kind=copy.kind, recipient=copy.recipient, state=state, reason=reason, code=code, id=id
     )

@@ -10,6 +10,7 @@ from heapq import merge
 from typing import Any, Final, Literal
 
 from notify.core.callbacks import RESULT_EVENTS
+from notify.core.copies import SEPARATE
 from notify.core.family import parent_kind
 from notify.core.kinds import PARENT_KINDS
 from notify.core.outcomes import Reason
@@ -313,10 +314,11 @@ def _acceptance(story: Story, generation: int) -> Iterator[Event]:
     yield Event(at=at, title=title, details=details, tone="info")
     for copy in sent[-1].copies if sent else ():
         if copy.reason is not None:
-            title = f"{copy.kind} {copy.recipient} was left out"
-            details = _texts(
-                f"{explain(copy.reason).means} ({copy.reason})", _code(copy.code or "", "")
-            )
+            is_separate = copy.code == SEPARATE
+            result = "is sent separately" if is_separate else "was left out"
+            title = f"{copy.kind} {copy.recipient} {result}"
+            code = "" if is_separate else _code(copy.code or "", "")
+            details = _texts(f"{explain(copy.reason).means} ({copy.reason})", code)
             yield Event(at=at, title=title, details=details, tone="warn")
 
 

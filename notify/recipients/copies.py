@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from notify.core.copies import CopyRecord, LeftOut
+from notify.core.copies import SEPARATE, CopyRecord, LeftOut
 from notify.core.email_fields import COPY_FIELDS, Mailbox, read_mailboxes
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
@@ -42,7 +42,8 @@ def copy_records(
             kind=kind, recipient=mask(address), recipient_key=hash_recipient(channel, address)
         )
         if failure := failures.get(record.recipient_key):
-            record = replace(record, reason=str(failure.reason), code=failure.code[:64] or None)
+            code = SEPARATE if failure.is_deferred else failure.code[:64] or None
+            record = replace(record, reason=str(failure.reason), code=code)
         records.append(record)
     return tuple(records)
 

@@ -171,7 +171,11 @@ def _merged(headers: dict[str, str], more: dict[str, str]) -> dict[str, str]:
 def _left_out(address: str, refused: "SmtpRefusal") -> LeftOut:
     failure = refusal(refused.stage, refused.code, refused.text, recipient=address)
     return LeftOut(
-        address=address, reason=failure.reason, code=failure.code, suppress=failure.suppress
+        address=address,
+        reason=failure.reason,
+        code=failure.code,
+        suppress=failure.suppress,
+        is_deferred=isinstance(failure, TemporaryFailure) and not failure.suppress,
     )
 
 
@@ -421,7 +425,7 @@ class SmtpConnection(OwnSocketSMTP):
         ]
         refused_copies = {}
         if mail.copies:
-            # No copy may go out if the recipient is refused, so the copies wait for that reply.
+            # A retry for the recipient would repeat the copies, so they wait for that reply.
             self._ask(commands)
             refused_copies = self._add_copies(mail.copies)
             self._ask([_DATA])
@@ -481,8 +485,8 @@ class SmtpConnection(OwnSocketSMTP):
     def _add_copies(self, addresses: Sequence[str]) -> dict[str, SmtpRefusal]:
         """Names each copy to the server, and returns its refusals by address.
 
-        Even a temporary refusal leaves the copy out: a retry would either delay the recipient's
-        mail or send it twice.
+        Even a temporary refusal leaves the copy out of this mail, so that it does not delay the
+        recipient's.
         """
         refused = {}
         for address in addresses:

@@ -358,9 +358,12 @@ class CopySummary(_Answer):
     recipient: str
     """Masked."""
     state: str = Field(examples=["sent", "left_out", "delivered", "undelivered"])
-    """`left_out` if the address was suppressed or refused. Otherwise a notification's state."""
+    """`left_out` if the address was suppressed or refused, and `separate` if the copy is sent as
+    a notification of its own. Otherwise a notification's state."""
     reason: str | None = None
     code: str | None = None
+    id: str | None = None
+    """The id of that separate notification."""
 
 
 class RunEventSummary(_Answer):

@@ -349,6 +349,17 @@ def _check_tables(key: str, value: Any, *, in_list: bool = False) -> None:
             _check_tables(f"{key}.{name}", item)
 
 
+class PartLimit(Strict):
+    """The longest text or list that a chat takes at some places of its JSON."""
+
+    # Keys joined by dots, through any lists. "blocks[header]" takes the items of that "type".
+    at: tuple[Annotated[str, Field(pattern=r"^\w+(\[\w+\])?(\.\w+(\[\w+\])?)*$")], ...]
+    max: Whole = Field(ge=1)
+    in_bytes: bool = False
+    # Whether the limit is for the sum of all these texts.
+    together: bool = False
+
+
 class TextSpec(Strict):
     """The length limits of ``{text}``, and the characters that must be escaped in it."""
 
@@ -357,6 +368,8 @@ class TextSpec(Strict):
     truncate: bool = False
     # The keys that lead to the text in data that is sent as it is. The limits above apply to it.
     in_data: tuple[str, ...] = ()
+    # Further limits within such data.
+    parts: tuple[PartLimit, ...] = ()
     # Of the whole body of the request.
     max_request_bytes: Whole | None = Field(default=None, ge=1)
     escapes: dict[Annotated[str, Field(min_length=1, max_length=1)], str] = Field(

@@ -115,6 +115,8 @@ def _sizes(profile: Profile) -> Iterator[str]:
     }
     if sizes := " and ".join(f"{most:,} {unit}" for unit, most in limits.items() if most):
         yield f"The [size limit]({_GUIDES}/providers.md#size-limits) is {sizes}."
+    if profile.text.parts:
+        yield "The parts of its JSON are checked against their own limits too."
     if has_segments(profile.channels[0]) and (profile.answers.segments or profile.answers.parts):
         yield f"[Usage]({_GUIDES}/usage.md) counts the segments that the vendor reports."
 

@@ -30,6 +30,7 @@ from notify.intake.runs import check_run, is_digested, run_content, run_fields
 from notify.intake.sms import prepare_sms
 from notify.intake.template_category import with_template_category
 from notify.providers.http.content import check_fits
+from notify.providers.webhooks.chats import is_for_program
 from notify.recipients import read_recipient
 
 if TYPE_CHECKING:
@@ -75,7 +76,7 @@ def build(
             raise InvalidNotification("variables", "need a template")
         mime = request.mime and storable(request.mime)
         return Notification(**values, mime=mime).for_request(request.mime_hash)
-    values |= _render(request, templates, language)
+    values |= _render(request, templates, language, is_for_program(channel, recipient, settings))
     assert templates is not None
     if isinstance(labels := values.get("labels", {}), Mapping):
         values["labels"] = with_template_category(labels, channel, request.template, templates)
@@ -114,7 +115,7 @@ def _with_lifetime(built: Notification, request: SendRequest, template: "Templat
 
 
 def _render(
-    request: SendRequest, templates: "Templates | None", language: str | None
+    request: SendRequest, templates: "Templates | None", language: str | None, for_program: bool
 ) -> dict[str, Any]:
     """Returns the fields that come from the request's template."""
     for name in (*RENDERED, "template_version"):
@@ -135,7 +136,10 @@ def _render(
     if request.channel == PERSON:
         return run_content(request, template, template.numbers_as_text(variables))
     rendered = template.render(
-        request.channel, template.numbers_as_text(variables), language=language
+        request.channel,
+        template.numbers_as_text(variables),
+        language=language,
+        for_program=for_program,
     )
     for name in PROVIDER_TEMPLATE_FIELDS if rendered.provider_template else ():
         if getattr(request, name):

@@ -364,7 +364,9 @@ def stamp(planned: datetime) -> str:
     return f"{instant:%Y%m%dT%H%M%S}{fraction}Z"
 
 
-def notification(schedule: Schedule, planned: datetime, templates: Templates) -> Notification:
+def notification(
+    schedule: Schedule, planned: datetime, templates: Templates, settings: Settings | None = None
+) -> Notification:
     """What a schedule with one recipient sends for a planned instant: the same each time.
 
     A template that declares them gets ``occurrence_planned`` (datetime), ``occurrence_date`` and
@@ -373,7 +375,9 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
     """
     request = firing_request(schedule, planned)
     if schedule.rendered is None:
-        built = urgent_if_code(build(request, templates), templates)
+        # The recipient is normalised already, but a webhook's providers decide on its links.
+        of_webhook = settings if request.channel == "webhook" else None
+        built = urgent_if_code(build(request, templates, of_webhook), templates)
         if schedule.application and built.channel == PERSON:
             built = mark_application(built, templates, schedule.application)
         return schedule.with_expiry(built, planned).with_trace(schedule.trace)

@@ -38,11 +38,12 @@ def finish(
     inline_css: bool,
     text_from_html: bool,
     trusted: Collection[str] | None,
+    for_program: bool,
 ) -> dict[str, Any]:
     """``outputs`` and ``files`` have the rendered text and the file's name for each content field.
 
     ``trusted`` has the trusted values if the content may go to a chat, and is None otherwise.
-    Raises ``ValueError``, which names the file.
+    JSON ``for_program`` keeps its values as they are. Raises ``ValueError``, which names the file.
     """
     content: dict[str, Any] = {}
     for field, text in outputs.items():
@@ -52,7 +53,7 @@ def finish(
                     # An inbox makes no links of its texts, so "README.md" can stay.
                     content[field] = _subject(unmark(text)) if field == "subject" else unmark(text)
                 case "data":
-                    content[field] = _data(text, trusted)
+                    content[field] = _data(text, trusted, for_program=for_program)
                 case "subject":
                     content[field] = _subject(text)
                 case "provider_template":
@@ -122,13 +123,15 @@ def _provider_template(values: Any) -> dict[str, Any]:
         raise ValueError(str(error)) from None
 
 
-def _data(text: str, trusted: Collection[str] | None) -> Any:
+def _data(text: str, trusted: Collection[str] | None, *, for_program: bool = False) -> Any:
     allowed = None if trusted is None else trusted_mentions(trusted)
 
     def finished(string: re.Match[str]) -> str:
         if string[0].isascii() and not _MAY_MENTION.search(string[0]):
             return string[0]
         value: str = json.loads(string[0])
+        if for_program:
+            return json.dumps(unmark(value))
         if allowed is not None:
             value = break_mentions(value, allowed)
         return json.dumps(break_links(value.replace(AUTHORS_MARK, "")))

@@ -291,10 +291,12 @@ class Template:
         digest: DigestContent | None = None,
         person: Person | None = None,
         tenant: Tenant | None = None,
+        for_program: bool = False,
     ) -> RenderedContent:
         """Renders one channel's content, for a recipient with this ``language`` and time ``zone``.
 
-        If the workflow has a digest and none is given, ``variables`` are its only item.
+        If the workflow has a digest and none is given, ``variables`` are its only item. In JSON
+        ``for_program``, which no chat shows, links and mentions are not broken.
         Raises ``InvalidNotification``, which names the variable but never its value. If a file
         cannot be rendered, its cause is a ``RenderingError``.
         """
@@ -346,6 +348,7 @@ class Template:
                 inline_css=self._declaration.inline_css,
                 text_from_html=self._declaration.text_from_html,
                 trusted=trusted,
+                for_program=for_program,
             )
         except ValueError as error:
             problem, too_large = f"{self.name}: {error}", isinstance(error, OutputTooLong)

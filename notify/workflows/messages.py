@@ -34,6 +34,7 @@ from notify.errors import InvalidNotification
 from notify.intake import prepare
 from notify.ledger.runs import FixedStep
 from notify.providers.http.content import check_fits, check_template_fits, check_template_values
+from notify.providers.webhooks.chats import is_for_program
 from notify.templates import RenderedContent, Template
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.phones import sms_follows_marketing
@@ -69,7 +70,7 @@ class MessageBuilder:
         count = len(digest.items) if digest else 1
 
         def showing(items: int) -> Rendered:
-            rendered = self.address(id, self._content(channel, template, items))
+            rendered = self.address(id, self._content(id, template, items))
             providers = self._settings.channel(channel).providers
             if items > 1:  # fewer items are better than a cut text, or than having no failover
                 check_fits(providers, rendered.message, whole=True)
@@ -86,7 +87,7 @@ class MessageBuilder:
                 raise
             with suppress(InvalidNotification):
                 if channel == "push":
-                    return self._shorten(id, self._content(channel, template, 1))
+                    return self._shorten(id, self._content(id, template, 1))
                 if digest:
                     return showing(0)
             raise
@@ -119,8 +120,9 @@ class MessageBuilder:
         request_hash = child_request_hash(run.content_hash, id)
         return Rendered(message.for_request(request_hash).with_trace(run.trace), content)
 
-    def _content(self, channel: str, template: Template, items: int) -> RenderedContent:
-        """Renders a channel's files. A digest shows this many of its newest items."""
+    def _content(self, id: str, template: Template, items: int) -> RenderedContent:
+        """Renders a message's files. A digest shows this many of its newest items."""
+        channel, recipient = self._step.messages[id]
         step, digest, spec = self._step, self._evaluation.digest, CHANNEL_SPECS[channel]
         # A team may share a webhook, and whoever has the link can change the person's preferences.
         is_shared_text = spec.raw_payload and spec.content["data"] not in template.texts
@@ -133,6 +135,7 @@ class MessageBuilder:
             digest=digest and replace(digest, items=digest.items[len(digest.items) - items :]),
             person=self._evaluation.person,
             tenant=self._evaluation.tenant,
+            for_program=is_for_program(channel, recipient, self._settings),
         )
 
     def _passed(self, channel: str) -> dict[str, Any]:

@@ -11,7 +11,6 @@ from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import Schedule, batch_name
 from notify.schedules.storage.entry import Entry, Occurrence, Position
 from notify.schedules.store import Schedules
-from notify.templates import Templates
 
 # The clock of whoever asks for a firing may be this far ahead.
 _CLOCK_TOLERANCE: Final = timedelta(seconds=60)
@@ -100,7 +99,7 @@ def _fire(
     # An extra occurrence is sent now, and waits for nobody's clock.
     sent = schedule.evolve(person_zone="UTC") if schedule.spans_zones and not planned else schedule
     firing = Firing(entry=entry, schedule=sent, plan=plan, is_extra=planned is None)
-    publish([firing], client, Templates(schedules.settings.templates))
+    publish([firing], client, schedules)
     if firing.error:
         raise UsageError(f"{name}: {firing.error}")
 

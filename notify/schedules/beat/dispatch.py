@@ -121,7 +121,7 @@ class Dispatcher:
         moved = self._to_move(firings, templates)
         outage: NotifyError | None = None
         try:
-            publish(firings, self._client, templates, moved)
+            publish(firings, self._client, self._schedules, moved)
         except (Unavailable, Unconfirmed) as error:
             outage = error
         except Exception as error:

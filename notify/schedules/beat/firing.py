@@ -27,7 +27,6 @@ from notify.schedules.schedule import Schedule, batch_name, notification
 from notify.schedules.storage.entry import ENDED, QUARANTINED, Entry, Occurrence, Position
 from notify.schedules.store import Schedules
 from notify.telemetry.logs import event, safe_traceback
-from notify.templates import Templates
 
 log = logging.getLogger("notify.schedules.firing")
 
@@ -157,7 +156,7 @@ def remove_if_spent(entry: Entry) -> Entry:
 def publish(
     firings: Sequence[Firing],
     client: InternalClient,
-    templates: Templates,
+    schedules: Schedules,
     moved: Container[str] = (),
 ) -> None:
     """Publishes the notifications of all firings, and records the result in each firing.
@@ -167,6 +166,7 @@ def publish(
     """
     waiting: dict[str, tuple[Firing, datetime]] = {}
     outages: list[NotifyError] = []
+    templates = schedules.templates
 
     def notifications() -> Iterator[Notification]:
         for firing in firings:
@@ -179,7 +179,7 @@ def publish(
                     firing.done[planned] = Occurrence(planned=planned, at=now, id=id)
                     continue
                 try:
-                    built = notification(firing.schedule, planned, templates)
+                    built = notification(firing.schedule, planned, templates, schedules.settings)
                 except Exception as error:
                     firing.fail(error)
                     break

@@ -44,7 +44,7 @@ def unqueued(
         labels = {REPLANNED_LABEL: accepted.astimezone(UTC).isoformat()}
         limit = {"late": Lateness(until, excused=until).to_dict()}
     try:
-        built = notification(schedule, planned, schedules.templates)
+        built = notification(schedule, planned, schedules.templates, schedules.settings)
         built = built.evolve(created_at=accepted, labels={**built.labels, **labels}, **limit)
         with suppress(InvalidNotification):
             built = prepare_accepted(built, schedules.settings)

@@ -123,7 +123,7 @@ class StoredSchedules:
         if InternalLabels(letter.labels).replanned and not schedule.spans_zones:
             return CurrentOccurrence(problem=_FOR_SOME_ZONES)
         try:
-            built = notification(_as_planned(firing, schedule), planned, templates)
+            built = notification(_as_planned(firing, schedule), planned, templates, self.settings)
             built = _as_replacement(built, letter)
             built = prepare_accepted(built, self.settings)
         except (InvalidNotification, ConfigError) as error:

@@ -22,6 +22,7 @@ from notify.core.recipient_syntax import (
     phone_digits,
     phone_problem,
     trim,
+    unquoted_address,
     url_problem,
     without_padding,
 )
@@ -58,6 +59,7 @@ PHONE_NUMBER: Final = RecipientKind(
 )
 EMAIL_ADDRESS: Final = RecipientKind(
     problem=address_problem,
+    clean=unquoted_address,
     example="ada@example.com",
     nobody="heartbeat@notify.invalid",
     noun="email address",

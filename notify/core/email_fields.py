@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, Self
 
 from notify.core.lines import as_one_line
-from notify.core.recipient_syntax import address_problem, trim
+from notify.core.recipient_syntax import address_problem, trim, unquoted_address
 from notify.core.thread_ids import MAX_THREAD_HEADER, read_thread_ids
 from notify.errors import InvalidNotification
 
@@ -82,6 +82,7 @@ class Mailbox(NamedTuple):
             address, name = trim(address), name.strip(" ")
         if problem := name_problem(name):
             raise ValueError(f"the name {problem}")
+        address = unquoted_address(address)
         if (
             len(address) > _MAX_MAILBOX
             or has_unsafe_characters(address)

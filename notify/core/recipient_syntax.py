@@ -179,16 +179,42 @@ _IDEOGRAPHIC_STOPS: Final = re.compile("[\u3002\uff0e\uff61]")
 
 def address_problem(recipient: str) -> str | None:
     """Returns the validation error for an email address, or None."""
+    if len(recipient) > _MAX_ADDRESS:
+        return f"must be an email address of at most {_MAX_ADDRESS} characters"
     local, _, domain = recipient.rpartition("@")
     if problem := _invisible_problem(recipient, len(local)):
         return problem
-    if len(recipient) <= _MAX_ADDRESS and _is_local_part(local) and _is_domain(domain):
+    if _is_local_part(local) and _is_domain(domain):
         return None
     return "must be an email address like name@example.com"
 
 
+def quoted_address(address: str) -> str:
+    """Returns the form that mail servers need.
+
+    Japanese carriers have issued addresses like ``taro..sato@`` and ``hana.@``, which RFC 5321
+    allows only in quotes. People write them without, and so does Notify until it sends.
+    """
+    local, _, domain = address.rpartition("@")
+    return f'"{local}"@{domain}' if _needs_quotes(local) else address
+
+
+def unquoted_address(text: str) -> str:
+    """Trims an address, and undoes ``quoted_address``."""
+    address = trim(text)
+    if address.startswith('"'):
+        local, is_quoted, domain = address[1:].partition('"@')
+        if is_quoted and _needs_quotes(local):
+            return f"{local}@{domain}"
+    return address
+
+
+def _needs_quotes(local: str) -> bool:
+    return local.endswith(".") or ".." in local
+
+
 def _is_local_part(local: str) -> bool:
-    if not 1 <= len(local.encode()) <= 64 or local[0] == "." or local[-1] == "." or ".." in local:
+    if not 1 <= len(local.encode()) <= 64 or local[0] == ".":
         return False
     return all(_is_word(each) or each in _LOCAL_SIGNS for each in local)
 
@@ -223,6 +249,7 @@ def _is_label(label: str) -> bool:
 # URLs
 
 _MAX_URL: Final = 2048
+_URL_RULE: Final = f"must be a URL of at most {_MAX_URL} characters without spaces and backslashes"
 # A URL in a header is not folded, and a line has at most 998 characters.
 _MAX_HEADER_URL: Final = 900
 # Plain http is only for the links of a site on this machine, such as that of "notify up".
@@ -233,6 +260,8 @@ _HEADER_URL: Final = re.compile(
 
 def url_problem(recipient: str) -> str | None:
     """Returns the validation error for a webhook's URL, or None."""
+    if len(recipient) > _MAX_URL:
+        return _URL_RULE
     if problem := _invisible_problem(recipient):
         return problem
     try:
@@ -242,8 +271,8 @@ def url_problem(recipient: str) -> str | None:
         return "must be a URL like https://example.com/hook"
     if parts.scheme not in ("http", "https") or not parts.hostname or not port_ok:
         return "must be a URL like https://example.com/hook"
-    if len(recipient) > _MAX_URL or re.search(r"[\s\\]", recipient):
-        return f"must be a URL of at most {_MAX_URL} characters without spaces and backslashes"
+    if re.search(r"[\s\\]", recipient):
+        return _URL_RULE
     if parts.username is not None or "#" in recipient:
         return "must be a URL without user name and fragment"
     return None
@@ -251,8 +280,7 @@ def url_problem(recipient: str) -> str | None:
 
 def unsubscribe_problem(url: str) -> str | None:
     """Returns the validation error for an unsubscribe URL (RFC 8058), or None."""
-    encoded = _HEADER_URL.fullmatch(url) and "=?" not in url
-    if len(url) > _MAX_HEADER_URL or not encoded:
+    if len(url) > _MAX_HEADER_URL or not _HEADER_URL.fullmatch(url) or "=?" in url:
         return (
             f"must be an https URL of at most {_MAX_HEADER_URL} characters, percent-encoded,"
             " without '=?'"

@@ -15,6 +15,7 @@ import idna
 
 from notify.core.channels import DEVICE, EMAIL_ADDRESS, URL, recipient_kind
 from notify.core.devices import Device
+from notify.core.recipient_syntax import unquoted_address
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _HEX: Final = re.compile(r"[0-9A-Fa-f]+")
@@ -48,7 +49,7 @@ def _canonical_address(address: str) -> str:
 
     The standard allows mailboxes that differ by case alone, but nobody runs them.
     """
-    local, _, domain = unicodedata.normalize("NFC", address).rpartition("@")
+    local, _, domain = unicodedata.normalize("NFC", unquoted_address(address)).rpartition("@")
     return f"{local.lower()}@{_canonical_domain(domain)}"
 
 

@@ -24,6 +24,7 @@ from notify.core.email_fields import COPY_FIELDS, THREAD_HEADERS, Mailbox
 from notify.core.media_types import outgoing_type
 from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
+from notify.core.recipient_syntax import quoted_address
 from notify.core.thread_ids import message_id_prefix, newest_ids
 from notify.errors import ConfigError
 from notify.providers.email.finished import ONE_CLICK, completed
@@ -388,7 +389,7 @@ def _own_mailbox(field: str, text: str | None) -> Mailbox | None:
         return None
     address, name = Mailbox.parse(text)
     if encoded := ascii_address(address):
-        return Mailbox(encoded, name)
+        return Mailbox(quoted_address(encoded), name)
     raise PermanentFailure(Reason.INVALID, f"{field}: the address cannot be written in ASCII")
 
 
@@ -397,7 +398,7 @@ def _encode_recipient(address: str) -> str:
     if "=?" in address:
         raise PermanentFailure(Reason.REFUSED, "a header cannot be encoded safely")
     try:
-        return with_ascii_domain(address)
+        return quoted_address(with_ascii_domain(address))
     except ValueError:
         raise PermanentFailure(
             Reason.RECIPIENT_REFUSED, "the domain is not a valid internationalised name"

@@ -29,7 +29,7 @@ _MAX_HEADERS: Final = 10_000
 _MAX_HEADER_BYTES: Final = 262_144
 _OPTION_HEADERS: Final = ("x-notify-id", "x-notify-priority", "x-notify-category")
 _LONG_WORD: Final = re.compile(r"(?<![^ ,\r\n])[^ ,\r\n]{998}")
-_LOCAL_SIGNS: Final = frozenset("!#$%&'*+-/=?^_`{|}~")
+_LOCAL_SIGNS: Final = frozenset("!#$%&'*+-/=?^_`{|}~.")
 _DOMAIN_SIGNS: Final = frozenset("-\u200c\u200d\u00b7\u30fb\u0375\u05f3\u05f4")
 
 
@@ -76,12 +76,15 @@ def distinct(addresses: Iterable[str]) -> list[str]:
 def is_address(text: str) -> bool:
     """Whether Notify can send to this bare address. Its domain needs a full stop."""
     local, _, domain = text.rpartition("@")
+    if quoted := re.fullmatch(r'"(.*\.\..*|.*\.)"', local):  # as in "taro..sato"@
+        local = quoted[1]
     labels = re.split("[.\u3002\uff0e\uff61]", domain)
     top = labels[-1]
     return (
         len(text) <= 254
         and len(local.encode(errors="replace")) <= 64
-        and all(_is_word(each, _LOCAL_SIGNS) for each in local.split("."))
+        and _is_word(local, _LOCAL_SIGNS)
+        and not local.startswith(".")
         and len(labels) > 1
         and not (top.isdigit() or (top.isascii() and len(top) < 2))
         and all(_is_word(each, _DOMAIN_SIGNS) for each in labels)

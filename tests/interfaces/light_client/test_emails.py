@@ -9,7 +9,7 @@ from notify_client import IdReused, InvalidRequest
 from notify_client.emails import is_address
 from notify_client.testing import FakeClient
 
-from notify.core.recipient_syntax import address_problem
+from notify.core.recipient_syntax import address_problem, unquoted_address
 
 pytestmark = pytest.mark.unit
 
@@ -111,9 +111,10 @@ def test_a_message_within_the_limits_is_accepted(message):
             "@b.de",
         ),
         *("a..b@c.de", ".a@c.de", '"a b"@c.de', "a@b@c.de", f"Ada <{ADA}>", "a_b@c_d.com", ""),
+        *("a.@c.de", '"a..b"@c.de', '"a."@c.de', '"a"@c.de', '".a."@c.de'),
         *(f"{'a' * n}@c.de" for n in (64, 65)),
         *(f"a@{'c' * n}.de" for n in (63, 64)),
     ],
 )
 def test_the_client_and_the_server_agree_on_addresses(text):
-    assert is_address(text) == (address_problem(text) is None)
+    assert is_address(text) == (address_problem(unquoted_address(text)) is None)

@@ -41,6 +41,7 @@ EMAIL = (
     f'{PROVIDERS["email"]}receipts = "dsn"\n'
 )
 DEAD_ADDRESS = Answer(smtp_stage="rcpt", smtp_reply="550 5.1.1 No such user")
+REFUSED_CONTENT = Answer(smtp_stage="dot", smtp_reply="554 5.6.0 Content rejected")
 CONTENT = {"channel": "email", "subject": "Invoice", "body": "See attached"}
 
 
@@ -262,16 +263,71 @@ def test_suppressed_and_refused_copies_are_left_out_and_shown(site, people):
     assert [each for each in people if each in text + as_json + site.log.text()] == []
 
 
-def test_nobody_gets_an_email_whose_recipient_is_suppressed(site, people):
-    run(site, "suppression", "add", "email", people[0])
+def separate_ids(site, id):
+    return [each["id"] for each in site.shop.get(id).json()["copies"]]
+
+
+def test_a_deferred_copy_is_retried_alone(site, people):
+    ada, mary, charles = people
+    site.sandbox.script(mary, *[Answer(smtp_stage="rcpt", smtp_reply="451 4.3.0 Try later")] * 2)
+    id = send(site, ada, cc=[f"Mary <{mary}>"], bcc=[charles])
+
+    own_id, none = separate_ids(site, id)
+    assert (states(site, id), none) == (["sent", "separate", "sent"], None)
+    site.until_sent(own_id)
+    assert [each.recipient for each in received(site, id)] == [ada, charles]
+    (item,) = received(site, own_id)
+    assert (item.recipient, message_of(item)["To"]) == (mary, f"Mary <{mary}>")
+    assert site.shop.get(own_id).json()["id"] == own_id
+    assert f"cc m***@example.com: sent separately as {own_id}" in run(site, "status", id)
+    page = requests.get(f"{site.console_url}/notifications/{id}", timeout=60).text
+    assert f">{own_id}</a>" in page
+
+
+@pytest.mark.parametrize("obstacle", ["suppressed", "refused"])
+def test_the_copies_of_a_dead_address_get_the_email_once(site, people, obstacle):
+    ada, mary, charles = people
+    if obstacle == "suppressed":
+        run(site, "suppression", "add", "email", ada)
+    else:
+        site.sandbox.script(ada, DEAD_ADDRESS)
+    run(site, "suppression", "add", "email", charles)
+    headers = {"X-Order": "7"}  # which only the SMTP provider carries
+    id = send(site, ada, "failed", cc=[mary], bcc=[charles], headers=headers)
+
+    to_mary, to_charles = separate_ids(site, id)
+    site.until_sent(to_mary)
+    (row,) = eventually(lambda: site.store.get(to_charles), "the suppressed copy's dead letter")
+    assert (states(site, id), row.letter.reason) == (["failed", *["separate"] * 2], "suppressed")
+    assert mary not in run(site, "dead", "show", id)
+    assert mary in run(site, "dead", "show", id, "--reveal")
+
+    run(site, "dead", "replay", id, "--new-recipient", f"new.{ada}", "--yes")
+    site.until_sent(id)
+    got = [each.recipient for own in (id, to_mary, to_charles) for each in received(site, own)]
+    assert got == [f"new.{ada}", mary]
+
+
+def test_no_copy_goes_separately_if_the_email_itself_is_refused(site, people):
+    site.sandbox.script(people[0], REFUSED_CONTENT)
     id = send(site, people[0], "failed", cc=[people[1]])
-    assert (states(site, id), received(site, id)) == (["failed", "failed"], [])
-    assert people[1] not in run(site, "dead", "show", id)
-    assert people[1] in run(site, "dead", "show", id, "--reveal")
+    assert (states(site, id), separate_ids(site, id)) == (["failed", "failed"], [None])
+
+
+@pytest.mark.parametrize("form", ["{}@example.com", '"{}"@example.com'])
+def test_an_old_japanese_address_is_sent_in_quotes(site, form):
+    taro, hana = f"taro..{uuid4().hex}", f"hana{uuid4().hex}."
+    id = send(site, form.format(taro), cc=[f"Hana <{form.format(hana)}>"])
+    items = received(site, id)
+    # aiosmtpd reports the envelope's addresses without their quotes.
+    assert [each.recipient for each in items] == [f"{each}@example.com" for each in (taro, hana)]
+    assert f'To: "{taro}"@example.com'.encode() in b64decode(items[0].raw)
+    bounce(site, id, f'"{taro}"@example.com')
+    assert suppressed(site, [f"{taro}@example.com"]) == [f"{taro}@example.com"]
 
 
 def test_the_console_masks_copies_until_they_are_revealed(site, people):
-    site.sandbox.script(people[0], DEAD_ADDRESS)
+    site.sandbox.script(people[0], REFUSED_CONTENT)
     id = send(site, people[0], "failed", cc=[f"Mary <{people[1]}>", people[2]])
     url = f"{site.console_url}/notifications/{id}"
     page = requests.get(url, timeout=60).text
@@ -324,7 +380,7 @@ def test_erasing_a_person_removes_their_copies_and_keeps_the_emails(site, people
     sent = send(site, ada, **copies)
     bounce(site, sent, mary)
     run(site, "suppression", "remove", "email", mary)
-    site.sandbox.script(ada, Answer(smtp_stage="dot", smtp_reply="554 5.6.0 Content rejected"))
+    site.sandbox.script(ada, REFUSED_CONTENT)
     dead = send(site, ada, "failed", **copies)
     later = post(site, ada, send_at=LATER, **copies).json()["id"]
     assert mary not in run(site, "schedule", "show", later, "--json")
@@ -424,7 +480,7 @@ def test_a_finished_dead_letter_is_revealed_and_replayed_to_somebody_else(site, 
 
 def test_an_erasure_reaches_the_headers_of_other_peoples_finished_email(site, people):
     ada, mary, charles = people
-    site.sandbox.script(ada, Answer(smtp_stage="dot", smtp_reply="554 5.6.0 Content rejected"))
+    site.sandbox.script(ada, REFUSED_CONTENT)
     dead = submit(site, invitation_to(*people), ada, "failed")
     queued = finished(invitation_to(*people), id=uuid4().hex, recipient=charles)
     run(site, "suppression", "add", "email", charles)

@@ -153,6 +153,8 @@ class Cancellation:
             return was_queued or (limit is not None and stored_at < limit)
         if queued < self.before:
             return True
+        if REPLAY in labels:  # a replayed broadcast's run
+            return False
         # A firing that had begun goes on publishing for a moment. Its label is in UTC, too.
         before = self.before.astimezone(UTC).isoformat()
         is_firing = self.kind == SCHEDULE and InternalLabels(labels).run is None

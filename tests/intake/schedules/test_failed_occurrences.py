@@ -258,6 +258,20 @@ def test_a_replay_knows_the_day_of_an_occurrence_in_peoples_zones(late, has_temp
     assert "left out: 1, day excluded" in run(late, REPLAY).stdout
 
 
+@pytest.mark.parametrize("changes", [["remove {name} --yes"], ["pause {name}", "resume {name}"]])
+def test_a_replayed_topic_arrives_although_its_schedule_was_stopped(late, changes):
+    local = datetime.now(ZoneInfo("Etc/GMT-14")) - 30 * HOUR
+    late.store("topic", 30 * HOUR, zone="person", cron=f"{local:%M %H %d %m} *")
+    shutil.rmtree(late.folder)
+    late.run()
+    late.write_template()
+    for change in changes:
+        assert run(late, f"schedule {change}").returncode == 0
+    assert not late.arrived
+    done = run(late, "dead replay {id} --yes")
+    assert late.arrived == {late.who.sms: 1}, done.stdout + done.stderr
+
+
 def test_the_console_sends_an_occurrence_again_by_the_same_rule(late):
     id = late.store()
     shutil.rmtree(late.folder)

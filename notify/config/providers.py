@@ -138,7 +138,8 @@ class AnyProvider(Strict):
     applications, other providers still send urgent messages and those of required categories."""
     vendor_account: ProviderName | None = None
     """A name of your choice for the vendor's account. The providers of a channel that have the
-    same one share their URLs for receipts and replies."""
+    same one share their URLs for receipts and replies. For a vendor with one URL for a whole
+    account, it follows from an equal key id, or from the same files of secrets."""
     limits: LimitSettings = LimitSettings()
     breaker: BreakerSettings = BreakerSettings()
 
@@ -517,7 +518,7 @@ class ProfileProvider(AnyProvider):
         """The lowest of the profile's size limits, in whatever unit, or 0 if it has none."""
         text = self.profile.text
         limits = text.max_characters, text.max_bytes, text.max_request_bytes
-        return min(filter(None, limits), default=0)
+        return min(filter(None, limits), default=0) or max((e.max for e in text.parts), default=0)
 
     @cached_property
     def truncates(self) -> bool:

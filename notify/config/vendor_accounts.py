@@ -2,25 +2,42 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import combinations
+from typing import Final, TypeGuard
 
+from notify.config.file_values import files_of
 from notify.config.profiles import RECEIPT_URL
 from notify.config.providers import AnyProvider, ProfileProvider, SmtpProvider
 from notify.config.settings import Settings
 from notify.core.channels import has_phone_numbers
 from notify.core.receipts import DeliveryReceipt
 
+_KEY_IDS: Final = ("key", "key_id")
+
+
+def account_of(provider: AnyProvider) -> str | None:
+    """Identifies a provider's account, if it has a ``vendor_account`` or needs one.
+
+    That is inferred from the key's id, or else from the names of the secrets' files. Their content
+    cannot be compared, because the archiver and the API are not given it.
+    """
+    if provider.vendor_account or not _has_one_url(provider):
+        return provider.vendor_account
+    ids = [provider.values[name] for name in _KEY_IDS if name in provider.values]
+    ids = ids or sorted(files_of(provider.secrets))
+    return " ".join((provider.profile.name, *ids)) if ids else None
+
 
 def on_same_account(settings: Settings, channel: str, name: str) -> list[AnyProvider]:
-    """Returns the providers with the named one's ``vendor_account``, which comes first.
+    """Returns the providers on the named one's account, which comes first.
 
     The list is empty if it has none.
     """
     providers = settings.channel(channel).providers if channel in settings.channels else ()
     named = next((each for each in providers if each.name == name), None)
-    if named is None or named.vendor_account is None:
+    if named is None or (account := account_of(named)) is None:
         return []
     others = (each for each in providers if each is not named)
-    return [named, *(each for each in others if each.vendor_account == named.vendor_account)]
+    return [named, *(each for each in others if account_of(each) == account)]
 
 
 def sharing_providers(settings: Settings, receipt: DeliveryReceipt) -> list[str]:
@@ -56,19 +73,21 @@ def _ineffective(providers: Sequence[AnyProvider]) -> Iterator[str]:
 
 
 def _missing(providers: Sequence[AnyProvider]) -> Iterator[str]:
-    with_one_url = (
-        each
-        for each in providers
-        if isinstance(each, ProfileProvider) and each.receipt_spec and not _gets_own_urls(each)
-    )
-    for one, other in combinations(with_one_url, 2):
-        is_shared = one.vendor_account and one.vendor_account == other.vendor_account
+    for one, other in combinations(filter(_has_one_url, providers), 2):
+        is_shared = account_of(one) and account_of(one) == account_of(other)
         is_alike = one.profile.name == other.profile.name and one.secrets == other.secrets
         if is_alike and one.secrets and not is_shared:
             yield (
-                f"{one.name} and {other.name} have the same credentials. If the vendor has one URL"
-                " for both, give them the same vendor_account, or the receipts of one are lost"
+                f"{one.name} and {other.name} have the same credentials in different files, so the"
+                " receipts of one may be lost; name the same files, or set the same vendor_account"
             )
+
+
+def _has_one_url(provider: AnyProvider) -> TypeGuard[ProfileProvider]:
+    """Whether a vendor of SMS or WhatsApp posts the receipts of a whole account to one URL."""
+    if not isinstance(provider, ProfileProvider) or not provider.receipt_spec:
+        return False
+    return has_phone_numbers(provider.profile.channels[0]) and not _gets_own_urls(provider)
 
 
 def _gets_own_urls(provider: AnyProvider) -> bool:

@@ -10,6 +10,7 @@ from typing import Final
 
 from notify.config.providers import AnyProvider
 from notify.config.purposes import purpose_name
+from notify.config.vendor_accounts import account_of
 from notify.core.replies import Reply
 from notify.core.suppression_causes import (
     NO_MARKETING,
@@ -132,7 +133,7 @@ def _is_lifted_by(start: Reply, cause: SuppressionCause, providers: Sequence[Any
 
 def _account(name: str, providers: Sequence[AnyProvider]) -> str:
     found = _named(name, providers)
-    return (found and found.vendor_account) or name
+    return (found and account_of(found)) or name
 
 
 def _named(name: str, providers: Sequence[AnyProvider]) -> AnyProvider | None:

@@ -89,20 +89,25 @@ def test_a_provider_that_gets_its_messages_or_is_a_standby_is_not_shadowed(check
     assert ran.code == 0 and "messages first" not in ran.out, ran.out + ran.err
 
 
-@pytest.mark.parametrize(("account", "warns"), [("", True), ('vendor_account = "a"', False)])
-def test_numbers_with_the_same_credentials_need_a_vendor_account(offline, tmp_path, account, warns):
+@pytest.mark.parametrize(
+    ("files", "account", "is_shared"),
+    [("key key", "", True), ("key copy", "", False), ("key copy", 'vendor_account = "a"', True)],
+)
+def test_copied_credentials_need_a_vendor_account(offline, tmp_path, files, account, is_shared):
     (tmp_path / "secrets").mkdir(exist_ok=True)
-    (tmp_path / "secrets/key").write_text("k" * 44)
+    for name in ("key", "copy"):
+        (tmp_path / "secrets" / name).write_text("k" * 44)
     with (tmp_path / "notify.toml").open("a") as file:
         file.write('\n[receipts]\nurl = "https://notify.example/receipts"\nsecret_file = "key"\n')
     tables = (
-        f'[[providers]]\nname = "p{n}"\ntype = "profile"\nprofile = "vonage"\n{account}\n'
-        f'values = {{ key = "k", sender = "1202555010{n}" }}\nsecrets.api_secret_file = "key"\n'
-        for n in range(2)
+        f'[[providers]]\nname = "p{n}"\ntype = "profile"\nprofile = "whatsapp"\n{account}\n'
+        f'values = {{ phone_number_id = "10654{n}", language = "en" }}\n'
+        f'secrets.token_file = "{file}"\n'
+        for n, file in enumerate(files.split())
     )
     (tmp_path / "channels/sms.toml").write_text("".join(tables))
     ran = offline("config", "check")
-    assert (ran.code, "vendor_account" in ran.out) == (0, warns), ran.out + ran.err
+    assert (ran.code, "vendor_account" in ran.out) == (0, not is_shared), ran.out + ran.err
 
 
 def test_only_an_application_that_resembles_a_key_gets_a_warning(check, offline):

@@ -26,7 +26,7 @@ values = {{ {values} }}
 secrets.{secret}_file = "secret"
 applications = ["{name}"]
 replies_callback = "{name}"
-vendor_account = "{account}"
+{account}
 """
 # By profile: its secret, its values, and what tells the first provider from the second.
 ACCOUNTS = {
@@ -36,6 +36,8 @@ ACCOUNTS = {
     "aliyun": ("secret", 'api = "{api}", key_id = "k", sign_name = "{own}"', "Sign"),
     "tencent": ("secret", 'api = "{api}", key_id = "k", app = "1", sign_name = "{own}"', "Sign"),
 }
+# The others are inferred.
+STATED = {"generic-http": 'vendor_account = "gateway"'}
 
 
 @pytest.fixture(scope="module")
@@ -48,13 +50,15 @@ def site(tmp_path_factory, servers):
         new_vhost(servers) as vhost,
         closing(Deployment(directory, sandbox, servers, vhost.url, uuid4().hex)) as site,
     ):
-        providers = [(f"{each}-{n}", each, each, n) for each in ACCOUNTS for n in (1, 2)]
-        providers.append(("other", "vonage", "other", 3))
+        providers = [(f"{e}-{n}", e, STATED.get(e, ""), n) for e in ACCOUNTS for n in (1, 2)]
+        providers.append(("other", "vonage", "", 3))
         tables, callbacks = ["[queues.normal]\nnice = 0\n"], []
         for name, profile, account, n in providers:
             secret, values, own = ACCOUNTS[profile]
             fields = {"name": name, "profile": profile, "account": account, "secret": secret}
             values = values.format(api=vendor.url, own=f"{own}{n}")
+            if name == "other":
+                values = values.replace('key = "k"', 'key = "another"')
             tables.append(PROVIDER.format(values=values, **fields))
             url = f"{sandbox.http_url}/hook/{name}"
             callbacks.append(f'[{name}]\nurl = "{url}"\nsecret_file = "secret"\nevents = []\n')

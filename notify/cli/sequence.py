@@ -90,13 +90,16 @@ def start(context: Context, /, preview: bool, as_json: bool, **given: Any) -> No
     context.use_site_clock()
     with Schedules(settings) as schedules:
         try:
-            plan, is_duplicate = start_sequence(request, stores, schedules, preview=preview)
+            started = start_sequence(request, stores, schedules, preview=preview)
         except (Unavailable, PublishError):
             if not preview:
                 echo(f"Some steps may be stored. To complete it, add --id {request.id}", err=True)
             raise
+        plan, is_duplicate, warnings = started
         status = sequence_status(plan, stores, schedules) if is_duplicate else status_at_start(plan)
-    facts = status.to_dict() | {"duplicate": is_duplicate}
+    facts = status.to_dict() | {"duplicate": is_duplicate, "warnings": [*warnings]}
+    for each in () if as_json else warnings:
+        echo(f"notify: warning: {each}", err=True)
     if preview and not as_json:
         rows = [each | _local_times(each["at"], each["expires_at"]) for each in facts["steps"]]
         show_rows(rows, ("name", "workflow", "at", "expires_at", "state", "reason"), as_json=False)

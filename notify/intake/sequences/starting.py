@@ -30,6 +30,7 @@ class StartedSequence(NamedTuple):
 
     plan: SequencePlan
     is_duplicate: bool = False
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -50,9 +51,10 @@ class SequenceStart:
         """Like ``run``, but stores nothing. A test key sees no stored plan or person."""
         key = self.builder.key
         plan, people = (None, {}) if key and key.test else self._read()
+        warnings = self._warnings(people)
         if plan is not None:
-            return StartedSequence(self._own(plan), is_duplicate=True)
-        return StartedSequence(self._plan(people, _start_time())[0])
+            return StartedSequence(self._own(plan), is_duplicate=True, warnings=warnings)
+        return StartedSequence(self._plan(people, _start_time())[0], warnings=warnings)
 
     def run(self) -> StartedSequence:
         """Returns once every step is in RabbitMQ or on Redis's disk.
@@ -70,9 +72,17 @@ class SequenceStart:
             plan = self.stores.sequences.add(new, self.builder.settings.retention(PERSON))
             if plan == new and not first_start:
                 self._accept(submissions)
-                return StartedSequence(plan)
+                return StartedSequence(plan, warnings=self._warnings(people))
         self._complete(self._own(plan), people)
-        return StartedSequence(plan, is_duplicate=True)
+        return StartedSequence(plan, is_duplicate=True, warnings=self._warnings(people))
+
+    def _warnings(self, people: Mapping[str, Person]) -> tuple[str, ...]:
+        """Names the roles of people who are not stored. They may be by the time of their step."""
+        return tuple(
+            f"roles.{role}: names no stored person; store them before their step is due"
+            for role, id in self.builder.request.roles.items()
+            if (person := people.get(person_key(id))) and not person.stored
+        )
 
     def _read(self) -> tuple[SequencePlan | None, dict[str, Person]]:
         """Reads the stored plan and the request's people, by their hashes."""

@@ -111,3 +111,5 @@ class AcceptedSequence(SequenceSummary):
 
     duplicate: bool
     """Whether the same request was accepted before. The times are those of that first request."""
+    warnings: list[str] = Field(default_factory=list)
+    """What may keep a step from arriving, such as a role that names no stored person."""

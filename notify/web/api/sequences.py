@@ -74,13 +74,13 @@ def start_sequence(
             check=partial(note_refusals, services, key),
             on_allowance=lambda left: response.headers.update(report_rate(request, left)),
         )
-        plan, is_duplicate = start.preview() if key.test else start.run()
+        plan, is_duplicate, warnings = start.preview() if key.test else start.run()
     response.status_code = 200 if is_duplicate else 202
     response.headers["Location"] = f"{path_prefix(request)}{router.prefix}/{plan.id}"
     if not is_duplicate:
-        return AcceptedSequence.of(status_at_start(plan), duplicate=False)
+        return AcceptedSequence.of(status_at_start(plan), duplicate=False, warnings=warnings)
     status = sequence_status(plan, services.stores, services.schedules, services.repeats.archived)
-    return AcceptedSequence.of(status, duplicate=True)
+    return AcceptedSequence.of(status, duplicate=True, warnings=warnings)
 
 
 @router.post(

@@ -1253,6 +1253,11 @@ export interface components {
              * @description Whether the same request was accepted before. The times are those of that first request.
              */
             duplicate: boolean;
+            /**
+             * Warnings
+             * @description What may keep a step from arriving, such as a role that names no stored person.
+             */
+            warnings?: string[];
         };
         /**
          * AcknowledgedBy
@@ -1744,7 +1749,8 @@ export interface components {
             recipient: string;
             /**
              * State
-             * @description `left_out` if the address was suppressed or refused. Otherwise a notification's state.
+             * @description `left_out` if the address was suppressed or refused, and `separate` if the copy is sent as
+             *     a notification of its own. Otherwise a notification's state.
              * @example sent
              * @example left_out
              * @example delivered
@@ -1755,6 +1761,11 @@ export interface components {
             reason?: string | null;
             /** Code */
             code?: string | null;
+            /**
+             * Id
+             * @description The id of that separate notification.
+             */
+            id?: string | null;
         };
         /** DeliveryAttemptSummary */
         DeliveryAttemptSummary: {

@@ -1,7 +1,7 @@
 """Sequences: workflows with times, which one request starts."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal, Self, TypedDict
 from uuid import UUID
@@ -83,3 +83,5 @@ class AcceptedSequence(SequenceStatus):
     """Notify has stored all steps. A ``duplicate`` was accepted before, and keeps its times."""
 
     duplicate: bool = False
+    warnings: Sequence[str] = field(default_factory=list)
+    """What may keep a step from arriving, such as a role that names no stored person."""

@@ -222,3 +222,15 @@ def test_no_sequence_starts_while_redis_may_have_lost_its_plan(site, id):
         assert site.shop.start(id, "pair", "ada").status_code == 200
     finally:
         site.stores.redis.client.hdel(site.ledger.restore.key, "lost")
+
+
+def test_the_start_warns_of_a_role_that_names_nobody(site):
+    ada, bo = site.someone(), site.someone()
+
+    def warnings(id, desk):
+        values = GOOD | {"roles": {"desk": desk}}
+        return site.shop.start(f"{id}-{ada.id}", "visit", ada.id, **values).json()["warnings"]
+
+    assert warnings("known", bo.id) == []
+    expected = ["roles.desk: names no stored person; store them before their step is due"]
+    assert warnings("unknown", "nobody") == warnings("unknown", "nobody") == expected

@@ -52,7 +52,7 @@ def check(context: Context) -> None:
             problems.extend(check_workflows(settings))
             problems.extend(check_sequences(settings, context.templates))
             problems.extend(purpose_problems(settings))
-        settings.console.check_login()
+        settings.console.check_login(is_required=True)
         settings.smtp.check_tls()
         if settings.console.login == "users":
             read_users(settings.directory)

@@ -94,6 +94,11 @@ class SmtpSettings(Strict):
             raise ConfigError([f"smtp.listen: {problem} or, on a container network, without_tls"])
 
 
+LOGIN_IS_MISSING: Final = (
+    'must be set to "users" or "proxy", or to "none" if every local account may be an operator'
+)
+
+
 class ConsoleSettings(Strict):
     """The console for support and operators."""
 
@@ -102,8 +107,9 @@ class ConsoleSettings(Strict):
     its own address so that a proxy that exposes the API does not also expose the console."""
     zone: Annotated[str, AfterValidator(_check_zone)] = "UTC"
     """The time zone in which the console shows and reads times, such as "Europe/Berlin"."""
-    login: Literal["none", "users", "proxy"] = "none"
-    """none: anyone who can connect is an operator (loopback or a Unix socket only). users: the
+    login: Literal["none", "users", "proxy"] | None = None
+    """The console shows nothing until this is set; "notify up" sets none unless you set it.
+    none: anyone who can connect is an operator (loopback or a Unix socket only). users: the
     users of "notify console-user". proxy: users whom a proxy has authenticated and names in its
     headers."""
     trusted_proxies: Networks = ()
@@ -118,13 +124,16 @@ class ConsoleSettings(Strict):
     """Whether operators can try changes to a template on its page, and download them as a patch.
     "notify up" sets this to true unless you set it."""
 
-    def check_login(self) -> None:
-        """Raises ``ConfigError`` if the login does not fit the address.
+    def check_login(self, *, is_required: bool = False) -> None:
+        """Raises ``ConfigError`` if the login does not fit the address, or is missing although it
+        ``is_required``.
 
         This is no validator, because a socket from systemd is known only to ``notify api``.
         """
         port = self.listen if self.listen and not self.listen.startswith("/") else None
-        if self.login == "none" and port and not LOOPBACK.fullmatch(port):
+        if is_required and self.listen and self.login is None:
+            key, problem = "login", LOGIN_IS_MISSING
+        elif self.login == "none" and port and not LOOPBACK.fullmatch(port):
             key = "login"
             problem = f'must be "users" or "proxy", since other machines can reach {port}'
         elif self.login == "proxy" and port and not self.trusted_proxies:

@@ -13,7 +13,7 @@ from notify.config.api_keys import ApiKey
 from notify.config.platform import in_container
 from notify.config.server_certificate import read_certificate
 from notify.config.types import is_loopback
-from notify.config.web import socket_address
+from notify.config.web import LOGIN_IS_MISSING, socket_address
 from notify.doctor.checks import Finding, critical, fine, note, unless_fine, warning
 from notify.doctor.host import show_units
 from notify.errors import ConfigError
@@ -90,7 +90,9 @@ def check_addresses(settings: Settings, held: Mapping[str, str]) -> Iterator[Fin
     if smtp.without_tls and not smtp.is_local:
         yield warning("api-exposed", f"smtp: other hosts may log in at {smtp.listen} without TLS")
     listen = held.get("console", settings.console.listen)
-    if held and listen and not listen.startswith("/") and settings.console.login == "none":
+    if listen and settings.console.login is None:
+        yield warning("api-exposed", f"the console is closed: console.login {LOGIN_IS_MISSING}")
+    elif held and listen and not listen.startswith("/") and settings.console.login == "none":
         yield warning("api-exposed", 'console.login: is "none"; each account here is an operator')
 
 

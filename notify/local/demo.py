@@ -145,6 +145,7 @@ def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> b
             "NOTIFY_RETRY_PRESET": "quick",
             "NOTIFY_LOG_FORMAT": "json",
             "NOTIFY_CONSOLE_LISTEN": free_address(),
+            "NOTIFY_CONSOLE_LOGIN": "none",
             WEBHOOK_SANDBOX: sandbox.http_url,
             **shop.environ,
         }

@@ -129,6 +129,8 @@ def run_up(
             enter_urls(sandbox, running)
         console = settings.console.listen or _CONSOLE
         environ["NOTIFY_CONSOLE_LISTEN"] = _reserve_address(console, stack)
+        if settings.console.login is None:
+            environ["NOTIFY_CONSOLE_LOGIN"] = "none"
         if "drafts" not in settings.console.model_fields_set:
             environ["NOTIFY_CONSOLE_DRAFTS"] = "true"
         environ |= _smtp_environ(settings, stack)

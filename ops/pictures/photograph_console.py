@@ -52,6 +52,7 @@ def main() -> None:
             "NOTIFY_METRICS_FIRST_PORT": "0",
             "NOTIFY_API_LISTEN": api,
             "NOTIFY_CONSOLE_LISTEN": console,
+            "NOTIFY_CONSOLE_LOGIN": "none",
             "NOTIFY_LINKS_URL": "https://notify.example.com/p",
             "NOTIFY_LINKS_SECRET_FILE": str(folder / "links-secret"),
             "NOTIFY_RECEIPTS_URL": f"http://{api}/receipts",

@@ -250,6 +250,9 @@ class Deployment:
         self.environ["NOTIFY_API_LISTEN"] = urlsplit(self.api_url).netloc
         if console:
             self.environ["NOTIFY_CONSOLE_LISTEN"] = urlsplit(self.console_url).netloc
+            main = Path(self.environ["NOTIFY_CONFIG"]) / "notify.toml"
+            if "[console]" not in (text := main.read_text()):
+                main.write_text(f'{text}\n[console]\nlogin = "none"\n')
         process = self.start("api")
         self.until_logged(process, '"event":"ready"')
         return process

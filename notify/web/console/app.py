@@ -12,6 +12,7 @@ from fastapi.staticfiles import StaticFiles
 from starlette.exceptions import HTTPException
 
 from notify.archive.database import time_limit
+from notify.config.web import LOGIN_IS_MISSING
 from notify.config.zone_rules import load_zone
 from notify.errors import (
     LedgerUnavailable,
@@ -138,10 +139,15 @@ def build_console(services: Services) -> FastAPI:
 
 async def _protect(request: Request, handle: Callable[[Request], Awaitable[Response]]) -> Response:
     """Opens sealed queries, refuses forged forms, turns errors into pages, and adds the headers."""
-    headers = request.headers
-    ZONE.set(load_zone(request.app.state.services.settings.console.zone))
+    headers, console = request.headers, request.app.state.services.settings.console
+    is_static = request.scope["path"].startswith("/static/")
+    ZONE.set(load_zone(console.zone))
     SEALER.set(sealer := QuerySealer(request.app.state.services))
     try:
+        if console.login is None and not is_static:
+            raise HTTPException(
+                403, f"The setting console.login in notify.toml {LOGIN_IS_MISSING}."
+            )
         if SEALED.encode() in (query := request.scope["query_string"]):
             request.scope["query_string"] = await run_in_threadpool(sealer.open_query, query)
         if request.method not in ("GET", "HEAD"):
@@ -158,8 +164,7 @@ async def _protect(request: Request, handle: Callable[[Request], Awaitable[Respo
         response = _error_page(request, error)
     for name, value in _HEADERS.items():
         response.headers.setdefault(name, value)
-    static = request.scope["path"].startswith("/static/")
-    response.headers["Cache-Control"] = "no-cache" if static else "no-store"
+    response.headers["Cache-Control"] = "no-cache" if is_static else "no-store"
     return response
 
 

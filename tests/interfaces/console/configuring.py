@@ -11,7 +11,8 @@ def without_console(site: Deployment) -> str:
 
 
 def configure(site: Deployment, console: str, until: str = "configuration read again") -> None:
-    """Gives the running console these keys of ``[console]``."""
+    """Gives the running console these keys of ``[console]``. By default, it has no login."""
+    console = console if "login" in console else f'login = "none"\n{console}'
     text, process = f"{without_console(site)}[console]\n{console}\n", site.processes[0]
     (site.settings.directory / "notify.toml").write_text(text)
     before = process.text().count(until)

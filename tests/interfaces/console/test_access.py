@@ -52,7 +52,7 @@ def set_user(site: Deployment, *arguments: str) -> str:
 )
 def test_an_address_that_others_reach_needs_a_login(listen: str) -> None:
     with pytest.raises(ConfigError, match=r"console\.login"):
-        ConsoleSettings(listen=listen).check_login()
+        ConsoleSettings(listen=listen, login="none").check_login()
     with pytest.raises(ConfigError, match=r"console\.trusted_proxies"):
         ConsoleSettings(listen=listen, login="proxy", groups={"*": "viewer"}).check_login()
     ConsoleSettings(listen=listen, login="users").check_login()
@@ -61,22 +61,36 @@ def test_an_address_that_others_reach_needs_a_login(listen: str) -> None:
 def test_a_login_that_does_not_fit_is_refused_by_reload_check_and_start(
     site: Deployment, http: httpx.Client, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    configure(site, "")
+    configure(site, 'login = "none"')
     configure(site, 'login = "proxy"\ngroups.a = "viewer"', until="new configuration refused")
     assert http.get("/").status_code == 200
     assert "console.trusted_proxies" in site.cli("config", "check").stderr
     monkeypatch.setitem(site.environ, "NOTIFY_API_LISTEN", f"{tmp_path}/api")
     monkeypatch.setitem(site.environ, "NOTIFY_CONSOLE_LISTEN", "192.0.2.1:8461")
-    (site.settings.directory / "notify.toml").write_text(without_console(site))
+    (site.settings.directory / "notify.toml").write_text(
+        f'{without_console(site)}[console]\nlogin = "none"\n'
+    )
     started = site.run("api")
     assert started.returncode == 3
     assert "console.login" in started.stderr
 
 
+def test_without_a_stated_login_every_page_only_names_the_setting(site, http):
+    configure(site, "# no login is stated")
+    origin = {"Origin": site.console_url}
+    for response in (http.get("/"), http.get("/dead"), http.post("/login", headers=origin)):
+        assert (response.status_code, "console.login" in response.text) == (403, True)
+    assert httpx.get(f"{site.api_url}/openapi.json").status_code == 200
+    checked = site.cli("config", "check")
+    assert (checked.returncode, "console.login: must be set" in checked.stderr) == (3, True)
+    configure(site, 'login = "none"')
+    assert (http.get("/").status_code, site.cli("config", "check").returncode) == (200, 0)
+
+
 def test_without_a_login_it_answers_its_own_machine_only(
     site: Deployment, http: httpx.Client
 ) -> None:
-    configure(site, "")
+    configure(site, 'login = "none"')
     for host in ("localhost:9000", "127.0.0.1", "[::1]:8461"):
         assert http.get("/", headers={"Host": host}).status_code == 200
     for name, value in (
@@ -93,7 +107,7 @@ def test_without_a_login_it_answers_its_own_machine_only(
 def test_forms_of_other_sites_are_refused_and_every_answer_has_the_policy(
     site: Deployment, http: httpx.Client
 ) -> None:
-    configure(site, "")
+    configure(site, 'login = "none"')
     assert http.post("/", data={"text": "x" * 200_000}).status_code == 413
     del http.headers["Origin"]
     for headers, status in (

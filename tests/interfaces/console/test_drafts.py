@@ -45,7 +45,7 @@ def site(servers, tmp_path_factory):
             shutil.copytree(ROOT / "config/templates", site.settings.templates)
             shutil.copy(ROOT / "config/categories.toml", site.settings.directory)
             with (site.settings.directory / "notify.toml").open("a") as file:
-                file.write("[console]\ndrafts = true\n")
+                file.write('[console]\nlogin = "none"\ndrafts = true\n')
             site.environ |= {
                 "NOTIFY_API_LISTEN": site.api_url.removeprefix("http://"),
                 "NOTIFY_CONSOLE_LISTEN": site.console_url.removeprefix("http://"),

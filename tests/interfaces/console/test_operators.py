@@ -299,8 +299,8 @@ def test_the_overview_shows_the_last_day_and_what_waits(site: Deployment, page: 
         sms(), Notification(channel="email", recipient="a@example.com", subject="A", body="B")
     )
     get(site, "/overview")
-    with (site.directory / "config/notify.toml").open("a") as file:
-        file.write('look_every = "1s"\nheartbeats = false\n')
+    main, keys = site.directory / "config/notify.toml", 'look_every = "1s"\nheartbeats = false\n'
+    main.write_text(main.read_text().replace("[metrics]\n", f"[metrics]\n{keys}"))
     exporter = site.start("exporter")
     page.goto("/overview")
     expect(page.locator("section", has_text="In queues now")).to_contain_text("peak")

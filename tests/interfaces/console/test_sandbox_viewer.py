@@ -50,6 +50,7 @@ def site(servers, tmp_path_factory):
             site.environ |= environ | {
                 "NOTIFY_API_LISTEN": site.api_url.removeprefix("http://"),
                 "NOTIFY_CONSOLE_LISTEN": site.console_url.removeprefix("http://"),
+                "NOTIFY_CONSOLE_LOGIN": "none",
                 "NOTIFY_RECEIPTS_URL": f"{site.api_url}/receipts",
                 "NOTIFY_RECEIPTS_SECRET_FILE": secret,
             }

@@ -43,7 +43,8 @@ def clients(tmp_path_factory, servers):
             file.write('[alertmanager.pager]\ntemplate = "page"\n')
             file.write(f'to = [{{ channel = "sms", recipient = "{NUMBER}" }}]\n')
         _, key = create_key(site.config, name="shop", scopes=["send", "read"])
-        with open_services(load_settings(environ=site.deployment.environ)) as services:
+        environ = site.deployment.environ | {"NOTIFY_CONSOLE_LOGIN": "none"}
+        with open_services(load_settings(environ=environ)) as services:
             headers = {"Authorization": f"Bearer {key}"}
             yield {
                 "api": TestClient(build_api(services), headers=headers),

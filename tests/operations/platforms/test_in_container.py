@@ -90,6 +90,7 @@ def test_the_doctor_knows_what_is_usual_in_a_container(offline, monkeypatch, tmp
     offline("api-key", "create", "shop", "--scope", "send")
     monkeypatch.setenv("NOTIFY_API_LISTEN", str(tmp_path / "no-socket"))
     monkeypatch.setenv("NOTIFY_CONSOLE_LISTEN", "0.0.0.0:8461")
+    monkeypatch.setenv("NOTIFY_CONSOLE_LOGIN", "users")
     secret = tmp_path / "secrets/token"
     secret.parent.mkdir()
     secret.write_text("hunter2")

@@ -198,13 +198,14 @@ def test_the_console_is_off_until_its_socket_is_enabled_and_is_not_public_withou
     # The machine has a network of its own.
     drop_in = "/run/systemd/system/notify-console.socket.d/public.conf"
     host.machine.write(drop_in, "[Socket]\nListenStream=\nListenStream=0.0.0.0:8461\n")
+    main = "/etc/notify/notify.toml"
+    before = host.machine.read(main)
+    host.machine.write(main, f'{before}\n[console]\nlogin = "none"\n')
     host.run("systemctl", "enable", "notify-console.socket")
     assert not host.machine.ask("systemctl", "restart", "notify-api")
     eventually(lambda: "console.login: must be" in host.journal("notify-api"), "the reason")
     eventually(lambda: not host.shell(listening), "no request can start it again")
 
-    main = "/etc/notify/notify.toml"
-    before = host.machine.read(main)
     host.machine.write(main, f'{before}\n[console]\nlogin = "users"\n')
     try:
         password = host.shell("notify console-user set ada --role support 2>/dev/null").strip()

@@ -140,7 +140,11 @@ def _serving(ours: Ours, archive: str, places: Mapping[str, object]) -> Iterator
     _, key = create_key(ours.config, name="shop", scopes=["read"])
     api, console = (f"127.0.0.1:{port}" for port in choose(["api", "console"]).values())
     process = ours.start(
-        "api", NOTIFY_API_LISTEN=api, NOTIFY_CONSOLE_LISTEN=console, NOTIFY_ARCHIVE_URL=archive
+        "api",
+        NOTIFY_API_LISTEN=api,
+        NOTIFY_CONSOLE_LISTEN=console,
+        NOTIFY_CONSOLE_LOGIN="none",
+        NOTIFY_ARCHIVE_URL=archive,
     )
     with ending([process]), requests.Session() as session:
         process.until_said(console)

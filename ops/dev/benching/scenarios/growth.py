@@ -62,6 +62,7 @@ class _Site:
             "NOTIFY_REDIS_URL": f"{stage.servers.redis_url.rpartition('/')[0]}/{database}",
             "NOTIFY_API_LISTEN": api,
             "NOTIFY_CONSOLE_LISTEN": console,
+            "NOTIFY_CONSOLE_LOGIN": "none",
         }
         ours.declare()
         settings = load_settings(environ=ours.environ)

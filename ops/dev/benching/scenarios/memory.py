@@ -48,6 +48,7 @@ def _idle(stage: Stage) -> dict[str, float]:
     api, console = (f"127.0.0.1:{port}" for port in choose(["api", "console"]).values())
     environ = stage.ours(concurrency=8).environ
     environ |= {"NOTIFY_API_LISTEN": api, "NOTIFY_CONSOLE_LISTEN": console}
+    environ["NOTIFY_CONSOLE_LOGIN"] = "none"
     wanted = _PROCESSES | {_API: ("api", console)}
     with ending(
         Child(python("notify", *command.split()), environ, stage.new_file("log"))

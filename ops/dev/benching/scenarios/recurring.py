@@ -143,6 +143,7 @@ class _Site:
             "NOTIFY_ARCHIVE_URL": f"sqlite:///{folder}/archive.sqlite3",
             "NOTIFY_API_LISTEN": listen,
             "NOTIFY_CONSOLE_LISTEN": f"127.0.0.1:{choose(['console'])['console']}",
+            "NOTIFY_CONSOLE_LOGIN": "none",
             "NOTIFY_API_MAX_SCHEDULES": str(10**7),
         }
         self._at = replace(at, environ=environ, settings=load_settings(environ=environ))

@@ -81,6 +81,7 @@ class _Site:
             "NOTIFY_ARCHIVE_URL": f"sqlite:///{folder}/archive.sqlite3",
             "NOTIFY_API_LISTEN": listen,
             "NOTIFY_CONSOLE_LISTEN": f"127.0.0.1:{choose(['console'])['console']}",
+            "NOTIFY_CONSOLE_LOGIN": "none",
         }
         settings = load_settings(environ=environ)
         self._redis = stack.enter_context(Redis.from_url(url))

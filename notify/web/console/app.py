@@ -145,9 +145,7 @@ async def _protect(request: Request, handle: Callable[[Request], Awaitable[Respo
     SEALER.set(sealer := QuerySealer(request.app.state.services))
     try:
         if console.login is None and not is_static:
-            raise HTTPException(
-                403, f"The setting console.login in notify.toml {LOGIN_IS_MISSING}."
-            )
+            raise HTTPException(403, f"In notify.toml, console.login {LOGIN_IS_MISSING}.")
         if SEALED.encode() in (query := request.scope["query_string"]):
             request.scope["query_string"] = await run_in_threadpool(sealer.open_query, query)
         if request.method not in ("GET", "HEAD"):

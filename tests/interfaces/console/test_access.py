@@ -80,7 +80,7 @@ def test_without_a_stated_login_every_page_only_names_the_setting(site, http):
     origin = {"Origin": site.console_url}
     for response in (http.get("/"), http.get("/dead"), http.post("/login", headers=origin)):
         assert (response.status_code, "console.login" in response.text) == (403, True)
-    assert httpx.get(f"{site.api_url}/openapi.json").status_code == 200
+    assert httpx.get(f"{site.api_url}/v1/openapi.json").status_code == 200
     checked = site.cli("config", "check")
     assert (checked.returncode, "console.login: must be set" in checked.stderr) == (3, True)
     configure(site, 'login = "none"')

@@ -26,6 +26,7 @@ from notify.core.untrusted_json import read_json
 from notify.errors import UsageError
 from notify.intake import SendRequest
 from notify.intake.events import as_event
+from notify.operations.tenants.accounts import Accounts
 from notify.operations.tenants.endpoints import Endpoint, Endpoints
 from notify.recipients import mask
 
@@ -244,8 +245,10 @@ def resend(
 @by_option
 @pass_context
 def encrypt_again(context: Context) -> None:
-    """Encrypt every endpoint with the current key.
+    """Encrypt every endpoint and every tenant's account with the current key.
 
     Run it after a rotation of encryption.key_file.
     """
-    echo(f"{_endpoints(context).encrypt_again()} encrypted with the current key")
+    count = _endpoints(context).encrypt_again()
+    count += Accounts.on(context.stores, by=context.by).encrypt_again()
+    echo(f"{count} encrypted with the current key")

@@ -1,15 +1,16 @@
-"""``[encryption]`` in ``notify.toml``: the key for the URLs and secrets of tenants' endpoints."""
+"""``[encryption]`` in ``notify.toml``: the key for tenants' endpoints and accounts."""
 
 import hmac
 import json
 from base64 import urlsafe_b64encode
 from dataclasses import asdict
 from functools import cached_property
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from pydantic import model_validator
 
 from notify.config.types import RandomSecret, Strict
+from notify.core.accounts import AccountValues
 from notify.core.endpoints import Credentials
 from notify.core.stored_values import from_known_fields
 from notify.errors import ConfigError, FieldProblem
@@ -22,10 +23,11 @@ ENCRYPTION_KEY: Final = "encryption-key"
 
 
 class EncryptionSettings(Strict):
-    """Encrypts the URLs and secrets of tenants' endpoints. Only sites that have any need it."""
+    """Encrypts tenants' endpoints and accounts. Only sites that have any need it."""
 
     key_file: RandomSecret | None = None
-    """A random secret, identical on all hosts. Back it up: without it, no endpoint can be used."""
+    """A random secret, identical on all hosts. Back it up: without it, no endpoint or account can
+    be used."""
     previous_key_files: tuple[RandomSecret, ...] = ()
     """Other keys that still decrypt, during a rotation."""
 
@@ -46,17 +48,23 @@ class EncryptionSettings(Strict):
         keys = (hmac.digest(each, b"notify endpoints", "sha256") for each in secrets)
         return MultiFernet(Fernet(urlsafe_b64encode(each)) for each in keys)
 
-    def seal(self, credentials: Credentials) -> str:
-        """Encrypts an endpoint's credentials. Raises ``ConfigError``."""
+    def seal(self, credentials: Credentials | AccountValues) -> str:
+        """Encrypts an endpoint's credentials, or an account. Raises ``ConfigError``."""
         return self._cipher.encrypt(json.dumps(asdict(credentials)).encode()).decode()
 
     def open(self, sealed: str) -> Credentials:
         """Decrypts an endpoint's credentials. Raises ``ConfigError``."""
+        return from_known_fields(Credentials, self._decrypt(sealed, "endpoint"))
+
+    def open_account(self, sealed: str) -> AccountValues:
+        """Decrypts an account. Raises ``ConfigError``."""
+        return from_known_fields(AccountValues, self._decrypt(sealed, "account"))
+
+    def _decrypt(self, sealed: str, what: str) -> Any:
         from cryptography.fernet import InvalidToken
 
         try:
-            values = json.loads(self._cipher.decrypt(sealed))
+            return json.loads(self._cipher.decrypt(sealed))
         except InvalidToken:
-            problem = "encryption.key_file: the endpoint was stored with a key that is not listed"
+            problem = f"encryption.key_file: the {what} was stored with a key that is not listed"
             raise ConfigError([problem]) from None
-        return from_known_fields(Credentials, values)

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 from pydantic import SecretStr, ValidationError
 
+from notify.config.accounts import site_problems
 from notify.config.allowlist import half_written
 from notify.config.api_keys import KEY_ID, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
@@ -232,6 +233,12 @@ class _Loader:
                 self._add_problem(path, f"unknown channel; known: {', '.join(CHANNELS)}")
             elif channel := self._read_channel(path, settings or Settings()):
                 channels[path.stem] = channel
+        has_key = settings is None or settings.encryption.key_file is not None
+        found = {name: [*site_problems(name, channels, has_key=has_key)] for name in channels}
+        for name, lines in found.items():
+            for line in lines:
+                self._add_problem(folder / f"{name}.toml", line)
+                channels.pop(name, None)
         if not channels and not self.problems:
             self._add_problem(folder, "no channel is configured")
             self.problems[folder] += misnamed_files(folder)

@@ -883,8 +883,26 @@ class Profile(Strict):
         """Whether the request is built from a whole email, with sender, headers and attachments."""
         return not EMAIL_PLACEHOLDERS.isdisjoint(self.placeholders())
 
+    @cached_property
+    def host_placeholders(self) -> frozenset[str]:
+        """The names of the placeholders that decide to which host a request goes."""
+        texts = [self.request.url, self.token.url if self.token else ""]
+        texts += (text for name, text in self.request.headers.items() if name.lower() == "host")
+        found: set[str] = set()
+        while texts:
+            origin = re.split("[/?#]", texts.pop().replace("://", "", 1))[0]
+            for name in {*PLACEHOLDER.findall(origin)} - found:
+                found.add(name)
+                if value := self.values.get(name.removeprefix("value.")):
+                    texts.append(value.default or "")
+        return frozenset(found)
+
     def placeholders(self) -> frozenset[str]:
         """The names of the placeholders that the request uses."""
+        return self._placeholders
+
+    @cached_property
+    def _placeholders(self) -> frozenset[str]:
         texts = (text for _, text in self.request.texts())
         return frozenset(name for text in texts for name in PLACEHOLDER.findall(text))
 

@@ -160,6 +160,11 @@ class AnyProvider(Strict):
         return bool(self.categories or self.applications)
 
     @cached_property
+    def has_accounts(self) -> bool:
+        """Whether it sends only for tenants, each with an account of its own."""
+        return False
+
+    @cached_property
     def matches(self) -> Sequence[Match]:
         """The patterns of the recipients that it takes. Without patterns it takes all."""
         return ()
@@ -225,7 +230,8 @@ class AnyProvider(Strict):
         """The ``FEATURES`` that an email may use if it is to go through this provider."""
         return frozenset()
 
-    def _check_receipt_key(self, name: str) -> None:
+    def check_receipt_key(self, name: str) -> None:
+        """Raises ``ValueError``, with this name, if the ``receipt_key`` is malformed."""
         spec = self.receipt_spec
         if spec is None or self.receipt_key is None:
             return
@@ -257,6 +263,12 @@ class ProfileProvider(AnyProvider):
     """The values that the profile requires."""
     secrets: dict[str, SecretFile] = Field(default_factory=dict)
     """The secrets that the profile requires, as files."""
+    tenant_values: tuple[str, ...] = ()
+    """For SMS, WhatsApp and email: the profile's values that each tenant supplies in an account of
+    its own, such as ["account", "sender"]. The provider then sends only for those tenants."""
+    tenant_secrets: tuple[str, ...] = ()
+    """Like tenant_values, for the profile's secrets, such as ["auth_token"]. The limits then apply
+    to each account separately."""
     aws_role: bool = False
     """For Amazon SES and SNS: use the role of the pod, task or instance instead of values.key_id
     and secrets.secret_file. This needs the extra "aws"."""
@@ -354,9 +366,12 @@ class ProfileProvider(AnyProvider):
         known = profile_named(values["profile"], info).declared_keys
         raise _all_of(unknown_keys((key for key in given if key not in invalid), known), errors)
 
-    def _key_problems(self) -> Iterator[str]:
+    def key_problems(self) -> Iterator[str]:
+        """Yields each value or secret that is unknown, missing or malformed, with its key."""
         profile, given = self.profile, keys_of(self.values, self.secrets)
         yield from unknown_keys(given, profile.declared_keys)
+        yield from self._tenant_key_problems()
+        given += keys_of(self.tenant_values, (f"{name}_file" for name in self.tenant_secrets))
         spared = ("values.key_id", "secrets.secret_file") if self.aws_role else ()
         for key, required in profile.declared_keys.items():
             unused = key in spared or (self.has_sandbox_service and key.startswith("secrets."))
@@ -365,6 +380,24 @@ class ProfileProvider(AnyProvider):
         for choice in profile.choices:
             yield from choice.problems(given)
         yield from self._mistakes(tolerated=False)
+
+    def _tenant_key_problems(self) -> Iterator[str]:
+        profile = self.profile
+        for kind, listed, declared, shared in (
+            ("value", self.tenant_values, profile.values, self.values),
+            ("secret", self.tenant_secrets, profile.secrets, self.secrets),
+        ):
+            for name in listed:
+                key = f"tenant_{kind}s: {name}"
+                if name not in declared:
+                    known = ", ".join(sorted(declared)) or "none"
+                    yield f"{key} is unknown; the profile has {known}"
+                elif f"{kind}.{name}" in profile.host_placeholders:
+                    yield f"{key} could change the host of a request, so no tenant can supply it"
+                elif name in shared or f"{name}_file" in shared:
+                    yield f"{key} is also in {kind}s; remove one of them"
+                elif self.aws_role and name in ("key_id", "secret"):
+                    yield f"{key} is replaced by aws_role"
 
     def _mistakes(self, *, tolerated: bool) -> Iterator[str]:
         for name, declared in self.profile.values.items():
@@ -376,7 +409,7 @@ class ProfileProvider(AnyProvider):
     def _check_names(self) -> Self:
         if self.aws_role:
             self._check_aws_role()
-        if problems := list(self._key_problems()):
+        if problems := list(self.key_problems()):
             raise _all_of(problems)
         if self.profile.request.signer == "standard-webhooks":
             for name in self.secrets.keys() & {"secret_file", "previous_file"}:
@@ -385,7 +418,7 @@ class ProfileProvider(AnyProvider):
                 except ValueError as error:
                     raise ValueError(f"secrets.{name}: {error}") from None
         if self.receipt_spec is not None:
-            self._check_receipt_key(f"secrets.{self.receipt_spec.secret}_file")
+            self.check_receipt_key(f"secrets.{self.receipt_spec.secret}_file")
         if self.receipts_topics and not (self.receipt_spec and self.receipt_spec.format == "sns"):
             raise ValueError(f"receipts_topics: is not used by the profile {self.profile.name}")
         return self
@@ -494,6 +527,10 @@ class ProfileProvider(AnyProvider):
         if self.limits.unit == "segments" and "sms" not in self.profile.channels:
             raise ValueError("limits.unit: segments are for sms only")
         return self
+
+    @cached_property
+    def has_accounts(self) -> bool:
+        return bool(self.tenant_values or self.tenant_secrets)
 
     @cached_property
     def matches(self) -> Sequence[Match]:
@@ -811,7 +848,7 @@ class SmtpProvider(AnyProvider):
             if needed != bool(getattr(self, key)):
                 by = f"by receipts {self.receipts.name}" if self.receipts else "without receipts"
                 raise ValueError(f"{key}: is {'required' if needed else 'not used'} {by}")
-        self._check_receipt_key("receipts_secret_file")
+        self.check_receipt_key("receipts_secret_file")
         return self
 
     @cached_property

@@ -35,6 +35,10 @@ class Purpose(NamedTuple):
             and (not provider.applications or self.application in provider.applications)
         )
 
+    def is_admitted_by(self, provider: AnyProvider) -> bool:
+        """Whether a tenant's account at this provider counts for messages of this purpose."""
+        return not provider.is_dedicated or self.is_listed_by(provider)
+
     def choose(self, providers: Sequence[_Settings]) -> list[_Settings]:
         """Returns the providers that list this purpose, or else the providers without lists."""
         listing = [each for each in providers if self.is_listed_by(each)]

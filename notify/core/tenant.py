@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final, cast
 
+from notify.core.accounts import StoredAccount
 from notify.core.outcomes import PermanentFailure, Reason, Skipped
 from notify.core.properties import PropertyValue
 from notify.core.recipient_syntax import person_id_text, url_problem
@@ -44,6 +45,13 @@ class Tenant:
     preferences: Mapping[str, Mapping[str, bool]] = field(default_factory=dict)
     stored: bool = False
     deleted_at: datetime | None = None
+    accounts: Mapping[str, StoredAccount] = field(default_factory=dict, repr=False)
+    """Its accounts by provider, including the deleted ones."""
+
+    def account(self, provider: str) -> StoredAccount | None:
+        """Returns its account at a provider, unless there is none or it was deleted."""
+        found = self.accounts.get(provider)
+        return None if found is None or found.deleted_at else found
 
     def deleted_since(self, created_at: datetime) -> bool:
         """Whether a deletion covers something that was created at this time."""

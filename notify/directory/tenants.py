@@ -1,26 +1,50 @@
 """Stored tenants.
 
 PREFIX:tenant:ID   a hash, written through the change log: ``settings`` as JSON while the tenant
-                   exists, and ``deleted``, the time of its latest deletion in microseconds
+                   exists, and ``deleted``, the time of its latest deletion in microseconds; it also
+                   has the tenant's ``accounts``
 PREFIX:tenants     a sorted set of the ids that exist, for lists
 """
 
 import json
 from collections.abc import Callable, Iterable, Mapping
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Final
 
+from notify.core.accounts import StoredAccount
 from notify.core.changes import ENDPOINTS, TENANTS
 from notify.core.pages import Page
+from notify.core.stored_values import from_known_fields
 from notify.core.tenant import TENANT_FIELDS, Tenant
 from notify.directory.changes import CHANGE_FUNCTIONS, log_key
 from notify.directory.erasures import read_mark
 from notify.redis_client.commands import Command, Script
 from notify.redis_client.connection import Replication, SharedRedis
 
+ACCOUNT_FIELD: Final = "account:"
+ACCOUNT_HEALTH: Final = "account-health:"
+
 TENANT_INDEX_FUNCTIONS: Final = f"""
--- Lists a tenant if it exists, and else takes it off the list. `prefix` ends with a colon.
+-- Calls `act` with the index's field and value for each number of a tenant's accounts.
+local function each_number(prefix, id, act)
+  local key = prefix .. '{TENANTS}' .. id
+  for _, name in ipairs(redis.call('HKEYS', key)) do
+    local provider = string.match(name, '^{ACCOUNT_FIELD}(.+)$')
+    local account = provider and cjson.decode(redis.call('HGET', key, name)) or {{}}
+    for _, number in ipairs(account.numbers or {{}}) do
+      act(prefix .. 'account-numbers', account.channel .. ':' .. number, id .. ' ' .. provider)
+    end
+  end
+end
+local function unindex_numbers(prefix, id)
+  each_number(prefix, id, function(index, field, owner)
+    if redis.call('HGET', index, field) == owner then redis.call('HDEL', index, field) end
+  end)
+end
+-- Lists a tenant and its numbers if it exists, and else takes it off the list. `prefix` ends with
+-- a colon.
 local function index_tenant(prefix, id)
+  each_number(prefix, id, function(...) redis.call('HSET', ...) end)
   if redis.call('HEXISTS', prefix .. '{TENANTS}' .. id, 'settings') == 1 then
     redis.call('ZADD', prefix .. 'tenants', 0, id)
   else
@@ -29,8 +53,8 @@ local function index_tenant(prefix, id)
 end
 """
 
-# KEYS: the log, the tenant and its endpoints. ARGV: the prefix, the id, the author, the
-# settings or "", and perhaps the settings that it must still have.
+# KEYS: the log, the tenant, its endpoints and its accounts' health. ARGV: the prefix, the id, the
+# author, the settings or "", and perhaps the settings that it must still have.
 _WRITE: Final = Script(
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
@@ -44,6 +68,8 @@ if settings ~= '' then
 -- During a restore, the tenant may exist only in the archive.
 elseif existed == 1 or redis.call('HEXISTS', state, 'lost') == 1 then
   local t = redis.call('TIME')
+  unindex_numbers(prefix .. ':', id)
+  redis.call('DEL', KEYS[4])
   forget(log, key, by, {deleted = string.format('%.0f', t[1] * 1000000 + t[2])})
   forget(log, KEYS[3], by)
 end
@@ -109,11 +135,12 @@ class TenantStore:
                 return changed
 
     def delete(self, id: str, *, by: str) -> bool:
-        """Deletes its settings and endpoints with their history. Returns whether it existed."""
+        """Deletes it with its endpoints, accounts and history. Returns whether it existed."""
         return self._write(id, by, "")
 
     def _write(self, id: str, by: str, settings: str, *expected: str) -> bool:
-        keys = log_key(self._prefix), self._key(id), f"{self._prefix}:{ENDPOINTS}{id}"
+        own = (f"{self._prefix}:{family}{id}" for family in (TENANTS, ENDPOINTS, ACCOUNT_HEALTH))
+        keys = log_key(self._prefix), *own
         written = _WRITE.command(keys, (self._prefix, id, by, settings, *expected), bool)
         self._replication.confirm(self._prefix, written)
         return written.reply
@@ -130,9 +157,19 @@ def _settings_of(tenant: Tenant) -> str:
 def _read(id: str, fields: Mapping[str, str]) -> Tenant:
     """Parses a tenant's hash. Ignores settings that only another version of Notify knows."""
     settings: dict[str, Any] = json.loads(fields.get("settings", "{}"))
+    accounts = (
+        _read_account(*each) for each in fields.items() if each[0].startswith(ACCOUNT_FIELD)
+    )
     return Tenant(
         id=id,
         stored="settings" in fields,
         deleted_at=read_mark(fields.get("deleted")),
+        accounts={each.provider: each for each in accounts},
         **{name: settings[name] for name in TENANT_FIELDS if name in settings},
     )
+
+
+@lru_cache(256)
+def _read_account(field: str, text: str) -> StoredAccount:
+    values = json.loads(text) | {"provider": field.removeprefix(ACCOUNT_FIELD)}
+    return from_known_fields(StoredAccount, values | {"numbers": tuple(values.get("numbers", ()))})

@@ -6,12 +6,14 @@ from typing import TypeVar
 from notify.config.destinations import without_standby_sandboxes
 from notify.config.providers import AnyProvider, CallbackProvider, EndpointProvider
 from notify.config.purposes import Purpose, describe_lists, has_purpose
+from notify.core.accounts import StoredAccount
 from notify.core.channels import NULL_RECIPIENTS
 from notify.core.devices import Device
 from notify.core.kinds import CALLBACK_PREFIX, Kind
 from notify.core.labels import InternalLabels
 from notify.core.notification import Notification
 from notify.core.outcomes import no_provider_can_send
+from notify.core.tenant import Tenant
 from notify.providers.capabilities import cannot_send, refuses_length
 
 _Settings = TypeVar("_Settings", bound=AnyProvider)
@@ -26,6 +28,29 @@ def accepts(settings: AnyProvider, notification: Notification) -> bool:
         return False
     matches = settings.matches
     return not matches or any(match.holds(notification.recipient) for match in matches)
+
+
+def own_accounts(
+    tenant: Tenant, providers: Sequence[AnyProvider], notification: Notification
+) -> list[StoredAccount]:
+    """Returns the accounts through which a message must go. Without any, it uses the others."""
+    return [e for e in counting_accounts(tenant, providers, notification) if not e.deleted_at]
+
+
+def counting_accounts(
+    tenant: Tenant, providers: Sequence[AnyProvider], notification: Notification
+) -> list[StoredAccount]:
+    """Returns the tenant's accounts that count for a message, including the deleted ones.
+
+    One whose provider is gone counts for every message, because its lists are not known.
+    """
+    found = [each for each in tenant.accounts.values() if each.channel == notification.channel]
+    lists = [each for each in providers if each.has_accounts and each.is_dedicated] if found else ()
+    if not lists:
+        return found
+    purpose = Purpose.of(notification.id, notification.labels)
+    others = {each.name for each in lists if not purpose.is_admitted_by(each)}
+    return [each for each in found if each.provider not in others]
 
 
 def candidates(

@@ -10,6 +10,7 @@ from notify.broker.queues import SharedDepths
 from notify.config import Settings
 from notify.config.vendor_accounts import sharing_providers
 from notify.core.guard_retention import GUARDS, Guard
+from notify.directory.accounts import AccountStore
 from notify.directory.changes import ChangeLog
 from notify.directory.endpoints import EndpointStore
 from notify.directory.erasure_notes import ErasureNotes
@@ -172,6 +173,11 @@ class Stores:
     def tenants(self) -> TenantStore:
         redis = self.settings.redis
         return TenantStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def accounts(self) -> AccountStore:
+        redis = self.settings.redis
+        return AccountStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def tenant_search(self) -> TenantSearch:

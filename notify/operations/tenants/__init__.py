@@ -1,4 +1,4 @@
-"""Reads and edits ``tenants`` and their webhook ``endpoints``.
+"""Reads and edits ``tenants``, their ``accounts`` and their webhook ``endpoints``.
 
 ``endpoint_resending`` sends an endpoint what it has missed.
 """

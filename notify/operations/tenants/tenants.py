@@ -111,7 +111,7 @@ class Tenants(DirectoryEditor):
         return tenant
 
     def delete(self, id: str | int) -> bool:
-        """Deletes a tenant with its endpoints, and returns whether it existed.
+        """Deletes a tenant with its endpoints and accounts, and returns whether it existed.
 
         Its runs and messages that still wait are skipped. People's choices for it stay.
         """

@@ -1,0 +1,141 @@
+"""Providers at which each tenant has an account: binds their settings to one, and checks it."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from pydantic import SecretStr
+
+from notify.config.channels import ChannelSettings
+from notify.config.hints import unusable_values
+from notify.config.providers import AnyProvider, ProfileProvider
+from notify.config.settings import Settings
+from notify.core.accounts import ACCOUNT_CHANNELS, AccountValues, StoredAccount
+from notify.core.channels import has_phone_numbers
+from notify.core.number_forms import all_forms
+from notify.errors import InvalidNotification
+
+MAX_VALUE: Final = 256
+MAX_SECRET: Final = 8192
+_NUMBER: Final = re.compile(r"\+?[0-9 ().-]*[0-9][0-9 ().-]*")
+_NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,36}")
+
+
+def account_provider(settings: Settings, name: str) -> tuple[str, ProfileProvider] | None:
+    """Returns the provider with accounts that has this name, after its channel."""
+    for channel, own in settings.channels.items():
+        for each in own.providers:
+            if each.name == name and isinstance(each, ProfileProvider) and each.has_accounts:
+                return channel, each
+    return None
+
+
+def bind(provider: ProfileProvider, account: AccountValues) -> ProfileProvider:
+    """Returns the settings with which one account sends, as those of an ordinary provider.
+
+    What the provider no longer lists is ignored, because the file then decides.
+    """
+    values = {k: v for k, v in account.values.items() if k in provider.tenant_values}
+    secrets = {
+        f"{name}_file": SecretStr(text)
+        for name, text in account.secrets.items()
+        if name in provider.tenant_secrets
+    }
+    own = {"values": provider.values | values, "secrets": provider.secrets | secrets}
+    return provider.model_copy(update={**own, "tenant_values": (), "tenant_secrets": ()})
+
+
+def check_account(provider: ProfileProvider, account: AccountValues) -> None:
+    """Raises ``InvalidNotification`` for the first unusable value or secret, quoting neither."""
+    _check_table("values", account.values, provider.tenant_values, MAX_VALUE)
+    _check_table("secrets", account.secrets, provider.tenant_secrets, MAX_SECRET)
+    bound = bind(provider, account)
+    table = {"profile": bound.profile, "values": bound.values}
+    if problem := unusable(bound) or next(unusable_values(table, {}), None):
+        raise InvalidNotification(*problem.split(": ", 1))
+    if not (account.values or account.secrets):
+        listed = provider.tenant_values or provider.tenant_secrets
+        key = "values" if provider.tenant_values else "secrets"
+        raise InvalidNotification(key, f"must have {' or '.join(listed)}")
+
+
+def unusable(bound: ProfileProvider) -> str | None:
+    """Returns the first value or secret that bound settings lack or cannot use, and why."""
+    problem = next(bound.key_problems(), None)
+    try:
+        if problem is None and bound.receipt_spec:
+            bound.check_receipt_key(f"secrets.{bound.receipt_spec.secret}")
+    except ValueError as error:
+        problem = str(error)
+    return problem and re.sub(r"(secrets\.\w+)_file\b", r"\1", problem)
+
+
+def misfit(settings: Settings, stored: StoredAccount, account: AccountValues) -> str | None:
+    """Returns why an account no longer fits the configuration, if that is so."""
+    found = account_provider(settings, stored.provider)
+    if found is None or found[0] != stored.channel:
+        return f"channel {stored.channel} has no provider {stored.provider} with accounts"
+    return unusable(bind(found[1], account))
+
+
+def _check_table(key: str, given: object, listed: Sequence[str], longest: int) -> None:
+    if not isinstance(given, Mapping):
+        raise InvalidNotification(key, "must be texts by name")
+    for name, text in given.items():
+        if name not in listed:
+            # Somebody may have put a secret in the place of its name.
+            named = f"{key}.{name}" if isinstance(name, str) and _NAME.fullmatch(name) else key
+            known = ", ".join(listed) or "none"
+            raise InvalidNotification(named, f"is not among the tenant_{key}, which are: {known}")
+        if not isinstance(text, str) or not 0 < len(text) <= longest:
+            raise InvalidNotification(f"{key}.{name}", f"must be text of 1 to {longest} characters")
+        one_line = text.replace("\n", "") if key == "secrets" else text  # a key has several
+        if text != text.strip() or not one_line.isprintable():
+            problem = "must have no control characters, and no spaces at its ends"
+            raise InvalidNotification(f"{key}.{name}", problem)
+
+
+def number_names(provider: AnyProvider) -> tuple[str, ...]:
+    """Returns the names of the values that say to whom a recipient replies."""
+    if not isinstance(provider, ProfileProvider):
+        return ()
+    if not any(map(has_phone_numbers, provider.profile.channels)):
+        return ()
+    replies = provider.profile.replies
+    return tuple(replies.receiver) if replies and replies.receiver else ("sender",)
+
+
+def number_key(provider: ProfileProvider, text: str) -> str:
+    """Returns what all spellings of a number share, or "" for a name that gets no replies."""
+    replies = provider.profile.replies
+    bare = text.removeprefix("rcs:").removeprefix(replies.number_prefix if replies else "")
+    if _NUMBER.fullmatch(bare):
+        digits = re.sub("[^0-9]", "", bare).removeprefix("00")
+        return min(all_forms("sms", f"+{digits}"), key=len)[1:]
+    return bare.strip("【】") if replies and replies.receiver else ""
+
+
+def numbers_in(provider: AnyProvider, values: Mapping[str, str]) -> dict[str, str]:
+    """Returns the ``number_key`` of each of these values that has one, by the value's name."""
+    if not isinstance(provider, ProfileProvider):
+        return {}
+    keys = {name: number_key(provider, values.get(name, "")) for name in number_names(provider)}
+    return {name: key for name, key in keys.items() if key}
+
+
+def site_problems(
+    name: str, channels: Mapping[str, ChannelSettings], *, has_key: bool
+) -> Iterator[str]:
+    """Yields what is wrong with a channel's providers with accounts, given the other files."""
+    others = (e for other, own in channels.items() if other != name for e in own.providers)
+    taken = {each.name for each in others}
+    for number, provider in enumerate(channels[name].providers):
+        if not provider.has_accounts:
+            continue
+        where = f"providers.{number}"
+        if name not in ACCOUNT_CHANNELS:
+            yield f"{where}: tenants have accounts only on {', '.join(ACCOUNT_CHANNELS)}"
+        if provider.name in taken:
+            yield f"{where}.name: another channel uses it, but it must identify tenants' accounts"
+        if not has_key:
+            yield f"{where}: tenants' accounts need encryption.key_file in notify.toml"

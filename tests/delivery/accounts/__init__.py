@@ -1,0 +1,1 @@
+"""Each tenant sends as itself."""
